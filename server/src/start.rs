@@ -48,9 +48,9 @@ pub fn main() -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Err(refusal) => {
-            eprint!("{}", refusal.message);
-            ExitCode::from(refusal.code)
+        Err(usage) => {
+            eprint!("{}", usage.message);
+            ExitCode::from(usage.code)
         }
     }
 }

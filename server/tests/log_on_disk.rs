@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra::data_dir::DataDir;
-use quorra::disk::{Answer, Disk, Syncing};
+use quorra::disk::{Completion, Disk, Syncing};
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, Term};
@@ -34,11 +34,13 @@ impl Member {
 
     fn wait(&mut self) {
         self.woken.recv_timeout(Duration::from_secs(20)).expect("an answer is due");
-        let answers: Vec<Answer> = self.disk.answers().collect();
+        let answers: Vec<Completion> = self.disk.completions().collect();
         for answer in answers {
             match answer {
-                Answer::Durable(Lane::Bulk, ticket) if ticket == self.bulk => self.wal.prepared(),
-                Answer::Durable(Lane::Log, ticket) => self.wal.durable(ticket.0),
+                Completion::Durable(Lane::Bulk, ticket) if ticket == self.bulk => {
+                    self.wal.prepared();
+                }
+                Completion::Durable(Lane::Log, ticket) => self.wal.durable(ticket.0),
                 other => panic!("{other:?} was not expected"),
             }
         }

@@ -8,7 +8,7 @@ use quorra_core::store::membership::Member;
 use serde_json::Value;
 
 use super::initial_cluster::same_addresses;
-use crate::client::{self, Answer, Request};
+use crate::client::{self, HttpResponse, Request};
 use crate::tls::ClientTls;
 use crate::urls::Url;
 
@@ -61,7 +61,7 @@ impl Running {
         })
     }
 
-    fn read(answer: &Answer) -> Option<Self> {
+    fn read(answer: &HttpResponse) -> Option<Self> {
         if answer.status != 200 {
             return None;
         }
@@ -137,7 +137,7 @@ mod tests {
             {"id":11,"peerURLs":["http://10.0.0.1:1"],"name":"x","clientURLs":["http://10.0.0.1:2"]},
             {"id":12,"peerURLs":["http://10.0.0.2:1"],"name":"","clientURLs":null}]"#;
         let headers = vec![("x-etcd-cluster-id".to_string(), "2a".to_string())];
-        let answer = Answer { status: 200, headers, body: body.into() };
+        let answer = HttpResponse { status: 200, headers, body: body.into() };
         Running::read(&answer).expect("what etcd's peers answer")
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Instant;
 
 use super::stream::Stream;
-use super::{Answer, ClientError, Limits};
+use super::{ClientError, HttpResponse, Limits};
 
 /// The largest answer that is taken.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -30,7 +30,7 @@ impl<'a> Incoming<'a> {
         &mut self,
         head_only: bool,
         limits: Limits,
-    ) -> Result<(Answer, bool), ClientError> {
+    ) -> Result<(HttpResponse, bool), ClientError> {
         self.deadline = limits.until_head();
         let (mut answer, persistent) = loop {
             let (answer, persistent) = self.head()?;
@@ -45,14 +45,14 @@ impl<'a> Incoming<'a> {
     }
 
     /// The status and the fields, and whether the server keeps the connection afterwards.
-    fn head(&mut self) -> Result<(Answer, bool), ClientError> {
+    fn head(&mut self) -> Result<(HttpResponse, bool), ClientError> {
         let status_line = self.line()?;
         let status = status_line
             .strip_prefix("HTTP/1.")
             .and_then(|rest| rest.split(' ').nth(1))
             .and_then(|code| code.parse().ok())
             .ok_or(ClientError::Malformed("the answer is not HTTP/1"))?;
-        let mut answer = Answer { status, headers: Vec::new(), body: Vec::new() };
+        let mut answer = HttpResponse { status, headers: Vec::new(), body: Vec::new() };
         let mut bytes = status_line.len();
         loop {
             let line = self.line()?;
@@ -72,7 +72,7 @@ impl<'a> Incoming<'a> {
     }
 
     /// Takes in the body; false if only the end of the connection ended it.
-    fn body(&mut self, answer: &mut Answer) -> Result<bool, ClientError> {
+    fn body(&mut self, answer: &mut HttpResponse) -> Result<bool, ClientError> {
         if answer.header("transfer-encoding") == Some("chunked") {
             answer.body = self.chunks()?;
             return Ok(true);

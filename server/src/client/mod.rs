@@ -19,9 +19,9 @@ pub(crate) use stream::{Carrier, Socket, connect_tcp, shake_hands};
 use crate::tls::ClientTls;
 use crate::urls::{Scheme, Url};
 
-/// An answer.
+/// What a server has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code.
     pub status: u16,
     /// The fields in their order; names in lower case.
@@ -30,7 +30,7 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// The first field of that name (in lower case).
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -109,7 +109,7 @@ impl Limits {
 }
 
 /// Asks for a path and waits for the whole answer.
-pub fn get(url: &Url, path: &str, timeout: Duration) -> Result<Answer, ClientError> {
+pub fn get(url: &Url, path: &str, timeout: Duration) -> Result<HttpResponse, ClientError> {
     exchange(url, &Request { method: "GET", path, content_type: "", body: b"" }, timeout)
 }
 
@@ -119,7 +119,7 @@ pub fn exchange(
     url: &Url,
     request: &Request<'_>,
     timeout: Duration,
-) -> Result<Answer, ClientError> {
+) -> Result<HttpResponse, ClientError> {
     exchange_by(None, url, request, timeout)
 }
 
@@ -130,7 +130,7 @@ pub fn exchange_by(
     url: &Url,
     request: &Request<'_>,
     timeout: Duration,
-) -> Result<Answer, ClientError> {
+) -> Result<HttpResponse, ClientError> {
     let limits = Limits::within(timeout);
     let mut stream = Stream::connect(url, tls, limits.until_head())?;
     stream.write_all(&encode(url, request, "Connection: close\r\n"), limits.whole)?;
@@ -146,7 +146,7 @@ pub fn exchange_through(
     url: &Url,
     request: &Request<'_>,
     timeout: Duration,
-) -> Result<Answer, ClientError> {
+) -> Result<HttpResponse, ClientError> {
     let Some(proxy) = proxy else { return exchange(url, request, timeout) };
     let limits = Limits::within(timeout);
     let mut stream = Stream::connect(proxy, None, limits.until_head())?;
@@ -221,7 +221,7 @@ impl Client {
         url: &Url,
         request: &Request<'_>,
         limits: Limits,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<HttpResponse, ClientError> {
         if let Some(stream) = self.idle.remove(url).filter(Stream::is_idle) {
             match self.ask(stream, url, request, limits) {
                 // The server closed it while the request was under way; it saw none of it.
@@ -243,7 +243,7 @@ impl Client {
         url: &Url,
         request: &Request<'_>,
         limits: Limits,
-    ) -> Result<Answer, (ClientError, bool)> {
+    ) -> Result<HttpResponse, (ClientError, bool)> {
         let authorization = match &self.authorization {
             Some(value) => format!("Authorization: {value}\r\n"),
             None => String::new(),
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     /// What the client makes of an answer that a server sends before it closes.
-    fn answer_to(sent: &'static str) -> Result<Answer, ClientError> {
+    fn answer_to(sent: &'static str) -> Result<HttpResponse, ClientError> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
         let address = listener.local_addr().expect("a bound socket has an address");
         let server = std::thread::spawn(move || {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, File, Lane};
 
 use super::files::{Files, ZEROS, failure_of};
-use super::{Answer, Answers, LogTook, Took, Work};
+use super::{Completion, Completions, LogTook, Took, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
 const BULK_SYNC_BYTES: u64 = 1 << 20;
@@ -22,7 +22,12 @@ const BULK_BYTES_PER_SECOND: u64 = 256 << 20;
 const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 /// Performs the log's batches until there are no more or one fails.
-pub(super) fn run_log(files: Files, queue: &Receiver<Work>, answers: &Answers, took: &LogTook) {
+pub(super) fn run_log(
+    files: Files,
+    queue: &Receiver<Work>,
+    completions: &Completions,
+    took: &LogTook,
+) {
     let mut lane = LogLane { files, run: Run::default() };
     while let Ok(first) = queue.recv() {
         let begun = Instant::now();
@@ -46,9 +51,11 @@ pub(super) fn run_log(files: Files, queue: &Receiver<Work>, answers: &Answers, t
         match synced {
             Ok(()) => {
                 took.syncs.count(begun.elapsed());
-                answers.give(Answer::Durable(Lane::Log, ticket));
+                completions.give(Completion::Durable(Lane::Log, ticket));
             }
-            Err(failure) => return answers.give(Answer::Failed(Lane::Log, ticket, failure)),
+            Err(failure) => {
+                return completions.give(Completion::Failed(Lane::Log, ticket, failure));
+            }
         }
     }
 }
@@ -129,7 +136,12 @@ fn perform(files: &mut Files, operation: DiskOp) -> io::Result<()> {
 }
 
 /// Performs the bulk lane's batches. A full disk fails a batch; anything else ends the lane.
-pub(super) fn run_bulk(files: Files, queue: &Receiver<Work>, answers: &Answers, took: Took) {
+pub(super) fn run_bulk(
+    files: Files,
+    queue: &Receiver<Work>,
+    completions: &Completions,
+    took: Took,
+) {
     let wanting = BTreeSet::new();
     let mut lane = BulkLane { files, took, wanting, unsynced: 0, paced: Instant::now() };
     let mut is_full = false;
@@ -148,9 +160,9 @@ pub(super) fn run_bulk(files: Files, queue: &Receiver<Work>, answers: &Answers, 
             _ => {}
         }
         match performed {
-            Ok(()) => answers.give(Answer::Durable(Lane::Bulk, work.ticket)),
+            Ok(()) => completions.give(Completion::Durable(Lane::Bulk, work.ticket)),
             Err(failure) => {
-                answers.give(Answer::Failed(Lane::Bulk, work.ticket, failure));
+                completions.give(Completion::Failed(Lane::Bulk, work.ticket, failure));
                 if failure == DiskFailure::Io {
                     return;
                 }

@@ -33,7 +33,7 @@ pub(crate) use lane::write;
 
 /// What came of work on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Completion {
     /// Everything up to this ticket of this lane is on stable storage.
     Durable(Lane, Ticket),
     /// This ticket's operations failed.
@@ -48,17 +48,17 @@ struct Work {
     operations: Vec<DiskOp>,
 }
 
-/// Where answers go: a channel, and a call that makes its owner look into it.
+/// Where completions go: a channel, and a call that makes its owner look into it.
 #[derive(Clone)]
-struct Answers {
-    channel: Sender<Answer>,
+struct Completions {
+    channel: Sender<Completion>,
     wake: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl Answers {
-    fn give(&self, answer: Answer) {
+impl Completions {
+    fn give(&self, completion: Completion) {
         // Nobody listens any more only when the member is going.
-        if self.channel.send(answer).is_ok() {
+        if self.channel.send(completion).is_ok() {
             (self.wake)();
         }
     }
@@ -69,7 +69,7 @@ pub struct Disk {
     log: Option<Sender<Work>>,
     bulk: Option<Sender<Work>>,
     reads: Option<Sender<(ReadId, DiskRead)>>,
-    answers: Receiver<Answer>,
+    completions: Receiver<Completion>,
     log_took: LogTook,
     bulk_syncs: Took,
     threads: Vec<JoinHandle<()>>,
@@ -124,24 +124,24 @@ impl Disk {
         syncing: Syncing,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> io::Result<Self> {
-        let (channel_in, answers) = channel();
-        let give = Answers { channel: channel_in, wake: Arc::new(wake) };
+        let (channel_in, completions) = channel();
+        let give = Completions { channel: channel_in, wake: Arc::new(wake) };
         let (log, log_work) = channel();
         let (bulk, bulk_work) = channel();
         let (reads, reads_wanted) = channel();
         let (log_files, bulk_files) = (Files::open(root, 1)?, Files::open(root, 8)?);
         let (log_files, bulk_files) = (log_files.syncing(syncing), bulk_files.syncing(syncing));
-        let (log_answers, bulk_answers) = (give.clone(), give.clone());
+        let (log_completions, bulk_completions) = (give.clone(), give.clone());
         let read_root = root.to_path_buf();
         let (writes, syncs, bulk_syncs) = (Took::new(), Took::new(), Took::new());
         let log_took = LogTook { bytes: Arc::default(), writes, syncs };
         let (counted, bulk_took) = (log_took.clone(), bulk_syncs.clone());
         let threads = vec![
             thread("disk-log", move || {
-                lane::run_log(log_files, &log_work, &log_answers, &counted);
+                lane::run_log(log_files, &log_work, &log_completions, &counted);
             })?,
             thread("disk-bulk", move || {
-                lane::run_bulk(bulk_files, &bulk_work, &bulk_answers, bulk_took);
+                lane::run_bulk(bulk_files, &bulk_work, &bulk_completions, bulk_took);
             })?,
             thread("disk-read", move || run_reads(&read_root, &reads_wanted, &give))?,
         ];
@@ -149,7 +149,7 @@ impl Disk {
             log: Some(log),
             bulk: Some(bulk),
             reads: Some(reads),
-            answers,
+            completions,
             log_took,
             bulk_syncs,
             threads,
@@ -188,8 +188,8 @@ impl Disk {
     }
 
     /// What has come back since the last call, in the order in which it did. Never waits.
-    pub fn answers(&self) -> impl Iterator<Item = Answer> + '_ {
-        self.answers.try_iter()
+    pub fn completions(&self) -> impl Iterator<Item = Completion> + '_ {
+        self.completions.try_iter()
     }
 }
 
@@ -206,10 +206,10 @@ fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHa
     Builder::new().name(name.to_owned()).spawn(body)
 }
 
-fn run_reads(root: &Path, wanted: &Receiver<(ReadId, DiskRead)>, answers: &Answers) {
+fn run_reads(root: &Path, wanted: &Receiver<(ReadId, DiskRead)>, completions: &Completions) {
     for (id, wanted) in wanted {
         let outcome = read(root, wanted).map_err(|error| failure_of(&error));
-        answers.give(Answer::Read(id, outcome));
+        completions.give(Completion::Read(id, outcome));
     }
 }
 
@@ -241,10 +241,11 @@ mod tests {
         Disk::start(&scratch.0, Syncing::Always, || ()).expect("it starts")
     }
 
-    /// Waits, with a bound, until `count` answers are there.
-    fn answers(disk: &Disk, count: usize) -> Vec<Answer> {
+    /// Waits, with a bound, until `count` completions are there.
+    fn completions(disk: &Disk, count: usize) -> Vec<Completion> {
         let end = Instant::now() + Duration::from_secs(20);
-        let next = || disk.answers.recv_timeout(end - Instant::now()).expect("an answer is due");
+        let next =
+            || disk.completions.recv_timeout(end - Instant::now()).expect("a completion is due");
         std::iter::repeat_with(next).take(count).collect()
     }
 
@@ -253,15 +254,15 @@ mod tests {
         let scratch = Scratch::new("disk-write");
         let disk = start(&scratch);
         disk.submit(Lane::Bulk, Ticket(1), segment());
-        assert_eq!(answers(&disk, 1), [Answer::Durable(Lane::Bulk, Ticket(1))]);
+        assert_eq!(completions(&disk, 1), [Completion::Durable(Lane::Bulk, Ticket(1))]);
         disk.submit(Lane::Log, Ticket(1), vec![write(4, b"one"), write(7, b"two")]);
-        assert_eq!(answers(&disk, 1), [Answer::Durable(Lane::Log, Ticket(1))]);
+        assert_eq!(completions(&disk, 1), [Completion::Durable(Lane::Log, Ticket(1))]);
         disk.read(ReadId(9), DiskRead { file: FILE, offset: 2, length: 9 });
         let bytes = Bytes::from_static(b"adonetwo\0");
-        assert_eq!(answers(&disk, 1), [Answer::Read(ReadId(9), Ok(bytes))]);
+        assert_eq!(completions(&disk, 1), [Completion::Read(ReadId(9), Ok(bytes))]);
         disk.read(ReadId(10), DiskRead { file: FILE, offset: 3_000_003, length: 9 });
         let bytes = Bytes::from_static(b"\0");
-        assert_eq!(answers(&disk, 1), [Answer::Read(ReadId(10), Ok(bytes))]);
+        assert_eq!(completions(&disk, 1), [Completion::Read(ReadId(10), Ok(bytes))]);
     }
 
     #[test]
@@ -269,16 +270,16 @@ mod tests {
         let scratch = Scratch::new("disk-gather");
         let disk = start(&scratch);
         disk.submit(Lane::Bulk, Ticket(1), segment());
-        answers(&disk, 1);
+        completions(&disk, 1);
         for ticket in 1..=500 {
             disk.submit(Lane::Log, Ticket(ticket), vec![write(4 * ticket, b"data")]);
         }
         let (mut newest, mut count) = (Ticket(0), 0);
         while newest < Ticket(500) {
-            let [Answer::Durable(Lane::Log, ticket)] = answers(&disk, 1)[..] else {
+            let [Completion::Durable(Lane::Log, ticket)] = completions(&disk, 1)[..] else {
                 panic!("the log lane answers durable")
             };
-            assert!(ticket > newest, "answers grow");
+            assert!(ticket > newest, "tickets grow");
             (newest, count) = (ticket, count + 1);
         }
         assert!(count < 500, "500 batches took {count} syncs");
@@ -291,11 +292,11 @@ mod tests {
         let scratch = Scratch::new("disk-fail");
         let disk = start(&scratch);
         disk.submit(Lane::Log, Ticket(1), vec![write(0, b"no such segment")]);
-        let failed = Answer::Failed(Lane::Log, Ticket(1), DiskFailure::Io);
-        assert_eq!(answers(&disk, 1), [failed]);
+        let failed = Completion::Failed(Lane::Log, Ticket(1), DiskFailure::Io);
+        assert_eq!(completions(&disk, 1), [failed]);
         disk.submit(Lane::Log, Ticket(2), vec![write(0, b"nor now")]);
         disk.read(ReadId(1), DiskRead { file: FILE, offset: 0, length: 1 });
-        assert_eq!(answers(&disk, 1), [Answer::Read(ReadId(1), Err(DiskFailure::Io))]);
+        assert_eq!(completions(&disk, 1), [Completion::Read(ReadId(1), Err(DiskFailure::Io))]);
     }
 
     #[test]
@@ -309,14 +310,14 @@ mod tests {
             Ticket(1),
             vec![DiskOp::Create(file), DiskOp::Write { file, offset: 0, bytes }],
         );
-        answers(&disk, 1);
+        completions(&disk, 1);
         let path = scratch.0.join("snap/00000000000000ab.snap");
         assert!(!path.exists() && path.with_extension("snap.tmp").exists());
         disk.submit(Lane::Bulk, Ticket(2), vec![DiskOp::Publish(file)]);
-        answers(&disk, 1);
+        completions(&disk, 1);
         assert!(path.exists() && !path.with_extension("snap.tmp").exists());
         disk.submit(Lane::Bulk, Ticket(3), vec![DiskOp::Remove(file), DiskOp::Remove(file)]);
-        assert_eq!(answers(&disk, 1), [Answer::Durable(Lane::Bulk, Ticket(3))]);
+        assert_eq!(completions(&disk, 1), [Completion::Durable(Lane::Bulk, Ticket(3))]);
         assert!(!path.exists());
     }
 
@@ -333,7 +334,7 @@ mod tests {
         };
         let disk = Disk::start(&scratch.0, Syncing::Always, wake).expect("it starts");
         disk.submit(Lane::Bulk, Ticket(1), segment());
-        answers(&disk, 1);
+        completions(&disk, 1);
         drop(disk);
         assert_eq!(woken.load(Ordering::SeqCst), 1);
     }

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use super::Reason;
-use super::message::{Answer, Heard, Question};
+use super::message::{Heard, Question, Resolution};
 use crate::entropy::Entropy;
 
 /// The largest message there is.
@@ -22,14 +22,14 @@ pub(super) fn ask(
     server: SocketAddr,
     question: &Question,
     timeout: Duration,
-) -> Result<Answer, Reason> {
+) -> Result<Resolution, Reason> {
     let deadline = Instant::now() + timeout;
     let unreachable = |error: io::Error| Reason::Unreachable(error.to_string());
     match over_udp(server, question, deadline).map_err(unreachable)? {
-        Heard::Answer(answer) => answer,
+        Heard::Resolved(answer) => answer,
         Heard::Truncated | Heard::Noise => {
             match over_tcp(server, question, deadline).map_err(unreachable)? {
-                Heard::Answer(answer) => answer,
+                Heard::Resolved(answer) => answer,
                 Heard::Truncated => Err(Reason::Malformed("it is truncated over TCP too")),
                 Heard::Noise => Err(Reason::Malformed("it answers another question")),
             }

@@ -37,12 +37,12 @@ pub(super) enum Heard {
     /// It did not fit: ask again over TCP.
     Truncated,
     /// It answers, like this.
-    Answer(Result<Answer, Reason>),
+    Resolved(Result<Resolution, Reason>),
 }
 
-/// An answer.
+/// What a name stands for.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Resolution {
     /// The services; at least one.
     Services(Vec<Service>),
     /// Another name has them, and is to be asked for.
@@ -77,7 +77,7 @@ impl Question {
         if header.tc() {
             return Heard::Truncated;
         }
-        Heard::Answer(match header.rcode() {
+        Heard::Resolved(match header.rcode() {
             Rcode::NOERROR => self.read(&message),
             Rcode::NXDOMAIN => Err(Reason::NoSuchHost),
             code => Err(Reason::Refused(code.to_string())),
@@ -85,7 +85,7 @@ impl Question {
     }
 
     /// Follows the aliases that the answer holds to the services, as far as they are there.
-    fn read(&self, message: &Message<&[u8]>) -> Result<Answer, Reason> {
+    fn read(&self, message: &Message<&[u8]>) -> Result<Resolution, Reason> {
         let (aliases, services) = records(message).ok_or(Reason::Malformed("a bad record"))?;
         let mut owner = self.name.to_string().to_ascii_lowercase();
         let mut seen = BTreeSet::new();
@@ -98,9 +98,9 @@ impl Question {
         let services: Vec<Service> =
             services.into_iter().filter(|(name, _)| *name == owner).map(|(_, srv)| srv).collect();
         match services.is_empty() {
-            false => Ok(Answer::Services(services)),
+            false => Ok(Resolution::Services(services)),
             true if seen.is_empty() => Err(Reason::NoSuchHost),
-            true => Ok(Answer::Alias(owner)),
+            true => Ok(Resolution::Alias(owner)),
         }
     }
 }

@@ -19,7 +19,7 @@ pub use discovery::{client_endpoints, server_cluster};
 pub use message::Service;
 pub use settings::Settings;
 
-use message::{Answer, Question};
+use message::{Question, Resolution};
 
 /// How many aliases lead from the question to the answer at most.
 const ALIASES_MAX: usize = 8;
@@ -106,8 +106,8 @@ impl Resolver {
             let (server, answer) =
                 self.ask(&question).map_err(|(server, reason)| failed(server, reason))?;
             match answer {
-                Answer::Alias(target) => asked = target,
-                Answer::Services(mut services) => {
+                Resolution::Alias(target) => asked = target,
+                Resolution::Services(mut services) => {
                     if services.iter().any(|service| service.host.is_empty()) {
                         return Err(failed(Some(server), Reason::NotOffered));
                     }
@@ -124,7 +124,7 @@ impl Resolver {
     fn ask(
         &self,
         question: &Question,
-    ) -> Result<(SocketAddr, Answer), (Option<SocketAddr>, Reason)> {
+    ) -> Result<(SocketAddr, Resolution), (Option<SocketAddr>, Reason)> {
         let mut last = (None, Reason::Unreachable("no name server is known".into()));
         for _ in 0..self.settings.attempts {
             for server in &self.settings.servers {

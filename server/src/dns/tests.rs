@@ -335,7 +335,7 @@ fn no_damage_to_an_answer_does_harm() {
         service(answer, "b.example.org", 0, "a.example.org");
     });
     let whole = &whole[0];
-    assert!(matches!(question.understand(whole), Heard::Answer(Ok(Answer::Services(_)))));
+    assert!(matches!(question.understand(whole), Heard::Resolved(Ok(Resolution::Services(_)))));
     let cut = (0..whole.len()).map(|length| whole[..length].to_vec());
     let changed = (0..whole.len()).flat_map(|place| {
         [0x01, 0x3f, 0x80, 0xc0, 0xff].map(|bits| {
@@ -345,7 +345,7 @@ fn no_damage_to_an_answer_does_harm() {
         })
     });
     for bytes in cut.chain(changed) {
-        if let Heard::Answer(Ok(Answer::Services(services))) = question.understand(&bytes) {
+        if let Heard::Resolved(Ok(Resolution::Services(services))) = question.understand(&bytes) {
             assert!(!services.is_empty());
             let plain =
                 |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));

@@ -33,14 +33,14 @@ pub enum Asked {
 
 /// Why no member can be started from these flags.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct UsageError {
     /// The process's exit code.
     pub code: u8,
     /// For stderr.
     pub message: String,
 }
 
-impl Refusal {
+impl UsageError {
     /// A flag that makes no sense.
     fn verifying(reason: &str) -> Self {
         let message = format!("error verifying flags, {reason}. See 'quorra --help'.\n");
@@ -67,17 +67,20 @@ enum Source {
 pub fn read(
     arguments: Vec<String>,
     environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Asked, Refusal> {
+) -> Result<Asked, UsageError> {
     if let Some(verb @ ("gateway" | "grpc-proxy")) = arguments.first().map(String::as_str) {
         let reason = "any TCP proxy does as well: a client may speak to every member";
-        return Err(Refusal { code: 1, message: format!("there is no {verb} here: {reason}\n") });
+        return Err(UsageError {
+            code: 1,
+            message: format!("there is no {verb} here: {reason}\n"),
+        });
     }
     let matches = match command().try_get_matches_from(normalise(arguments)) {
         Ok(matches) => matches,
         Err(error) => return clap_error(&error),
     };
     if let Some(argument) = matches.get_one::<String>("arguments") {
-        return Err(Refusal::verifying(&format!("'{argument}' is not a valid flag")));
+        return Err(UsageError::verifying(&format!("'{argument}' is not a valid flag")));
     }
     if matches.get_flag("short-help") {
         return Ok(Asked::Text(SHORT_HELP.to_owned()));
@@ -97,7 +100,7 @@ pub fn read(
     let source = match config_file(&given, &environment) {
         Some(path) => {
             warn_of_ignored(&path, &given, &environment, &mut warnings);
-            given = file::read(&path).map_err(|reason| Refusal::verifying(&reason))?;
+            given = file::read(&path).map_err(|reason| UsageError::verifying(&reason))?;
             Source::File
         }
         None => {
@@ -106,7 +109,7 @@ pub fn read(
         }
     };
     check_support(&given, &mut warnings)?;
-    let config = Config::read(&given, source).map_err(|reason| Refusal::verifying(&reason))?;
+    let config = Config::read(&given, source).map_err(|reason| UsageError::verifying(&reason))?;
     Ok(Asked::Member(Box::new(config), warnings))
 }
 
@@ -228,12 +231,12 @@ fn argument(flag: Flag, order: usize) -> Arg {
     }
 }
 
-fn clap_error(error: &clap::Error) -> Result<Asked, Refusal> {
+fn clap_error(error: &clap::Error) -> Result<Asked, UsageError> {
     let text = error.render().to_string();
     if error.kind() == clap::error::ErrorKind::DisplayHelp {
         return Ok(Asked::Text(text));
     }
-    Err(Refusal { code: 2, message: text })
+    Err(UsageError { code: 2, message: text })
 }
 
 /// Whether a variable is meant for a member. The client's own are often set beside the server's.
@@ -269,7 +272,7 @@ fn add_environment(
     given: &mut Given,
     environment: Vec<(String, String)>,
     warnings: &mut Vec<String>,
-) -> Result<(), Refusal> {
+) -> Result<(), UsageError> {
     let flags: BTreeMap<String, Flag> = table::all().map(|flag| (flag.variable(), flag)).collect();
     for (variable, value) in environment {
         let Some(flag) = flags.get(&variable) else {
@@ -281,10 +284,10 @@ fn add_environment(
                 "conflicting environment variable \"{variable}\" is shadowed by corresponding \
                  command-line flag (either unset environment variable or disable flag)\n"
             );
-            return Err(Refusal { code: 1, message });
+            return Err(UsageError { code: 1, message });
         }
         flag.kind.check(&value).map_err(|reason| {
-            Refusal::verifying(&format!("invalid value {value:?} for {variable}: {reason}"))
+            UsageError::verifying(&format!("invalid value {value:?} for {variable}: {reason}"))
         })?;
         given.insert(flag.name, value);
     }
@@ -292,7 +295,7 @@ fn add_environment(
 }
 
 /// No flag is dropped in silence.
-fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), Refusal> {
+fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), UsageError> {
     for flag in table::all() {
         let Some(value) = given.get(flag.name).filter(|value| *value != flag.default) else {
             continue;
@@ -301,7 +304,7 @@ fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), Refusa
             Support::Works(_) => {}
             Support::Refused => {
                 let reason = format!("--{}={value} is not supported: {}", flag.name, flag.text);
-                return Err(Refusal::verifying(&reason));
+                return Err(UsageError::verifying(&reason));
             }
             Support::Moot => {
                 let (name, reason) = (flag.name, flag.text);
@@ -316,7 +319,7 @@ fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), Refusa
 mod tests {
     use super::*;
 
-    fn read_line(line: &str, environment: &[(&str, &str)]) -> Result<Asked, Refusal> {
+    fn read_line(line: &str, environment: &[(&str, &str)]) -> Result<Asked, UsageError> {
         let arguments = line.split_whitespace().map(str::to_string).collect();
         let owned = |&(name, value): &(&str, &str)| (name.to_string(), value.to_string());
         read(arguments, environment.iter().map(owned))

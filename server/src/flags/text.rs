@@ -3,15 +3,15 @@
 
 use std::ffi::OsString;
 
-use super::Refusal;
+use super::UsageError;
 
 /// The arguments, each of them as text.
 ///
 /// # Errors
 /// One of them is none.
-pub fn arguments(given: impl Iterator<Item = OsString>) -> Result<Vec<String>, Refusal> {
+pub fn arguments(given: impl Iterator<Item = OsString>) -> Result<Vec<String>, UsageError> {
     let text = |argument: OsString| {
-        argument.into_string().map_err(|argument| Refusal {
+        argument.into_string().map_err(|argument| UsageError {
             code: 2,
             message: format!("an argument is not valid UTF-8: {argument:?}\n"),
         })
@@ -25,12 +25,14 @@ pub fn arguments(given: impl Iterator<Item = OsString>) -> Result<Vec<String>, R
 /// One of them holds none.
 pub fn environment(
     given: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<Vec<(String, String)>, Refusal> {
+) -> Result<Vec<(String, String)>, UsageError> {
     let text = |(name, value): (OsString, OsString)| {
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCD_"))?;
         Some(match value.into_string() {
             Ok(value) => Ok((name, value)),
-            Err(value) => Err(Refusal::verifying(&format!("{name} is not valid UTF-8: {value:?}"))),
+            Err(value) => {
+                Err(UsageError::verifying(&format!("{name} is not valid UTF-8: {value:?}")))
+            }
         })
     };
     given.filter_map(text).collect()

@@ -34,7 +34,7 @@ use quorra_net::turn::{self, Driver, Ready};
 use signal_hook::consts::SIGTERM;
 
 use crate::clock::Clock;
-use crate::disk::{Answer, Disk, Done};
+use crate::disk::{Completion, Disk, Done};
 use crate::memory::Memory;
 use crate::process;
 use crate::workers::Workers;
@@ -394,13 +394,15 @@ impl<M: Machine> Driver for Reactor<M> {
     }
 
     fn tell_answers(&mut self, now: Now) {
-        for answer in self.disk.iter().flat_map(Disk::answers) {
+        for answer in self.disk.iter().flat_map(Disk::completions) {
             self.host.input(
                 now,
                 match answer {
-                    Answer::Durable(lane, ticket) => Input::Durable(lane, ticket),
-                    Answer::Failed(lane, ticket, failure) => Input::Failed(lane, ticket, failure),
-                    Answer::Read(id, result) => Input::Read(id, result),
+                    Completion::Durable(lane, ticket) => Input::Durable(lane, ticket),
+                    Completion::Failed(lane, ticket, failure) => {
+                        Input::Failed(lane, ticket, failure)
+                    }
+                    Completion::Read(id, result) => Input::Read(id, result),
                 },
             );
         }

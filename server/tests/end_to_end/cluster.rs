@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use quorra::client::{self, Answer, ClientError, Request};
+use quorra::client::{self, ClientError, HttpResponse, Request};
 use quorra::tls::ClientTls;
 use quorra::urls::{Scheme, Url};
 use serde_json::Value;
@@ -188,7 +188,7 @@ impl Member {
     }
 
     /// Asks its clients' listener.
-    pub(crate) fn get(&self, path: &str) -> Result<Answer, ClientError> {
+    pub(crate) fn get(&self, path: &str) -> Result<HttpResponse, ClientError> {
         let request = Request { method: "GET", path, content_type: "", body: b"" };
         client::exchange_by(self.tls.as_ref(), &self.client, &request, REQUEST_TIMEOUT)
     }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorra::client::{self, Answer, Request};
+use quorra::client::{self, HttpResponse, Request};
 use quorra::urls::Url;
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::api::Api;
 use crate::cluster::{Cluster, Directory, Member, REQUEST_TIMEOUT, free_urls, wait_for};
 use crate::etcdctl::{etcdctl, is_installed};
 
-fn ask(member: &Member, method: &str, path: &str, body: &Value) -> Answer {
+fn ask(member: &Member, method: &str, path: &str, body: &Value) -> HttpResponse {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let content_type = "application/json";
     let request = Request { method, path, content_type, body: body.as_bytes() };

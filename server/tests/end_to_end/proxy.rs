@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use quorra::client::{self, Answer, Request};
+use quorra::client::{self, HttpResponse, Request};
 use quorra::urls::Url;
 
 use crate::cluster::{Cluster, Directory, Member, PATIENCE, REQUEST_TIMEOUT, free_urls, wait_for};
@@ -20,7 +20,7 @@ fn start(directory: &Directory, list: &str) -> Member {
     proxy
 }
 
-fn put(url: &Url, key: &str, value: &str) -> Option<Answer> {
+fn put(url: &Url, key: &str, value: &str) -> Option<HttpResponse> {
     let (path, body) = (format!("/v2/keys/{key}"), format!("value={value}"));
     let content_type = "application/x-www-form-urlencoded";
     let request = Request { method: "PUT", path: &path, content_type, body: body.as_bytes() };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::endpoint::Endpoint;
-use crate::client::{self, Answer, ClientError, Request};
+use crate::client::{self, ClientError, HttpResponse, Request};
 use crate::urls::Url;
 
 /// How long a request may take (etcd).
@@ -126,7 +126,7 @@ impl Registry {
         }
     }
 
-    fn get(&self, path: &str, timeout: Duration) -> Result<Answer, Fault> {
+    fn get(&self, path: &str, timeout: Duration) -> Result<HttpResponse, Fault> {
         self.send("GET", path, b"", timeout)
     }
 
@@ -137,7 +137,7 @@ impl Registry {
         path: &str,
         body: &[u8],
         timeout: Duration,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<HttpResponse, Fault> {
         let content_type = if body.is_empty() { "" } else { "application/x-www-form-urlencoded" };
         let mut server = self.endpoint.server.clone();
         let mut path = format!("{}{path}", self.endpoint.directory);
@@ -168,7 +168,7 @@ fn fault_of_client(error: ClientError) -> Fault {
 }
 
 /// The JSON of a success.
-fn read(answer: &Answer) -> Result<Value, Fault> {
+fn read(answer: &HttpResponse) -> Result<Value, Fault> {
     if answer.status > 500 {
         return Err(Fault::Unreachable(format!("status {}", answer.status)));
     }
@@ -195,7 +195,7 @@ fn read(answer: &Answer) -> Result<Value, Fault> {
 }
 
 /// The node that an answer is about.
-fn answered(answer: &Answer) -> Result<Entry, Fault> {
+fn answered(answer: &HttpResponse) -> Result<Entry, Fault> {
     let body = read(answer)?;
     let node = body.get("node").and_then(entry);
     node.ok_or_else(|| Fault::Garbage("the answer has no node".into()))
@@ -231,8 +231,8 @@ fn form_escaped(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Answer {
-        Answer { status, headers: Vec::new(), body: body.as_bytes().to_vec() }
+    fn answer(status: u16, body: &str) -> HttpResponse {
+        HttpResponse { status, headers: Vec::new(), body: body.as_bytes().to_vec() }
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod tools;
 
 use std::path::{Path, PathBuf};
 
-use quorra::client::{self, Answer, ClientError, Request};
+use quorra::client::{self, ClientError, HttpResponse, Request};
 use quorra::tls::ClientTls;
 use quorra::urls::{Scheme, Url};
 
@@ -71,13 +71,13 @@ pub(crate) fn flags(prefix: &str, pair: &Pair, ca: &Path, revoked: &Path) -> Vec
 }
 
 /// A request on a connection of its own.
-pub(crate) fn get(tls: &ClientTls, url: &Url, path: &str) -> Result<Answer, ClientError> {
+pub(crate) fn get(tls: &ClientTls, url: &Url, path: &str) -> Result<HttpResponse, ClientError> {
     let request = Request { method: "GET", path, content_type: "", body: b"" };
     client::exchange_by(Some(tls), url, &request, REQUEST_TIMEOUT)
 }
 
 /// Writes a key.
-pub(crate) fn put(tls: &ClientTls, url: &Url, key: &str) -> Result<Answer, ClientError> {
+pub(crate) fn put(tls: &ClientTls, url: &Url, key: &str) -> Result<HttpResponse, ClientError> {
     let request = Request {
         method: "PUT",
         path: &format!("/v2/keys/{key}"),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Answer, Client, ClientError, Limits, Request};
+use quorra::client::{Client, ClientError, HttpResponse, Limits, Request};
 use serde::Deserialize;
 
 use super::{BAD_CONNECTION, SERVER_ERROR, document, failed};
@@ -275,7 +275,11 @@ impl Cluster {
     }
 
     /// Asks one server after the other until one answers.
-    pub(super) fn call(&mut self, call: &Call, deadline: Instant) -> Result<Answer, CallError> {
+    pub(super) fn call(
+        &mut self,
+        call: &Call,
+        deadline: Instant,
+    ) -> Result<HttpResponse, CallError> {
         let mut errors = Vec::new();
         let (first, count) = (self.pinned, self.endpoints.len());
         for at in (first..first + count).map(|at| at % count) {
@@ -303,7 +307,7 @@ impl Cluster {
         endpoint: &Endpoint,
         call: &Call,
         deadline: Instant,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<HttpResponse, CallError> {
         let mut endpoint = endpoint.clone();
         let mut path = format!("{}{}", endpoint.base, call.path);
         for _ in 0..=REDIRECTS_MAX {
@@ -332,7 +336,7 @@ impl Cluster {
         path: &str,
         call: &Call,
         deadline: Instant,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<HttpResponse, CallError> {
         if self.debug {
             let url = format!("{}{path}", endpoint.url);
             let body = match call.body.as_slice() {

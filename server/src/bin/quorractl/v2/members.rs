@@ -94,7 +94,11 @@ fn add(name: &str, url: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 }
 
 /// Fails unless the answer has that status; of these others the server's reason counts.
-fn refused(answer: &quorra::client::Answer, good: u16, others: &[u16]) -> Result<(), CallError> {
+fn refused(
+    answer: &quorra::client::HttpResponse,
+    good: u16,
+    others: &[u16],
+) -> Result<(), CallError> {
     match answer.status {
         status if status == good => Ok(()),
         status if others.contains(&status) => expect_status(answer, &[good]),

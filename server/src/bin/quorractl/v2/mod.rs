@@ -13,7 +13,7 @@ mod watch;
 use std::io::Write;
 
 use clap::Command;
-use quorra::client::Answer;
+use quorra::client::HttpResponse;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -80,13 +80,13 @@ struct Refused {
 }
 
 /// An answer's document, or what its status says of a failure.
-fn document<T: DeserializeOwned>(answer: &Answer) -> Result<T, CallError> {
+fn document<T: DeserializeOwned>(answer: &HttpResponse) -> Result<T, CallError> {
     serde_json::from_slice(&answer.body)
         .map_err(|error| CallError::Server(format!("the answer is not understood: {error}")))
 }
 
 /// Fails unless the answer has one of these statuses; with the server's reason if it gives one.
-fn expect_status(answer: &Answer, expected: &[u16]) -> Result<(), CallError> {
+fn expect_status(answer: &HttpResponse, expected: &[u16]) -> Result<(), CallError> {
     if expected.contains(&answer.status) {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use quorra::client::Answer;
+use quorra::client::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::CallError;
@@ -58,7 +58,7 @@ const NOT_ETCD: &str = "client: response is invalid json. The endpoint is probab
 
 impl Response {
     /// Reads an answer. `None` if it has no body: a watch that the server ended.
-    pub(super) fn read(answer: &Answer) -> Result<Option<Self>, CallError> {
+    pub(super) fn read(answer: &HttpResponse) -> Result<Option<Self>, CallError> {
         if !matches!(answer.status, 200 | 201) {
             let refusal: Refusal = serde_json::from_slice(&answer.body).map_err(|_| NOT_ETCD)?;
             let Refusal { error_code, message, cause, index } = refusal;
@@ -129,9 +129,9 @@ fn print_nodes(nodes: &[Node], slashes: bool, out: &mut dyn Write) -> io::Result
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Answer {
+    fn answer(status: u16, body: &str) -> HttpResponse {
         let headers = vec![("x-etcd-index".to_string(), "9".to_string())];
-        Answer { status, headers, body: body.as_bytes().to_vec() }
+        HttpResponse { status, headers, body: body.as_bytes().to_vec() }
     }
 
     fn printed(body: &str, format: &str) -> String {
