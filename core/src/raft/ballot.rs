@@ -1,7 +1,7 @@
 //! Who gets this member's vote (Raft paper, 5.2 and 5.4.1; thesis, 4.2.3 and 9.6).
 
 use super::claims::Needs;
-use super::state::State;
+use super::state::Common;
 use super::{HardState, Index, Message, Output, Position, Term};
 use crate::identity::MemberId;
 
@@ -21,7 +21,7 @@ pub(super) struct Request {
 /// Learners answer too: the candidate may know of their promotion before they do
 /// (etcd-io/etcd#10998).
 pub(super) fn answer(
-    state: &mut State,
+    state: &mut Common,
     from: MemberId,
     request: Request,
     leader: Option<MemberId>,
@@ -47,12 +47,12 @@ pub(super) fn answer(
 }
 
 /// Refuses whatever came with an older term, in the present one.
-pub(super) fn refuse(state: &mut State, from: MemberId, pre: bool, out: &mut Output) {
+pub(super) fn refuse(state: &mut Common, from: MemberId, pre: bool, out: &mut Output) {
     let refusal = Message::Vote { term: state.term(), pre, granted: false };
     state.claim_term(from, refusal, out);
 }
 
-fn is_granted(state: &State, from: MemberId, request: Request, leader: Option<MemberId>) -> bool {
+fn is_granted(state: &Common, from: MemberId, request: Request, leader: Option<MemberId>) -> bool {
     let HardState { term, vote } = state.hard_state;
     let is_free = if request.pre {
         request.term > term

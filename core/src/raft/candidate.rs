@@ -9,7 +9,7 @@ use alloc::collections::BTreeMap;
 use super::claims::Needs;
 use super::next::{Campaign, Next};
 use super::quorum::{Tally, tally};
-use super::state::State;
+use super::state::Common;
 use super::{HardState, Message, Output, ReadReady};
 use crate::identity::MemberId;
 use crate::time::Instant;
@@ -25,7 +25,7 @@ pub(super) struct Candidate {
 impl Candidate {
     /// Asks everyone. The caller has set term and vote for a real election.
     pub(super) fn start(
-        state: &mut State,
+        state: &mut Common,
         now: Instant,
         campaign: Campaign,
         out: &mut Output,
@@ -66,7 +66,7 @@ impl Candidate {
         self.deadline
     }
 
-    pub(super) fn tick(&self, state: &State, now: Instant) -> Next {
+    pub(super) fn tick(&self, state: &Common, now: Instant) -> Next {
         match now < self.deadline {
             true => Next::Stay,
             false => Next::campaign(state),
@@ -75,7 +75,7 @@ impl Candidate {
 
     /// Only votes concern a candidate; those of another kind of election are stale, and so is the
     /// grant of a pre-vote for a term that has begun since.
-    pub(super) fn step(&mut self, state: &State, from: MemberId, message: &Message) -> Next {
+    pub(super) fn step(&mut self, state: &Common, from: MemberId, message: &Message) -> Next {
         match *message {
             Message::Vote { term, pre: true, granted: true } if term <= state.term() => Next::Stay,
             Message::Vote { pre, granted, .. } if pre == self.is_pre() => {
@@ -87,7 +87,7 @@ impl Candidate {
     }
 
     /// The disk has answered: perhaps this member's own vote counts now.
-    pub(super) fn on_durable(&mut self, state: &State) -> Next {
+    pub(super) fn on_durable(&mut self, state: &Common) -> Next {
         if !self.is_pre() && state.writes.holds(state.hard_state) {
             self.votes.insert(state.id(), true);
         }
@@ -95,13 +95,13 @@ impl Candidate {
     }
 
     /// No reads without a leader.
-    pub(super) fn flush(state: &mut State, out: &mut Output) {
+    pub(super) fn flush(state: &mut Common, out: &mut Output) {
         let lost = core::mem::take(&mut state.reads).into_iter();
         out.reads.extend(lost.map(|context| ReadReady { context, index: None }));
     }
 
     /// Panics if an invariant is broken.
-    pub(super) fn check(&self, state: &State) {
+    pub(super) fn check(&self, state: &Common) {
         let votes_for_itself = state.hard_state.vote == Some(state.id());
         assert!(self.is_pre() || votes_for_itself, "a candidate votes for itself");
         let own_counts = !self.is_pre() && self.votes.contains_key(&state.id());
@@ -109,7 +109,7 @@ impl Candidate {
     }
 
     /// How the election stands.
-    pub(super) fn outcome(&self, state: &State) -> Next {
+    pub(super) fn outcome(&self, state: &Common) -> Next {
         match tally(&state.configuration.voters, &self.votes) {
             Tally::Open => Next::Stay,
             Tally::Lost => Next::Follow,

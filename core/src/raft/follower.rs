@@ -5,7 +5,7 @@ use core::mem;
 
 use super::next::{Campaign, Next};
 use super::read_index::Forwarded;
-use super::state::State;
+use super::state::Common;
 use super::{
     Configuration, Entry, Index, Message, Notice, Output, Position, ReadReady, SnapshotChunk,
     SnapshotId, Term,
@@ -16,7 +16,7 @@ use crate::time::Instant;
 /// See the module.
 ///
 /// # Invariants
-/// - `told` is not above `State::verified`: acknowledgements name what is durable *and* the
+/// - `told` is not above `Common::verified`: acknowledgements name what is durable *and* the
 ///   leader's.
 #[derive(Debug)]
 pub(super) struct Follower {
@@ -57,12 +57,12 @@ impl Follower {
 
     /// Whether a leader was heard within the base timeout: then nobody gets a vote (thesis,
     /// 4.2.3), lest a member that only fails to hear the leader depose it.
-    pub(super) fn hears_leader(&self, state: &State, now: Instant) -> bool {
+    pub(super) fn hears_leader(&self, state: &Common, now: Instant) -> bool {
         self.leader.is_some() && now.since(self.heard_at) < state.options.election_timeout
     }
 
     /// A valid message of this term's leader came. False if another one leads this term.
-    pub(super) fn heed(&mut self, state: &mut State, now: Instant, from: MemberId) -> bool {
+    pub(super) fn heed(&mut self, state: &mut Common, now: Instant, from: MemberId) -> bool {
         if *self.leader.get_or_insert(from) != from {
             return false;
         }
@@ -76,7 +76,7 @@ impl Follower {
     }
 
     /// A vote was granted: its candidate gets its time.
-    pub(super) fn voted(&mut self, state: &mut State, now: Instant) {
+    pub(super) fn voted(&mut self, state: &mut Common, now: Instant) {
         self.deadline = state.election_deadline(now);
     }
 
@@ -85,7 +85,7 @@ impl Follower {
         self.deadline = Instant(0);
     }
 
-    pub(super) fn tick(&mut self, state: &State, now: Instant, out: &mut Output) -> Next {
+    pub(super) fn tick(&mut self, state: &Common, now: Instant, out: &mut Output) -> Next {
         self.forwarded.expire(now, out);
         if now < self.deadline { Next::Stay } else { Next::campaign(state) }
     }
@@ -93,7 +93,7 @@ impl Follower {
     /// What only a follower hears. `Err` tells what no correct peer says.
     pub(super) fn step(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         from: MemberId,
         message: Message,
         out: &mut Output,
@@ -124,7 +124,7 @@ impl Follower {
     /// Entries of the leader. `Err` tells what no correct leader does.
     fn on_append(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         prev: Position,
         leader_commit: Index,
         mut entries: Vec<Entry>,
@@ -169,7 +169,7 @@ impl Follower {
     }
 
     /// Tells where the logs may agree, skipping what cannot match.
-    fn reject(&self, state: &mut State, leader: MemberId, prev: Position, out: &mut Output) {
+    fn reject(&self, state: &mut Common, leader: MemberId, prev: Position, out: &mut Output) {
         let agreement = state.log.agreement(prev.index, prev.term, state.commit_index);
         let hint_index = agreement.min(prev.index.previous());
         let rejected = Message::Rejected {
@@ -183,7 +183,7 @@ impl Follower {
 
     /// Acknowledges what is verified and durable. While the disk works, `partly` decides whether
     /// a part is worth a message: when the disk has answered it is, else its answer is awaited.
-    fn answer(&mut self, state: &State, partly: bool, out: &mut Output) {
+    fn answer(&mut self, state: &Common, partly: bool, out: &mut Output) {
         let Some(leader) = self.leader.filter(|_| self.owes_answer && state.term_is_durable())
         else {
             return;
@@ -198,7 +198,7 @@ impl Follower {
     }
 
     /// The disk has answered.
-    pub(super) fn on_durable(&mut self, state: &mut State, out: &mut Output) {
+    pub(super) fn on_durable(&mut self, state: &mut Common, out: &mut Output) {
         self.answer(state, true, out);
         state.repaired();
         if let (Some(leader), Some((snapshot, total))) = (self.leader, self.receiving)
@@ -217,7 +217,7 @@ impl Follower {
     }
 
     fn on_heartbeat(
-        state: &mut State,
+        state: &mut Common,
         from: MemberId,
         commit_index: Index,
         round: u64,
@@ -231,7 +231,7 @@ impl Follower {
     /// A snapshot that brings nothing new is refused, and answered with what is there already.
     fn on_chunk(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         from: MemberId,
         chunk: SnapshotChunk,
         out: &mut Output,
@@ -247,7 +247,7 @@ impl Follower {
     }
 
     /// The leader orders this member to campaign.
-    fn on_timeout_now(state: &State) -> Next {
+    fn on_timeout_now(state: &Common) -> Next {
         if state.may_campaign() { Next::Campaign(Campaign::Transfer) } else { Next::Stay }
     }
 
@@ -261,7 +261,7 @@ impl Follower {
     /// See [`Raft::install`](super::Raft::install).
     pub(super) fn install(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         at: Position,
         configuration: Configuration,
     ) -> bool {
@@ -298,7 +298,7 @@ impl Follower {
     }
 
     /// Asks the leader about reads; they fail at once if there is none.
-    pub(super) fn flush(&mut self, state: &mut State, now: Instant, out: &mut Output) {
+    pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) {
         self.answer(state, false, out);
         if state.reads.is_empty() {
             return;
@@ -322,7 +322,7 @@ impl Follower {
     }
 
     /// Panics if an invariant is broken.
-    pub(super) fn check(&self, state: &State) {
+    pub(super) fn check(&self, state: &Common) {
         assert!(self.told <= state.verified, "only what is verified is acknowledged");
         assert!(state.verified <= state.log.last().index, "what is verified is in the log");
         assert!(state.verified >= state.commit_index, "what is committed is verified");

@@ -18,7 +18,7 @@ use super::progress::Progress;
 use super::quorum;
 use super::read_index::{Ask, Reads};
 use super::replication::{entries_read, heartbeat, inquire, replicate};
-use super::state::State;
+use super::state::Common;
 use super::{
     Entry, EntryKind, Index, Message, Output, Position, ReadContext, ReadReady, Refused, Term,
 };
@@ -56,7 +56,7 @@ pub(super) struct Leader {
 impl Leader {
     /// Takes office: the first entry is an empty one, which lets everything before it commit
     /// (Raft paper, 5.4.2).
-    pub(super) fn start(state: &mut State, now: Instant) -> Self {
+    pub(super) fn start(state: &mut Common, now: Instant) -> Self {
         assert!(state.writes.holds(state.hard_state), "its own vote is durable");
         assert!(state.hard_state.vote == Some(state.id()), "a leader voted for itself");
         let last = state.log.last().index;
@@ -86,21 +86,21 @@ impl Leader {
     }
 
     /// Whether a follower was heard within one election timeout.
-    pub(super) fn is_active(&self, state: &State, now: Instant, member: MemberId) -> bool {
+    pub(super) fn is_active(&self, state: &Common, now: Instant, member: MemberId) -> bool {
         self.progress
             .get(&member)
             .is_some_and(|progress| now.since(progress.heard_at) < state.options.election_timeout)
     }
 
     /// Whether a follower was not heard within one election timeout. Unknown ones are not missed.
-    pub(super) fn misses(&self, state: &State, now: Instant, member: MemberId) -> bool {
+    pub(super) fn misses(&self, state: &Common, now: Instant, member: MemberId) -> bool {
         self.progress.contains_key(&member) && !self.is_active(state, now, member)
     }
 
     /// What only a leader hears. `Err` tells what no correct peer says.
     pub(super) fn step(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         now: Instant,
         from: MemberId,
         message: Message,
@@ -137,7 +137,7 @@ impl Leader {
     /// Takes a proposal.
     pub(super) fn propose(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         kind: EntryKind,
         payload: Bytes,
     ) -> Result<Position, Refused> {
@@ -161,7 +161,7 @@ impl Leader {
         Ok(self.append(state, kind, payload))
     }
 
-    fn append(&mut self, state: &mut State, kind: EntryKind, payload: Bytes) -> Position {
+    fn append(&mut self, state: &mut Common, kind: EntryKind, payload: Bytes) -> Position {
         let (term, index) = (state.term(), state.log.last().index.next());
         assert!(index >= self.first_index, "a leader only appends");
         let entry = Entry::new(term, index, kind, payload);
@@ -170,7 +170,7 @@ impl Leader {
         Position { term, index }
     }
 
-    pub(super) fn tick(&mut self, state: &State, now: Instant, out: &mut Output) -> Next {
+    pub(super) fn tick(&mut self, state: &Common, now: Instant, out: &mut Output) -> Next {
         if self.handover.is_some_and(|handover| handover.deadline <= now) {
             self.handover = None;
         }
@@ -193,7 +193,7 @@ impl Leader {
         Next::Stay
     }
 
-    fn beat(&mut self, state: &State, out: &mut Output) {
+    fn beat(&mut self, state: &Common, out: &mut Output) {
         self.round += 1;
         for (&member, progress) in &mut self.progress {
             if progress.beat() {
@@ -204,7 +204,7 @@ impl Leader {
     }
 
     /// Whether a majority of voters was heard within one election timeout (thesis, 6.2).
-    fn hears_quorum(&self, state: &State, now: Instant) -> bool {
+    fn hears_quorum(&self, state: &Common, now: Instant) -> bool {
         let voters = state.configuration.voters.iter();
         let heard = voters.map(|voter| match self.progress.get(voter) {
             Some(progress) => progress.heard_at,
@@ -216,7 +216,7 @@ impl Leader {
 
     fn on_appended(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         from: MemberId,
         match_index: Index,
         out: &mut Output,
@@ -232,7 +232,7 @@ impl Leader {
         Ok(())
     }
 
-    fn on_rejected(&mut self, state: &State, from: MemberId, prev_index: Index, hint: Position) {
+    fn on_rejected(&mut self, state: &Common, from: MemberId, prev_index: Index, hint: Position) {
         if let Some(progress) = self.progress.get_mut(&from) {
             let agreement = state.log.agreement(hint.index, hint.term, Index(0));
             progress.rejected(prev_index, agreement);
@@ -241,7 +241,7 @@ impl Leader {
 
     fn on_heartbeat_answer(
         &mut self,
-        state: &State,
+        state: &Common,
         from: MemberId,
         round: u64,
         out: &mut Output,
@@ -263,14 +263,14 @@ impl Leader {
     }
 
     /// The newest round that a majority has answered; the leader itself follows in every round.
-    fn quorum_round(&self, state: &State) -> u64 {
+    fn quorum_round(&self, state: &Common) -> u64 {
         let voters = state.configuration.voters.iter();
         let rounds =
             voters.map(|voter| self.progress.get(voter).map_or(self.round, |voter| voter.round));
         quorum::reached(rounds).unwrap_or(self.round)
     }
 
-    fn confirm_reads(&mut self, state: &State, out: &mut Output) {
+    fn confirm_reads(&mut self, state: &Common, out: &mut Output) {
         let asked = if PLANTED_READ_WITHOUT_QUORUM { self.round } else { self.quorum_round(state) };
         for (Ask { from, contexts }, index) in self.reads.confirm(asked) {
             answer_reads(state, from, contexts, Some(index), out);
@@ -280,7 +280,7 @@ impl Leader {
     /// A follower asks for a read index.
     fn on_read_index(
         &mut self,
-        state: &State,
+        state: &Common,
         from: MemberId,
         contexts: Vec<ReadContext>,
         out: &mut Output,
@@ -293,7 +293,7 @@ impl Leader {
     /// See [`Raft::snapshot_sent`](super::Raft::snapshot_sent).
     pub(super) fn snapshot_sent(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         to: MemberId,
         installed: Option<Position>,
     ) {
@@ -312,7 +312,7 @@ impl Leader {
 
     pub(super) fn entries_read(
         &mut self,
-        state: &State,
+        state: &Common,
         to: MemberId,
         entries: Vec<Entry>,
         out: &mut Output,
@@ -334,7 +334,7 @@ impl Leader {
     /// older ones may be held by a majority and still be replaced (Raft paper, figure 8). Behind
     /// a change of the configuration another majority counts: commit waits there until the change
     /// is applied.
-    pub(super) fn advance_commit(&mut self, state: &mut State) {
+    pub(super) fn advance_commit(&mut self, state: &mut Common) {
         let voters = state.configuration.voters.iter();
         let held = voters.map(|voter| match self.progress.get(voter) {
             Some(progress) => progress.match_index,
@@ -359,7 +359,7 @@ impl Leader {
     }
 
     /// A configuration is in force: replicate to those in it, count with it.
-    pub(super) fn reconfigure(&mut self, state: &mut State) {
+    pub(super) fn reconfigure(&mut self, state: &mut Common) {
         let configuration = &state.configuration;
         self.progress.retain(|&member, _| configuration.contains(member));
         let last = state.log.last().index;
@@ -373,7 +373,7 @@ impl Leader {
     }
 
     /// The turn has ended.
-    pub(super) fn flush(&mut self, state: &mut State, now: Instant, out: &mut Output) -> Next {
+    pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         if !state.configuration.is_voter(state.id()) && self.leaving.is_none() {
             self.round += 1;
             let deadline = now + state.options.election_timeout;
@@ -390,13 +390,13 @@ impl Leader {
         Next::Stay
     }
 
-    fn broadcast(&mut self, state: &State, out: &mut Output) {
+    fn broadcast(&mut self, state: &Common, out: &mut Output) {
         for (&member, progress) in &mut self.progress {
             heartbeat(state, member, progress, self.round, out);
         }
     }
 
-    fn flush_reads(&mut self, state: &mut State, out: &mut Output) {
+    fn flush_reads(&mut self, state: &mut Common, out: &mut Output) {
         let contexts = mem::take(&mut state.reads);
         if !contexts.is_empty()
             && let Err(Ask { contexts, .. }) = self.reads.ask(Ask { from: None, contexts })
@@ -415,7 +415,7 @@ impl Leader {
 
     /// Leadership has ended: its reads fail. Followers hear of it when the term is still the same;
     /// else they notice by themselves.
-    pub(super) fn close(self, state: &State, term: Term, out: &mut Output) {
+    pub(super) fn close(self, state: &Common, term: Term, out: &mut Output) {
         for Ask { from, contexts } in self.reads.abandon() {
             match from {
                 Some(_) if term != state.term() => {}
@@ -425,7 +425,7 @@ impl Leader {
     }
 
     /// Panics if an invariant is broken.
-    pub(super) fn check(&self, state: &State) {
+    pub(super) fn check(&self, state: &Common) {
         assert!(state.hard_state.vote == Some(state.id()), "a leader voted for itself");
         assert!(self.first_index <= state.log.last().index, "it began with an entry");
         let mut members = state.configuration.others(state.id());
@@ -441,7 +441,7 @@ impl Leader {
 }
 
 fn answer_reads(
-    state: &State,
+    state: &Common,
     from: Option<MemberId>,
     contexts: Vec<ReadContext>,
     index: Option<Index>,

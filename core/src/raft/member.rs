@@ -11,7 +11,7 @@ use super::follower::Follower;
 use super::leader::Leader;
 use super::next::{Campaign, Next};
 use super::role::Role;
-use super::state::State;
+use super::state::Common;
 use super::{
     Configuration, Entry, EntryKind, Index, LogBatch, Message, Notice, Options, Output, Position,
     ReadContext, Refused, Restored, SnapshotId, Term, ballot,
@@ -29,7 +29,7 @@ use crate::time::Instant;
 /// - A leader's or candidate's vote is its own.
 #[derive(Debug)]
 pub struct Raft {
-    pub(super) state: State,
+    pub(super) state: Common,
     pub(super) role: Role,
 }
 
@@ -40,7 +40,7 @@ impl Raft {
     pub fn new(options: Options, restored: Restored, now: Instant, random: Random) -> Self {
         assert!(options.inflight_messages_max > 0, "a follower gets at least one message");
         assert!(options.inflight_bytes_max > 0, "of at least one byte");
-        let mut state = State::new(options, restored, now, random);
+        let mut state = Common::new(options, restored, now, random);
         let deadline = state.election_deadline(now);
         let mut follower = Follower::new(None, now, deadline);
         if state.configuration.is_sole_voter(state.id()) {
@@ -317,7 +317,7 @@ impl Raft {
         self.state.now = now;
         let next = self.role.flush(&mut self.state, now, out);
         self.transition(now, next, out);
-        let State { writes, hard_state, log, commit_index, .. } = &mut self.state;
+        let Common { writes, hard_state, log, commit_index, .. } = &mut self.state;
         writes.batch(now, *hard_state, log, *commit_index)
     }
 

@@ -28,7 +28,7 @@
 //!
 //! ```text
 //!   peers -- step -->  +-----------------------------+ -- messages, notices, reads -->
-//!   time --- tick -->  |  State                      |
+//!   time --- tick -->  |  Common                     |
 //!   clients  propose   |    log   writes   claims    | -- flush: LogBatch --> the log lane
 //!            read_index|  Role                       |                             |
 //!                      |    Follower Candidate Leader| <-- durable(ticket) --------+

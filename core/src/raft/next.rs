@@ -1,6 +1,6 @@
 //! What follows when a role has handled something: each says it, and only [`Raft`](super::Raft) does it.
 
-use super::state::State;
+use super::state::Common;
 
 /// What kind of election it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum Next {
 
 impl Next {
     /// The election timeout is over.
-    pub(super) fn campaign(state: &State) -> Self {
+    pub(super) fn campaign(state: &Common) -> Self {
         match state.options.pre_vote {
             _ if !state.may_campaign() => Self::Follow,
             true => Self::Campaign(Campaign::Pre),

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::log::entry_bytes;
 use super::progress::Progress;
-use super::state::State;
+use super::state::Common;
 use super::{Entry, Index, Message, Output, Position, Term};
 use crate::identity::MemberId;
 
@@ -18,7 +18,7 @@ enum Source {
     Snapshot,
 }
 
-fn source(state: &State, progress: &Progress) -> Source {
+fn source(state: &Common, progress: &Progress) -> Source {
     let next = progress.next_index;
     let previous = next.previous();
     let is_read = progress.read_up_to.is_some_and(|read| read.index == previous);
@@ -33,7 +33,7 @@ fn source(state: &State, progress: &Progress) -> Source {
 
 /// Sends as many appends as the follower's window takes.
 pub(super) fn replicate(
-    state: &State,
+    state: &Common,
     to: MemberId,
     progress: &mut Progress,
     round: u64,
@@ -66,7 +66,7 @@ pub(super) fn replicate(
 
 /// Tells a follower that the leader lives, and what is committed of that which it holds.
 pub(super) fn heartbeat(
-    state: &State,
+    state: &Common,
     to: MemberId,
     progress: &mut Progress,
     round: u64,
@@ -80,7 +80,7 @@ pub(super) fn heartbeat(
 /// Entries came from the disk. Only committed ones are taken: nothing else on disk is sure to
 /// be in the log still.
 pub(super) fn entries_read(
-    state: &State,
+    state: &Common,
     to: MemberId,
     progress: &mut Progress,
     entries: Vec<Entry>,
@@ -122,7 +122,7 @@ fn position(entry: &Entry) -> Position {
 }
 
 /// Asks a follower that has not acknowledged anything for a while where it is.
-pub(super) fn inquire(state: &State, to: MemberId, progress: &mut Progress, out: &mut Output) {
+pub(super) fn inquire(state: &Common, to: MemberId, progress: &mut Progress, out: &mut Output) {
     let prev_index = progress.next_index.previous();
     match state.log.term(prev_index) {
         None => progress.lost(),
@@ -137,7 +137,7 @@ pub(super) fn inquire(state: &State, to: MemberId, progress: &mut Progress, out:
 }
 
 fn append(
-    state: &State,
+    state: &Common,
     to: MemberId,
     progress: &mut Progress,
     (prev_term, entries, bytes): (Term, Vec<Entry>, usize),

@@ -7,7 +7,7 @@ use super::candidate::Candidate;
 use super::follower::Follower;
 use super::leader::Leader;
 use super::next::Next;
-use super::state::State;
+use super::state::Common;
 use super::{Index, Message, Output, RoleName, Term};
 use crate::identity::MemberId;
 use crate::time::Instant;
@@ -40,7 +40,7 @@ impl Role {
     }
 
     /// Whether a leader lives as far as this member can tell, so that nobody gets its vote.
-    pub(super) fn hears_leader(&self, state: &State, now: Instant) -> bool {
+    pub(super) fn hears_leader(&self, state: &Common, now: Instant) -> bool {
         match self {
             _ if !state.options.check_quorum => false,
             Self::Follower(follower) => follower.hears_leader(state, now),
@@ -51,7 +51,7 @@ impl Role {
 
     /// Whether a member that claims to be far ahead may be. Whoever is, cannot follow: a leader
     /// believes it of those whom it misses, the others only while they hear no leader.
-    pub(super) fn believes(&self, state: &State, now: Instant, from: MemberId) -> bool {
+    pub(super) fn believes(&self, state: &Common, now: Instant, from: MemberId) -> bool {
         match self {
             Self::Leader(leader) => leader.misses(state, now, from),
             Self::Follower(_) | Self::Candidate(_) => !self.hears_leader(state, now),
@@ -78,7 +78,7 @@ impl Role {
     /// A message of the present term; `Err` tells what no correct peer sends.
     pub(super) fn step(
         &mut self,
-        state: &mut State,
+        state: &mut Common,
         now: Instant,
         from: MemberId,
         message: Message,
@@ -91,7 +91,7 @@ impl Role {
         }
     }
 
-    pub(super) fn tick(&mut self, state: &State, now: Instant, out: &mut Output) -> Next {
+    pub(super) fn tick(&mut self, state: &Common, now: Instant, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => follower.tick(state, now, out),
             Self::Candidate(candidate) => candidate.tick(state, now),
@@ -100,7 +100,7 @@ impl Role {
     }
 
     /// The turn has ended.
-    pub(super) fn flush(&mut self, state: &mut State, now: Instant, out: &mut Output) -> Next {
+    pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => {
                 follower.flush(state, now, out);
@@ -115,7 +115,7 @@ impl Role {
     }
 
     /// The disk has answered.
-    pub(super) fn on_durable(&mut self, state: &mut State, out: &mut Output) -> Next {
+    pub(super) fn on_durable(&mut self, state: &mut Common, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => {
                 follower.on_durable(state, out);
@@ -130,7 +130,7 @@ impl Role {
     }
 
     /// A configuration is in force.
-    pub(super) fn on_configuration(&mut self, state: &mut State) {
+    pub(super) fn on_configuration(&mut self, state: &mut Common) {
         match self {
             Self::Leader(leader) => leader.reconfigure(state),
             Self::Follower(follower) if state.configuration.is_sole_voter(state.id()) => {
@@ -141,7 +141,7 @@ impl Role {
     }
 
     /// Another role, or the same in another term, has taken over; `term` was this one's.
-    pub(super) fn close(self, state: &State, term: Term, out: &mut Output) {
+    pub(super) fn close(self, state: &Common, term: Term, out: &mut Output) {
         match self {
             Self::Follower(follower) => follower.close(out),
             Self::Candidate(_) => {}
@@ -150,7 +150,7 @@ impl Role {
     }
 
     /// How far a member's log matches, if this one leads.
-    pub(super) fn match_index(&self, state: &State, member: MemberId) -> Option<Index> {
+    pub(super) fn match_index(&self, state: &Common, member: MemberId) -> Option<Index> {
         match self {
             Self::Leader(_) if member == state.id() => Some(state.writes.durable_index()),
             Self::Leader(leader) => leader.match_index(member),
@@ -159,7 +159,7 @@ impl Role {
     }
 
     /// Panics if an invariant is broken.
-    pub(super) fn check(&self, state: &State) {
+    pub(super) fn check(&self, state: &Common) {
         match self {
             Self::Follower(follower) => follower.check(state),
             Self::Candidate(candidate) => candidate.check(state),

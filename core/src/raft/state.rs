@@ -24,7 +24,7 @@ const PLANTED_FORGOTTEN_ENTRIES: bool = cfg!(feature = "planted-forgotten-entrie
 /// - `applied_index <= commit_index <=` the log's last index. Neither goes back, nor does the term.
 /// - What leaves in a message is durable where the message promises it.
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct Common {
     pub(super) options: Options,
     pub(super) random: Random,
     pub(super) hard_state: HardState,
@@ -55,7 +55,7 @@ pub(super) struct State {
     pub(super) reads: Vec<ReadContext>,
 }
 
-impl State {
+impl Common {
     pub(super) fn new(options: Options, restored: Restored, now: Instant, random: Random) -> Self {
         let Restored { hard_state, base, tail, last, newest, commit_index, .. } = restored;
         let Restored { configuration, applied_index, .. } = restored;

@@ -11,7 +11,7 @@ use super::hash;
 
 /// Why a job does not begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum DowngradeError {
     /// The cluster has not decided on a version yet.
     NoVersion,
     /// The target is not the minor release before the cluster's.
@@ -46,19 +46,23 @@ impl Downgrade {
     ///
     /// # Errors
     /// Why not.
-    pub fn check(&self, version: Option<&str>, target: &str) -> Result<(), Refusal> {
+    pub fn check(&self, version: Option<&str>, target: &str) -> Result<(), DowngradeError> {
         // The target may be the cluster's own version by now.
         if self.target() == Some(target) {
-            return Err(Refusal::UnderWay);
+            return Err(DowngradeError::UnderWay);
         }
-        let before = version.map(before).ok_or(Refusal::NoVersion)?;
+        let before = version.map(before).ok_or(DowngradeError::NoVersion)?;
         if before.as_deref() != Some(target) {
-            return Err(Refusal::NotBefore);
+            return Err(DowngradeError::NotBefore);
         }
-        if self.target.is_some() { Err(Refusal::UnderWay) } else { Ok(()) }
+        if self.target.is_some() { Err(DowngradeError::UnderWay) } else { Ok(()) }
     }
 
-    pub(super) fn change(&mut self, version: Option<&str>, change: Change) -> Result<(), Refusal> {
+    pub(super) fn change(
+        &mut self,
+        version: Option<&str>,
+        change: Change,
+    ) -> Result<(), DowngradeError> {
         self.target = match change {
             Change::Begin(target) => {
                 self.check(version, &target)?;
@@ -92,11 +96,11 @@ mod tests {
         let mut job = Downgrade::default();
         let own = Some("3.7.0");
         for target in ["3.7.0", "3.5.0", "2.6.0", "3.8.0"] {
-            assert_eq!(job.check(own, target), Err(Refusal::NotBefore), "{target}");
+            assert_eq!(job.check(own, target), Err(DowngradeError::NotBefore), "{target}");
         }
-        assert_eq!(job.check(None, "3.6.0"), Err(Refusal::NoVersion));
+        assert_eq!(job.check(None, "3.6.0"), Err(DowngradeError::NoVersion));
         assert_eq!(job.change(own, Change::Begin("3.6.0".into())), Ok(()));
-        assert_eq!(job.change(own, Change::Begin("3.6.0".into())), Err(Refusal::UnderWay));
+        assert_eq!(job.change(own, Change::Begin("3.6.0".into())), Err(DowngradeError::UnderWay));
         assert_eq!(job.target(), Some("3.6.0"), "a refusal changes nothing");
         assert_eq!(job.change(own, Change::Cancel), Ok(()));
         assert_eq!((job.target(), job.hash()), (None, 0));

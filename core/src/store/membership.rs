@@ -43,7 +43,7 @@ pub enum Change {
 
 /// Why a change is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum MembershipError {
     /// The id is, or was, in use.
     IdExists,
     /// Another member has one of the peer URLs.
@@ -82,8 +82,8 @@ impl Membership {
     /// Carries out a change, or refuses it and changes nothing.
     ///
     /// # Errors
-    /// See [`Refusal`].
-    pub fn change(&mut self, change: Change) -> Result<(), Refusal> {
+    /// See [`MembershipError`].
+    pub fn change(&mut self, change: Change) -> Result<(), MembershipError> {
         match change {
             Change::Add(member) => self.add(member),
             Change::Remove(id) => self.remove(id),
@@ -92,57 +92,57 @@ impl Membership {
         }
     }
 
-    fn add(&mut self, member: Member) -> Result<(), Refusal> {
+    fn add(&mut self, member: Member) -> Result<(), MembershipError> {
         if self.members.contains_key(&member.id) || self.removed.contains(&member.id) {
-            return Err(Refusal::IdExists);
+            return Err(MembershipError::IdExists);
         }
         if self.has_peer_url(None, &member.peer_urls) {
-            return Err(Refusal::PeerUrlExists);
+            return Err(MembershipError::PeerUrlExists);
         }
         let learners = self.members.values().filter(|member| member.is_learner).count();
         if member.is_learner && learners >= LEARNERS_MAX {
-            return Err(Refusal::TooManyLearners);
+            return Err(MembershipError::TooManyLearners);
         }
         self.members.insert(member.id, member);
         Ok(())
     }
 
-    fn remove(&mut self, id: MemberId) -> Result<(), Refusal> {
+    fn remove(&mut self, id: MemberId) -> Result<(), MembershipError> {
         self.known(id)?;
         let voters = self.members.values().filter(|member| !member.is_learner).count();
         if voters == 1 && !self.members[&id].is_learner {
-            return Err(Refusal::NotEnoughStarted);
+            return Err(MembershipError::NotEnoughStarted);
         }
         self.members.remove(&id);
         self.removed.insert(id);
         Ok(())
     }
 
-    fn update(&mut self, id: MemberId, mut peer_urls: Vec<String>) -> Result<(), Refusal> {
+    fn update(&mut self, id: MemberId, mut peer_urls: Vec<String>) -> Result<(), MembershipError> {
         self.known(id)?;
         if self.has_peer_url(Some(id), &peer_urls) {
-            return Err(Refusal::PeerUrlExists);
+            return Err(MembershipError::PeerUrlExists);
         }
         peer_urls.sort();
-        self.members.get_mut(&id).ok_or(Refusal::NotFound)?.peer_urls = peer_urls;
+        self.members.get_mut(&id).ok_or(MembershipError::NotFound)?.peer_urls = peer_urls;
         Ok(())
     }
 
-    fn promote(&mut self, id: MemberId) -> Result<(), Refusal> {
+    fn promote(&mut self, id: MemberId) -> Result<(), MembershipError> {
         self.known(id)?;
-        let member = self.members.get_mut(&id).ok_or(Refusal::NotFound)?;
+        let member = self.members.get_mut(&id).ok_or(MembershipError::NotFound)?;
         if !member.is_learner {
-            return Err(Refusal::NotLearner);
+            return Err(MembershipError::NotLearner);
         }
         member.is_learner = false;
         Ok(())
     }
 
-    fn known(&self, id: MemberId) -> Result<(), Refusal> {
+    fn known(&self, id: MemberId) -> Result<(), MembershipError> {
         match self.members.contains_key(&id) {
             true => Ok(()),
-            false if self.removed.contains(&id) => Err(Refusal::Removed),
-            false => Err(Refusal::NotFound),
+            false if self.removed.contains(&id) => Err(MembershipError::Removed),
+            false => Err(MembershipError::NotFound),
         }
     }
 
@@ -204,12 +204,15 @@ mod tests {
     #[test]
     fn a_refused_change_changes_nothing() {
         let rows = [
-            (Change::Add(member(1, "http://c:1", false)), Refusal::IdExists),
-            (Change::Add(member(3, "http://b:1", false)), Refusal::PeerUrlExists),
-            (Change::Remove(MemberId(9)), Refusal::NotFound),
-            (Change::Update(MemberId(1), vec!["http://b:1".to_string()]), Refusal::PeerUrlExists),
-            (Change::Update(MemberId(9), Vec::new()), Refusal::NotFound),
-            (Change::Promote(MemberId(1)), Refusal::NotLearner),
+            (Change::Add(member(1, "http://c:1", false)), MembershipError::IdExists),
+            (Change::Add(member(3, "http://b:1", false)), MembershipError::PeerUrlExists),
+            (Change::Remove(MemberId(9)), MembershipError::NotFound),
+            (
+                Change::Update(MemberId(1), vec!["http://b:1".to_string()]),
+                MembershipError::PeerUrlExists,
+            ),
+            (Change::Update(MemberId(9), Vec::new()), MembershipError::NotFound),
+            (Change::Promote(MemberId(1)), MembershipError::NotLearner),
         ];
         for (change, refusal) in rows {
             let mut membership = two();
@@ -222,10 +225,13 @@ mod tests {
     fn a_removed_id_never_comes_back_and_the_last_voter_stays() {
         let mut membership = two();
         assert_eq!(membership.change(Change::Remove(MemberId(2))), Ok(()));
-        assert_eq!(membership.change(Change::Remove(MemberId(2))), Err(Refusal::Removed));
+        assert_eq!(membership.change(Change::Remove(MemberId(2))), Err(MembershipError::Removed));
         let again = Change::Add(member(2, "http://b:2", false));
-        assert_eq!(membership.change(again), Err(Refusal::IdExists));
-        assert_eq!(membership.change(Change::Remove(MemberId(1))), Err(Refusal::NotEnoughStarted));
+        assert_eq!(membership.change(again), Err(MembershipError::IdExists));
+        assert_eq!(
+            membership.change(Change::Remove(MemberId(1))),
+            Err(MembershipError::NotEnoughStarted)
+        );
         membership.check();
     }
 
@@ -234,7 +240,7 @@ mod tests {
         let mut membership = two();
         assert_eq!(membership.change(Change::Add(member(3, "http://c:1", true))), Ok(()));
         let second = Change::Add(member(4, "http://d:1", true));
-        assert_eq!(membership.change(second), Err(Refusal::TooManyLearners));
+        assert_eq!(membership.change(second), Err(MembershipError::TooManyLearners));
         assert_eq!(membership.configuration().learners.len(), 1);
         assert_eq!(membership.change(Change::Promote(MemberId(3))), Ok(()));
         assert_eq!(membership.configuration().voters.len(), 3);

@@ -3,7 +3,7 @@
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, Index};
 use quorra_core::replica::{Failure, Input, Message, Request, Response, StopReason};
-use quorra_core::store::membership::{Change, Member, Refusal};
+use quorra_core::store::membership::{Change, Member, MembershipError};
 use quorra_core::store::v3::auth::Change as Rule;
 use quorra_core::time::Duration;
 
@@ -18,7 +18,7 @@ fn change(cluster: &mut Cluster, through: MemberId, change: Change) -> Result<us
     })
 }
 
-fn refused(refusal: Refusal) -> Result<usize, Failure> {
+fn refused(refusal: MembershipError) -> Result<usize, Failure> {
     Err(Failure::Membership(refusal))
 }
 
@@ -40,7 +40,7 @@ fn strict_checks_keep_a_connected_quorum() {
     let others: Vec<MemberId> = cluster.nodes.keys().copied().filter(|id| *id != leader).collect();
     for is_learner in [false, true] {
         let early = change(&mut cluster, leader, newcomer(is_learner));
-        assert_eq!(early, refused(Refusal::Unhealthy), "connections must prove themselves");
+        assert_eq!(early, refused(MembershipError::Unhealthy), "connections must prove themselves");
     }
     pass(&mut cluster, Duration::from_secs(6));
     let now = cluster.now.monotonic;
@@ -51,16 +51,16 @@ fn strict_checks_keep_a_connected_quorum() {
     cluster.kill(others[0]);
     assert!(!full(&cluster));
     let fourth = change(&mut cluster, leader, newcomer(true));
-    assert_eq!(fourth, refused(Refusal::Unhealthy), "four would need three");
+    assert_eq!(fourth, refused(MembershipError::Unhealthy), "four would need three");
     let live = change(&mut cluster, leader, Change::Remove(others[1]));
-    assert_eq!(live, refused(Refusal::Unhealthy), "it would cost the quorum");
+    assert_eq!(live, refused(MembershipError::Unhealthy), "it would cost the quorum");
     assert_eq!(change(&mut cluster, leader, Change::Remove(others[0])), Ok(2), "it is down");
     let gone = change(&mut cluster, leader, Change::Remove(others[0]));
-    assert_eq!(gone, refused(Refusal::Removed));
+    assert_eq!(gone, refused(MembershipError::Removed));
     let unknown = change(&mut cluster, leader, Change::Promote(MemberId(7)));
-    assert_eq!(unknown, refused(Refusal::NotFound));
+    assert_eq!(unknown, refused(MembershipError::NotFound));
     let through_a_follower = change(&mut cluster, others[1], Change::Promote(leader));
-    assert_eq!(through_a_follower, refused(Refusal::NotLearner), "the leader decides");
+    assert_eq!(through_a_follower, refused(MembershipError::NotLearner), "the leader decides");
 }
 
 /// A leader with other flags once refused what the member that was asked had allowed.
@@ -75,7 +75,7 @@ fn the_member_that_is_asked_decides_how_strict_to_be() {
     pass(&mut cluster, Duration::from_secs(6));
     cluster.kill(others[1]);
     assert_eq!(cluster.leader(), Some(leader));
-    assert_eq!(change(&mut cluster, leader, newcomer(true)), refused(Refusal::Unhealthy));
+    assert_eq!(change(&mut cluster, leader, newcomer(true)), refused(MembershipError::Unhealthy));
     assert_eq!(change(&mut cluster, others[0], newcomer(true)), Ok(4));
 }
 
@@ -90,7 +90,7 @@ fn removals_that_are_safe_alone_are_not_so_together() {
     let first = cluster.ask(leader, Request::ChangeMembership(Change::Remove(others[1])));
     let second = change(&mut cluster, leader, Change::Remove(others[2]));
     assert!(cluster.replies[&first][0].outcome.is_ok());
-    assert_eq!(second, refused(Refusal::Unhealthy));
+    assert_eq!(second, refused(MembershipError::Unhealthy));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_learner_is_promoted_when_it_has_nearly_the_whole_log() {
     for through in [leader, follower] {
         holds(&mut cluster, 8);
         let early = change(&mut cluster, through, Change::Promote(MemberId(9)));
-        assert_eq!(early, refused(Refusal::LearnerNotReady));
+        assert_eq!(early, refused(MembershipError::LearnerNotReady));
     }
     holds(&mut cluster, 10);
     assert_eq!(change(&mut cluster, follower, Change::Promote(MemberId(9))), Ok(4));

@@ -42,13 +42,13 @@ fn action() -> impl Strategy<Value = Action> {
 
 /// What a log says.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct State {
+struct Logged {
     hard_state: HardState,
     last: Position,
     entries: BTreeMap<Index, Entry>,
 }
 
-impl State {
+impl Logged {
     fn apply(&mut self, batch: &LogBatch) {
         self.hard_state = batch.hard_state.unwrap_or(self.hard_state);
         if let Some(base) = batch.reset {
@@ -71,7 +71,7 @@ impl State {
 struct World {
     writer: Writer,
     /// The states that recovery may find; the first one is durable, the last is the present.
-    states: Vec<State>,
+    states: Vec<Logged>,
     commit: Index,
     checkpoint: Position,
 }
@@ -79,11 +79,11 @@ struct World {
 impl World {
     fn new() -> Self {
         let writer = Writer::new();
-        let (states, commit) = (vec![State::default()], Index(0));
+        let (states, commit) = (vec![Logged::default()], Index(0));
         Self { writer, states, commit, checkpoint: Position::default() }
     }
 
-    fn present(&self) -> &State {
+    fn present(&self) -> &Logged {
         self.states.last().expect("there is always a state")
     }
 
@@ -168,18 +168,18 @@ impl World {
         let behind = self.checkpoint.index.0 + 1;
         assert!(committed.iter().zip(behind..).all(|(entry, index)| entry.index.0 == index));
         assert_eq!(behind + committed.len() as u64, recovered.commit_index.0 + 1);
-        let expected = |state: &State| -> Vec<Entry> {
+        let expected = |state: &Logged| -> Vec<Entry> {
             let joined = state.last.index >= self.checkpoint.index;
             let behind = state.entries.range(self.checkpoint.index.next()..);
             behind.filter(|_| joined).map(|(_, entry)| entry.clone()).collect()
         };
-        let installed = |state: &State| match state.last.index < self.checkpoint.index {
+        let installed = |state: &Logged| match state.last.index < self.checkpoint.index {
             false => state.clone(),
             true => {
                 let at_least = HardState { term: self.checkpoint.term, vote: None };
                 let raised = state.hard_state.term < at_least.term;
                 let hard_state = if raised { at_least } else { state.hard_state };
-                State { hard_state, last: self.checkpoint, entries: BTreeMap::new() }
+                Logged { hard_state, last: self.checkpoint, entries: BTreeMap::new() }
             }
         };
         let state = self

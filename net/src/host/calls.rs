@@ -404,7 +404,7 @@ impl Host {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         match &reply.outcome {
             Ok(Response::Authenticated(right)) => connection.remember_login(*right),
-            Ok(Response::V3Auth(auth::Answer::Token(_))) => connection.remember_login(true),
+            Ok(Response::V3Auth(auth::Information::Token(_))) => connection.remember_login(true),
             Ok(Response::V3(Err(v3::Error::Auth(auth::Refusal::WrongPassword)))) => {
                 connection.remember_login(false);
             }

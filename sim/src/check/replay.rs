@@ -14,7 +14,7 @@ use quorra_core::replica::{Job, JobResult, Request, Response};
 use quorra_core::store::alarm::{self, Alarm, Kind};
 use quorra_core::store::command::{Body, Command};
 use quorra_core::store::membership::Member;
-use quorra_core::store::v2::auth::{Access, Answer, Change, Claim, Refusal};
+use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed, Claim};
 use quorra_core::store::v3::Error;
 use quorra_core::store::v3::auth::Caller;
 use quorra_core::store::{v2, v3};
@@ -44,7 +44,7 @@ enum Made {
     /// A write of the v3 store that made no revision: a compaction, or one that was refused.
     Unnumbered(v3::Write, v3::Finished),
     V2(Option<Claim>, v2::Write, Box<v2::Event>),
-    Auth(Option<Claim>, Change, Result<Answer, Refusal>),
+    Auth(Option<Claim>, Change, Result<Changed, ChangeError>),
 }
 
 impl State {
@@ -179,7 +179,7 @@ impl State {
 }
 
 /// A change of users and roles with its outcome.
-type Administered = (Option<Claim>, Change, Result<Answer, Refusal>);
+type Administered = (Option<Claim>, Change, Result<Changed, ChangeError>);
 
 /// What the v2 store answered.
 type V2Answer<'a> = Result<&'a v2::Event, &'a v2::Error>;
@@ -416,7 +416,7 @@ fn is_denied(operation: &Operation) -> bool {
     let Outcome::Answered(_, response) = &operation.outcome else { return false };
     match &**response {
         Response::V2(Err(error)) => error.kind == v2::ErrorKind::Unauthorized,
-        Response::V2Auth(Err(refusal)) => *refusal == Refusal::NotPermitted,
+        Response::V2Auth(Err(refusal)) => *refusal == ChangeError::NotPermitted,
         _ => false,
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorra_core::store::v2::auth::{
-    Access, Answer, Caller, Change, Claim, PasswordHash, Permissions, Refusal,
+    Access, Caller, Change, ChangeError, Changed, Claim, PasswordHash, Permissions,
 };
 
 type List = Option<Vec<String>>;
-type Outcome = Result<Answer, Refusal>;
+type Outcome = Result<Changed, ChangeError>;
 
 /// Users and roles, and whether they count.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +86,7 @@ impl Model {
     pub fn apply(&mut self, claim: Option<&Claim>, change: &Change) -> (u64, Outcome) {
         let caller = claim.map_or(&Caller::Guest, |claim| &claim.caller);
         if self.enabled && !self.roles_of(caller).iter().any(|role| role == "root") {
-            return (0, Err(Refusal::NotPermitted));
+            return (0, Err(ChangeError::NotPermitted));
         }
         let was_prepared = self.prepared;
         let mut records = 0;
@@ -110,25 +110,25 @@ impl Model {
                 self.update(name, hash.as_ref(), grant, revoke, records)
             }
             Change::DeleteUser(name) if self.enabled && name == "root" => {
-                Err(Refusal::RootUserNeeded)
+                Err(ChangeError::RootUserNeeded)
             }
             Change::DeleteUser(name) => {
                 self.prepared = true;
-                self.users.remove(name).ok_or(Refusal::NoSuchUser)?;
+                self.users.remove(name).ok_or(ChangeError::NoSuchUser)?;
                 *records += 1;
-                Ok(Answer::Done)
+                Ok(Changed::Done)
             }
             Change::CreateRole(name, _)
             | Change::UpdateRole { name, .. }
             | Change::DeleteRole(name)
                 if name == "root" =>
             {
-                Err(Refusal::RootRole)
+                Err(ChangeError::RootRole)
             }
             Change::CreateRole(name, permissions) => {
                 self.prepared = true;
                 if self.roles.contains_key(name) {
-                    return Err(Refusal::RoleExists);
+                    return Err(ChangeError::RoleExists);
                 }
                 self.put_role(name, permissions.clone(), records)
             }
@@ -137,15 +137,15 @@ impl Model {
             }
             Change::DeleteRole(name) => {
                 self.prepared = true;
-                self.roles.remove(name).ok_or(Refusal::NoSuchRole)?;
+                self.roles.remove(name).ok_or(ChangeError::NoSuchRole)?;
                 *records += 1;
-                Ok(Answer::Done)
+                Ok(Changed::Done)
             }
             Change::Enable => self.enable(records),
-            Change::Disable if !self.enabled => Err(Refusal::AlreadyDisabled),
+            Change::Disable if !self.enabled => Err(ChangeError::AlreadyDisabled),
             Change::Disable => {
                 (self.enabled, *records) = (false, 1);
-                Ok(Answer::Done)
+                Ok(Changed::Done)
             }
         }
     }
@@ -158,15 +158,15 @@ impl Model {
         created: bool,
         records: &mut u64,
     ) -> Outcome {
-        let hash = hash.ok_or(Refusal::EmptyPassword)?;
+        let hash = hash.ok_or(ChangeError::EmptyPassword)?;
         self.prepared = true;
         if self.users.contains_key(name) {
-            return Err(Refusal::UserExists);
+            return Err(ChangeError::UserExists);
         }
         let roles = self.with_root(name, roles);
         self.users.insert(name.to_owned(), (hash.clone(), roles.clone()));
         *records += 1;
-        Ok(Answer::User { roles, created })
+        Ok(Changed::User { roles, created })
     }
 
     /// The user `root` always has its role.
@@ -186,29 +186,29 @@ impl Model {
         revoke: &[String],
         records: &mut u64,
     ) -> Outcome {
-        let (old_hash, roles) = self.users.get(name).cloned().ok_or(Refusal::NoSuchUser)?;
+        let (old_hash, roles) = self.users.get(name).cloned().ok_or(ChangeError::NoSuchUser)?;
         let roles = self.with_root(name, roles);
         if let Some(role) = duplicate(&roles, grant) {
-            return Err(Refusal::DuplicateRole(role.clone()));
+            return Err(ChangeError::DuplicateRole(role.clone()));
         }
         let granted = Some(sorted(&roles, grant, &[]));
         let mut left: BTreeSet<&String> = granted.iter().flatten().collect();
         if let Some(role) = revoke.iter().find(|role| !left.remove(role)) {
-            return Err(Refusal::UngrantedRole(role.clone()));
+            return Err(ChangeError::UngrantedRole(role.clone()));
         }
         let (new_hash, new) = (hash.unwrap_or(&old_hash), Some(sorted(&granted, &[], revoke)));
         if *new_hash == old_hash && new == roles {
-            return Err(Refusal::UserUnchanged);
+            return Err(ChangeError::UserUnchanged);
         }
         self.users.insert(name.to_owned(), (new_hash.clone(), new.clone()));
         *records += 1;
-        Ok(Answer::User { roles: new, created: false })
+        Ok(Changed::User { roles: new, created: false })
     }
 
     fn put_role(&mut self, name: &str, permissions: Permissions, records: &mut u64) -> Outcome {
         self.roles.insert(name.to_owned(), permissions.clone());
         *records += 1;
-        Ok(Answer::Role(permissions))
+        Ok(Changed::Role(permissions))
     }
 
     fn update_role(
@@ -218,7 +218,7 @@ impl Model {
         revoke: Option<&Permissions>,
         records: &mut u64,
     ) -> Outcome {
-        let old = self.roles.get(name).cloned().ok_or(Refusal::NoSuchRole)?;
+        let old = self.roles.get(name).cloned().ok_or(ChangeError::NoSuchRole)?;
         let list = |list: &List| list.clone().unwrap_or_default();
         let mut new = old.clone();
         if let Some(grant) = grant {
@@ -227,7 +227,7 @@ impl Model {
                 (Access::Write, &old.write, list(&grant.write)),
             ] {
                 if let Some(pattern) = duplicate(old, &add) {
-                    return Err(Refusal::DuplicatePermission(access, pattern.clone()));
+                    return Err(ChangeError::DuplicatePermission(access, pattern.clone()));
                 }
             }
             new.read = Some(sorted(&old.read, &list(&grant.read), &[]));
@@ -238,24 +238,24 @@ impl Model {
             new.write = Some(sorted(&new.write, &[], &list(&revoke.write)));
         }
         if new == old {
-            return Err(Refusal::RoleUnchanged);
+            return Err(ChangeError::RoleUnchanged);
         }
         self.put_role(name, new, records)
     }
 
     fn enable(&mut self, records: &mut u64) -> Outcome {
         if self.enabled {
-            return Err(Refusal::AlreadyEnabled);
+            return Err(ChangeError::AlreadyEnabled);
         }
         if !self.users.contains_key("root") {
-            return Err(Refusal::NoRootUser);
+            return Err(ChangeError::NoRootUser);
         }
         if !self.roles.contains_key("guest") {
             self.put_role("guest", Permissions::everything(), records)?;
         }
         self.enabled = true;
         *records += 1;
-        Ok(Answer::Done)
+        Ok(Changed::Done)
     }
 }
 
@@ -273,16 +273,16 @@ mod tests {
         let hash = || Some(PasswordHash("x".to_owned()));
         let mut model = Model::default();
         let put = |name: &str| Change::PutUser { name: name.into(), hash: hash(), has_list: false };
-        assert_eq!(model.apply(None, &Change::Enable), (0, Err(Refusal::NoRootUser)));
+        assert_eq!(model.apply(None, &Change::Enable), (0, Err(ChangeError::NoRootUser)));
         assert_eq!(model.apply(None, &put("root")).0, 5);
         assert_eq!(model.apply(None, &put("ann")).0, 1);
         assert!(model.permits(Some(&user("ann")), b"/k", Access::Write));
-        assert_eq!(model.apply(None, &Change::Enable), (2, Ok(Answer::Done)));
+        assert_eq!(model.apply(None, &Change::Enable), (2, Ok(Changed::Done)));
         assert!(!model.permits(Some(&user("ann")), b"/k", Access::Write));
         assert!(model.permits(Some(&user("root")), b"/k", Access::Write));
         assert!(model.permits(None, b"/k", Access::Write), "the guest's first role has all");
         let disable = model.apply(Some(&user("ann")), &Change::Disable);
-        assert_eq!(disable, (0, Err(Refusal::NotPermitted)));
-        assert_eq!(model.apply(Some(&user("root")), &Change::Disable), (1, Ok(Answer::Done)));
+        assert_eq!(disable, (0, Err(ChangeError::NotPermitted)));
+        assert_eq!(model.apply(Some(&user("root")), &Change::Disable), (1, Ok(Changed::Done)));
     }
 }

@@ -7,7 +7,7 @@
 use super::Leader;
 use crate::identity::MemberId;
 use crate::raft::next::Next;
-use crate::raft::state::State;
+use crate::raft::state::Common;
 use crate::raft::{Message, Output, Refused};
 use crate::time::Instant;
 
@@ -38,7 +38,7 @@ impl Leader {
     /// See [`Raft::transfer`](crate::raft::Raft::transfer).
     pub(in crate::raft) fn transfer(
         &mut self,
-        state: &State,
+        state: &Common,
         now: Instant,
         target: Option<MemberId>,
         out: &mut Output,
@@ -60,14 +60,14 @@ impl Leader {
     }
 
     /// The voter that was heard of late and holds most.
-    fn best(&self, state: &State, now: Instant) -> Option<MemberId> {
+    fn best(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let voters = self.progress.iter().filter(|&(&member, _)| {
             state.configuration.is_voter(member) && self.is_active(state, now, member)
         });
         voters.max_by_key(|(_, progress)| progress.match_index).map(|(&member, _)| member)
     }
 
-    pub(super) fn order_target_to_campaign(&mut self, state: &State, out: &mut Output) {
+    pub(super) fn order_target_to_campaign(&mut self, state: &Common, out: &mut Output) {
         let last = state.log.last().index;
         if let Some(handover) = &mut self.handover
             && !handover.is_ordered
@@ -78,13 +78,13 @@ impl Leader {
         }
     }
 
-    pub(super) fn order_best_to_campaign(&self, state: &State, now: Instant, out: &mut Output) {
+    pub(super) fn order_best_to_campaign(&self, state: &Common, now: Instant, out: &mut Output) {
         if let Some(best) = self.best(state, now) {
             state.order(best, Message::TimeoutNow { term: state.term() }, out);
         }
     }
 
-    pub(super) fn leave(&self, state: &State, out: &mut Output) -> Next {
+    pub(super) fn leave(&self, state: &Common, out: &mut Output) -> Next {
         let voters = self.progress.iter().filter(|(to, _)| state.configuration.is_voter(**to));
         if let Some((&best, _)) = voters.max_by_key(|(_, progress)| progress.match_index) {
             state.order(best, Message::TimeoutNow { term: state.term() }, out);

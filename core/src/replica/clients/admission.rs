@@ -7,7 +7,7 @@ use crate::replica::life::peers::Peers;
 use crate::replica::{Failure, Options, Request};
 use crate::store::State;
 use crate::store::command::Body;
-use crate::store::membership::{Change, Member, Membership, Refusal};
+use crate::store::membership::{Change, Member, Membership, MembershipError};
 use crate::store::{v2, v3};
 use crate::time::{Duration, Instant};
 
@@ -249,7 +249,7 @@ pub(crate) fn refuse_proposal(
     membership: &Membership,
     again: Option<Reach<'_>>,
     change: &Change,
-) -> Option<Refusal> {
+) -> Option<MembershipError> {
     match (change, again) {
         (Change::Promote(id), _) => refuse_promotion(raft, options, membership, *id),
         (_, Some(reach)) if options.strict_reconfig_check => {
@@ -266,19 +266,19 @@ fn refuse_promotion(
     options: &Options,
     membership: &Membership,
     id: MemberId,
-) -> Option<Refusal> {
-    let Some(member) = membership.members.get(&id) else { return Some(Refusal::NotFound) };
+) -> Option<MembershipError> {
+    let Some(member) = membership.members.get(&id) else { return Some(MembershipError::NotFound) };
     if !member.is_learner {
-        return Some(Refusal::NotLearner);
+        return Some(MembershipError::NotLearner);
     }
     let matched = raft.match_index(id).map_or(0, |index| index.0);
     if matched * 10 < raft.last().index.0 * 9 {
-        return Some(Refusal::LearnerNotReady);
+        return Some(MembershipError::LearnerNotReady);
     }
     // The learner has the log, so it has started.
     let started = started_voters(membership, None) + 1;
     let enough = started >= majority(voters(membership).count() + 1);
-    (options.strict_reconfig_check && !enough).then_some(Refusal::NotEnoughStarted)
+    (options.strict_reconfig_check && !enough).then_some(MembershipError::NotEnoughStarted)
 }
 
 fn voters(membership: &Membership) -> impl Iterator<Item = &Member> {
@@ -295,7 +295,11 @@ fn majority(voters: usize) -> usize {
 
 /// `--strict-reconfig-check`: enough started voters for a quorum of the new set, and enough of
 /// them connected.
-fn refuse_strictly(reach: Reach<'_>, membership: &Membership, change: &Change) -> Option<Refusal> {
+fn refuse_strictly(
+    reach: Reach<'_>,
+    membership: &Membership,
+    change: &Change,
+) -> Option<MembershipError> {
     match change {
         Change::Add(member) => refuse_addition(reach, membership, member.is_learner),
         Change::Remove(id) => {
@@ -306,30 +310,38 @@ fn refuse_strictly(reach: Reach<'_>, membership: &Membership, change: &Change) -
     }
 }
 
-fn refuse_addition(reach: Reach<'_>, membership: &Membership, learner: bool) -> Option<Refusal> {
+fn refuse_addition(
+    reach: Reach<'_>,
+    membership: &Membership,
+    learner: bool,
+) -> Option<MembershipError> {
     let (started, size) = (started_voters(membership, None), voters(membership).count());
     // A single member may always get a second one: that is how a cluster begins again from it.
     let is_single = started == 1 && size == 1;
     if !learner && !is_single && started < majority(size + 1) {
-        return Some(Refusal::NotEnoughStarted);
+        return Some(MembershipError::NotEnoughStarted);
     }
     // Enough for a quorum with the new one, also if that is a learner (etcd).
     let up = voters(membership).filter(|member| reach.is_up(member.id)).count();
-    (size > 1 && up < majority(size + 1)).then_some(Refusal::Unhealthy)
+    (size > 1 && up < majority(size + 1)).then_some(MembershipError::Unhealthy)
 }
 
 /// Who is down already may go: no quorum counts on it.
-fn refuse_removal(reach: Reach<'_>, membership: &Membership, id: MemberId) -> Option<Refusal> {
+fn refuse_removal(
+    reach: Reach<'_>,
+    membership: &Membership,
+    id: MemberId,
+) -> Option<MembershipError> {
     let size_after = voters(membership).count() - 1;
     if started_voters(membership, Some(id)) < majority(size_after) {
-        return Some(Refusal::NotEnoughStarted);
+        return Some(MembershipError::NotEnoughStarted);
     }
     if id != reach.member && !reach.peers.is_connected(id) {
         return None;
     }
     let others = voters(membership).filter(|member| member.id != id);
     let up = others.filter(|member| reach.is_up(member.id)).count();
-    (up < majority(size_after)).then_some(Refusal::Unhealthy)
+    (up < majority(size_after)).then_some(MembershipError::Unhealthy)
 }
 
 /// Whether every voter has been connected for long enough.

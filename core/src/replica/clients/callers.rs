@@ -15,7 +15,7 @@ use crate::replica::{
 };
 use crate::store::command::Body;
 use crate::store::v2;
-use crate::store::v2::auth::{Access, Change, Claim, ROOT, Refusal, User};
+use crate::store::v2::auth::{Access, Change, ChangeError, Claim, ROOT, User};
 
 impl Replica {
     /// Whether what is known here of users and roles can be relied on: it is right as far as anybody
@@ -70,7 +70,7 @@ impl Replica {
         let auth = self.machine.state().v2().auth();
         let permitted = auth.permits_administration(&claim.caller) || !self.has_caught_up();
         if !permitted {
-            self.reply(id, Ok(Response::V2Auth(Err(Refusal::NotPermitted))), effects);
+            self.reply(id, Ok(Response::V2Auth(Err(ChangeError::NotPermitted))), effects);
         }
         permitted
     }

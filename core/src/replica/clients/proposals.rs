@@ -14,7 +14,7 @@ use crate::raft::{EntryKind, Raft, Refused, RoleName};
 use crate::replica::life::peers::Peers;
 use crate::replica::{Effect, Effects, Failure, Message, Options, RequestId};
 use crate::store::command::{self, Body, Command};
-use crate::store::membership::{Membership, Refusal};
+use crate::store::membership::{Membership, MembershipError};
 use crate::time::{Duration, Instant, Now, WallTime};
 
 /// What a request may take beside two election timeouts (etcd).
@@ -44,7 +44,7 @@ pub(crate) struct Way<'a> {
 impl Way<'_> {
     /// What only the leader can say of a change: once it knows all members, for a follower may have
     /// applied what added one before its leader has.
-    fn refuse_change(&self, payload: &Bytes) -> Option<Refusal> {
+    fn refuse_change(&self, payload: &Bytes) -> Option<MembershipError> {
         if self.raft.role() != RoleName::Leader || self.raft.is_changing() {
             return None;
         }
@@ -254,7 +254,7 @@ fn failure_of(refused: Refused) -> Failure {
     match refused {
         Refused::Overloaded => Failure::TooManyRequests,
         Refused::NotLeader | Refused::Transferring => Failure::LeaderChanged,
-        Refused::ChangePending => Failure::Membership(Refusal::Unhealthy),
+        Refused::ChangePending => Failure::Membership(MembershipError::Unhealthy),
         Refused::BadTransferee => unreachable!("a proposal has no transferee"),
     }
 }

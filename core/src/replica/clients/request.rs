@@ -256,9 +256,9 @@ pub enum Response {
     V2WatchCut,
     /// To a change of v2 users and roles; a refusal for want of permission to any request of an
     /// administrator.
-    V2Auth(Result<v2::auth::Answer, v2::auth::Refusal>),
+    V2Auth(Result<v2::auth::Changed, v2::auth::ChangeError>),
     /// To what is asked of v3's users and roles, unless it was refused, and to a login.
-    V3Auth(v3::auth::Answer),
+    V3Auth(v3::auth::Information),
     /// The v3 watch of this number is not opened, or ended: whoever watches may not read there (any
     /// more).
     V3WatchDenied {
@@ -274,7 +274,7 @@ pub enum Response {
     /// To [`Request::Alarms`] all of them, to [`Request::ChangeAlarm`] the one that was changed.
     Alarms(Vec<Alarm>),
     /// To [`Request::CheckDowngrade`] and [`Request::ChangeDowngrade`].
-    Downgrade(Result<(), downgrade::Refusal>),
+    Downgrade(Result<(), downgrade::DowngradeError>),
     /// To [`Request::LeaseTime`], none if there is no such lease; and to a grant.
     Lease(Option<LeaseTime>),
     /// To [`Request::Leases`]: a leader tells them in the order in which they end.
@@ -340,7 +340,7 @@ pub enum Failure {
     /// The target of a transfer did not lead in time.
     SlowTransfer,
     /// A change of membership is refused.
-    Membership(crate::store::membership::Refusal),
+    Membership(crate::store::membership::MembershipError),
     /// A learner serves only serializable reads.
     Learner,
     /// Members were found to hold different things, and nobody has said that it is over.

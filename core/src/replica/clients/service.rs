@@ -19,7 +19,7 @@ use crate::replica::{
 use crate::store::alarm::{self, Alarm};
 use crate::store::command::Body;
 use crate::store::v3;
-use crate::store::v3::auth::{Answer, Caller, Refusal};
+use crate::store::v3::auth::{Caller, Information, Refusal};
 use crate::time::WallTime;
 
 impl Replica {
@@ -322,7 +322,7 @@ impl Replica {
             }
             (Some(request), JobResult::Token(token)) => {
                 let signed = token.ok_or(v3::Error::Auth(Refusal::NoSigningKey));
-                let told = signed.map(|token| Response::V3Auth(Answer::Token(token)));
+                let told = signed.map(|token| Response::V3Auth(Information::Token(token)));
                 let told = told.unwrap_or_else(|error| Response::V3(Err(error)));
                 self.reply(request, Ok(told), effects);
             }

@@ -11,7 +11,7 @@ use crate::codec::DecodeError;
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, Index};
 use crate::store::command::{self, Body, Command};
-use crate::store::membership::{Change, Member, Refusal};
+use crate::store::membership::{Change, Member, MembershipError};
 use crate::store::{alarm, v2, v3};
 
 impl State {
@@ -64,7 +64,7 @@ impl State {
         let configuration = is_configuration.then(|| self.membership.configuration());
         let lease = lease.filter(|_| !matches!(outcome, Outcome::V3(Err(_)) | Outcome::Alarmed(_)));
         let session = match (&outcome, login) {
-            (Outcome::V3Auth(v3::auth::Answer::Token(token)), Some((user, mark))) => {
+            (Outcome::V3Auth(v3::auth::Information::Token(token)), Some((user, mark))) => {
                 Some(Session::Begun { token: token.clone(), user, mark })
             }
             (Outcome::V3Auth(_), _) if ends_sessions => Some(Session::AllEnded),
@@ -120,11 +120,11 @@ impl State {
             Body::V2(write) => Outcome::V2(self.v2.apply(&write, self.stamp)),
             Body::V2Auth(change) => Outcome::V2Auth(self.v2.change_auth(&change)),
             Body::V3Auth(change) => match Rc::make_mut(&mut self.auth).apply(&change) {
-                Ok(()) => Outcome::V3Auth(v3::auth::Answer::Done),
+                Ok(()) => Outcome::V3Auth(v3::auth::Information::Done),
                 Err(refusal) => refused(refusal),
             },
             Body::V3Login { user, mark, letters } => match self.auth.log_in(&user, mark) {
-                Ok(()) => Outcome::V3Auth(v3::auth::Answer::Token(token(&letters, at))),
+                Ok(()) => Outcome::V3Auth(v3::auth::Information::Token(token(&letters, at))),
                 Err(refusal) => refused(refusal),
             },
             Body::V2Sync => {
@@ -176,7 +176,7 @@ impl State {
 
     /// etcd writes members to hidden nodes of its v2 store. Each such write takes an index: one,
     /// but two for a removal, which also leaves a node that remembers it.
-    fn change_members(&mut self, change: Change) -> Result<Vec<Member>, Refusal> {
+    fn change_members(&mut self, change: Change) -> Result<Vec<Member>, MembershipError> {
         let actions: &[_] = match &change {
             Change::Add(_) => &[v2::Action::Create],
             Change::Update(..) | Change::Promote(_) => &[v2::Action::Update],

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::{Outcome, State, refused};
 use crate::store::command::{Body, Command};
-use crate::store::v2::auth::{Access, Caller as V2Caller, Claim, Refusal as V2Refusal};
+use crate::store::v2::auth::{Access, Caller as V2Caller, ChangeError, Claim};
 use crate::store::v3::auth::{Access as V3Access, Caller, Refusal};
 use crate::store::v3::{self, Op, Put, Write};
 
@@ -103,7 +103,7 @@ impl State {
 }
 
 fn not_permitted() -> Outcome {
-    Outcome::V2Auth(Err(V2Refusal::NotPermitted))
+    Outcome::V2Auth(Err(ChangeError::NotPermitted))
 }
 
 /// Whether a write attaches a key to a lease.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::raft::Configuration;
 use crate::store::alarm::{self, Alarm};
 use crate::store::command::Identity;
-use crate::store::membership::{Member, Refusal};
+use crate::store::membership::{Member, MembershipError};
 use crate::store::{downgrade, v2, v3};
 
 /// Names a command or read that is worked off in slices. Never reused.
@@ -25,17 +25,17 @@ pub enum Outcome {
     /// Of a large v2 read: the listing that tells it.
     V2Listing(Box<v2::Listing>),
     /// Of a change of v2 users and roles.
-    V2Auth(Result<v2::auth::Answer, v2::auth::Refusal>),
+    V2Auth(Result<v2::auth::Changed, v2::auth::ChangeError>),
     /// Of a v3 write.
     V3(Result<v3::Answer, v3::Error>),
     /// Of a change of v3 users and roles, or a login, that was not refused.
-    V3Auth(v3::auth::Answer),
+    V3Auth(v3::auth::Information),
     /// Of a v3 write that an alarm forbids.
     Alarmed(alarm::Kind),
     /// Of a change of the alarms: which one was changed.
     Alarms(Vec<Alarm>),
     /// Of a change of the way back to the release before.
-    Downgrade(Result<(), downgrade::Refusal>),
+    Downgrade(Result<(), downgrade::DowngradeError>),
     /// A lease was granted.
     LeaseGranted {
         /// Its name.
@@ -44,7 +44,7 @@ pub enum Outcome {
         ttl: u64,
     },
     /// Of a change of the membership: the members after it.
-    Members(Result<Vec<Member>, Refusal>),
+    Members(Result<Vec<Member>, MembershipError>),
     /// Of what has nothing to say.
     Done,
     /// It took effect, but its answer is still being worked out; see [`super::State::work`].

@@ -7,7 +7,7 @@ use crate::identity::Incarnation;
 use crate::raft::{Entry, EntryKind, Index, Term};
 use crate::store::alarm::{self, Alarm};
 use crate::store::command::{self, Body, Command, Identity};
-use crate::store::membership::{Change, Member, Refusal};
+use crate::store::membership::{Change, Member, MembershipError};
 use crate::store::v2::auth::Caller;
 
 /// Applies commands as entries one after another, stamped with the time given.
@@ -93,7 +93,7 @@ fn what_changes_nothing_takes_no_v2_index() {
     let mut log = Log::new(1);
     log.apply(Body::Membership(Change::Add(member(1))));
     let refused = log.apply(Body::Membership(Change::Add(member(1))));
-    assert_eq!(refused, Outcome::Members(Err(Refusal::IdExists)));
+    assert_eq!(refused, Outcome::Members(Err(MembershipError::IdExists)));
     log.apply(publish(2));
     assert_eq!(log.state.v2().index(), 1);
     log.apply(Body::Membership(Change::Add(member(2))));
@@ -106,7 +106,7 @@ fn what_changes_nothing_takes_no_v2_index() {
 /// What is asked now may be judged by rules that came after it.
 #[test]
 fn a_write_is_judged_where_it_stands_in_the_log() {
-    use v2::auth::{Change as Rule, PasswordHash, Permissions, Refusal as Denial};
+    use v2::auth::{Change as Rule, ChangeError, PasswordHash, Permissions};
     let mut log = Log::new(1);
     let claim = |name: &'static str| {
         let caller = Caller::User(Bytes::from(name));
@@ -126,7 +126,7 @@ fn a_write_is_judged_where_it_stands_in_the_log() {
         assert!(matches!(log.apply(body), Outcome::V2Auth(Ok(_))));
     }
     assert!(matches!(log.apply(set("/a", None)), Outcome::V2(Ok(_))), "guests may, so far");
-    let denied = Outcome::V2Auth(Err(Denial::NotPermitted));
+    let denied = Outcome::V2Auth(Err(ChangeError::NotPermitted));
     assert_eq!(log.apply(revoke.clone()), denied, "it was asked before the rules counted");
     assert_eq!(log.apply_for(Some(&ann), 1, revoke.clone()), denied);
     assert!(matches!(log.apply_for(Some(&root), 1, revoke), Outcome::V2Auth(Ok(_))));
@@ -161,7 +161,7 @@ fn log_with_users() -> Log {
         give("u", "r"),
     ];
     for change in changes {
-        assert_eq!(log.apply(Body::V3Auth(change)), Outcome::V3Auth(v3::auth::Answer::Done));
+        assert_eq!(log.apply(Body::V3Auth(change)), Outcome::V3Auth(v3::auth::Information::Done));
     }
     log.apply(Body::LeaseGrant { lease: v3::LeaseId(7), ttl: 60 });
     assert!(matches!(log.apply(v3_put("z", Some(7), false)), Outcome::V3(Ok(_))));
@@ -235,9 +235,9 @@ fn a_v3_write_is_judged_where_it_stands_in_the_log() {
 /// What both APIs can change has one guard at a time.
 #[test]
 fn nobody_gets_round_the_users_of_one_api_by_the_other() {
-    use v2::auth::{Change as Rule, Refusal as Denial};
+    use v2::auth::{Change as Rule, ChangeError};
     let v2_root = Claim { caller: Caller::User("root".into()), slash: false, recursive: false };
-    let denied = Outcome::V2Auth(Err(Denial::NotPermitted));
+    let denied = Outcome::V2Auth(Err(ChangeError::NotPermitted));
     let add = || Body::Membership(Change::Add(member(1)));
     let enable_v2 = |log: &mut Log| {
         let hash = Some(v2::auth::PasswordHash("h".into()));
@@ -250,7 +250,10 @@ fn nobody_gets_round_the_users_of_one_api_by_the_other() {
     enable_v2(&mut log);
     let role = || Body::V3Auth(v3::auth::Change::AddRole("r".into()));
     assert_eq!(log.apply(role()), denied, "who is nobody in v2 makes no users in v3");
-    assert_eq!(log.apply_for(Some(&v2_root), 1, role()), Outcome::V3Auth(v3::auth::Answer::Done));
+    assert_eq!(
+        log.apply_for(Some(&v2_root), 1, role()),
+        Outcome::V3Auth(v3::auth::Information::Done)
+    );
     let mut log = Log::new(1);
     enable_v2(&mut log);
     assert_eq!(log.apply(add()), denied, "he was not asked for a name, and has to have one by now");

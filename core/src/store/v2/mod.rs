@@ -239,7 +239,10 @@ impl Store {
     ///
     /// # Errors
     /// What etcd refuses; it may have taken indices all the same.
-    pub fn change_auth(&mut self, change: &auth::Change) -> Result<auth::Answer, auth::Refusal> {
+    pub fn change_auth(
+        &mut self,
+        change: &auth::Change,
+    ) -> Result<auth::Changed, auth::ChangeError> {
         let (touches, outcome) = self.auth.apply(change);
         (0..touches).for_each(|_| {
             self.touch();

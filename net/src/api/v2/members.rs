@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Failure, Reply, Request as Question, Response as Content};
-use quorra_core::store::membership::{Change, Member, Refusal};
+use quorra_core::store::membership::{Change, Member, MembershipError};
 
 use super::auth::not_permitted;
 use super::json;
@@ -127,14 +127,14 @@ impl ChangeExchange {
         }
     }
 
-    fn refused(&self, refusal: Refusal) -> Response {
+    fn refused(&self, refusal: MembershipError) -> Response {
         match (refusal, &self.0) {
-            (Refusal::IdExists, _) => message(409, "membership: ID exists"),
-            (Refusal::PeerUrlExists, _) => message(409, "membership: peerURL exists"),
-            (Refusal::NotFound, Change::Remove(id) | Change::Update(id, _)) => {
+            (MembershipError::IdExists, _) => message(409, "membership: ID exists"),
+            (MembershipError::PeerUrlExists, _) => message(409, "membership: peerURL exists"),
+            (MembershipError::NotFound, Change::Remove(id) | Change::Update(id, _)) => {
                 message(404, &format!("No such member: {id}"))
             }
-            (Refusal::Removed, Change::Remove(id)) => {
+            (MembershipError::Removed, Change::Remove(id)) => {
                 message(410, &format!("Member permanently removed: {id}"))
             }
             _ => internal_error(),

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use quorra_core::replica::{Password, Request as Question};
 use quorra_core::store::v2::auth::PasswordHash;
-use quorra_core::store::v3::auth::{self, Access, Answer, Change, Query, Refusal};
+use quorra_core::store::v3::auth::{self, Access, Change, Information, Query, Refusal};
 
 use super::errors::{self, Nonsense};
 use super::format::{Format, framed, message, of_member};
@@ -164,32 +164,32 @@ fn grant(request: proto::GrantPermissionRequest) -> Result<Change, Status> {
 }
 
 /// The answer to a call.
-pub(super) fn answer(format: Format, verb: Verb, answer: Answer, view: View<'_>) -> Response {
+pub(super) fn answer(format: Format, verb: Verb, answer: Information, view: View<'_>) -> Response {
     let header = of_member(view);
     let permissions = match &answer {
-        Answer::Role(permissions) => told(permissions.as_deref()),
+        Information::Role(permissions) => told(permissions.as_deref()),
         _ => Vec::new(),
     };
     if format == Format::Json {
         let field = if verb == Verb::UserList { "users" } else { "roles" };
         let answer = match &answer {
-            Answer::Done => AuthAnswer::Done,
-            Answer::Token(token) => AuthAnswer::Token(token),
-            Answer::Status { enabled, revision } => AuthAnswer::Status(*enabled, *revision),
-            Answer::Names(names) => AuthAnswer::Names(field, names),
-            Answer::Role(_) => AuthAnswer::Role(&permissions),
+            Information::Done => AuthAnswer::Done,
+            Information::Token(token) => AuthAnswer::Token(token),
+            Information::Status { enabled, revision } => AuthAnswer::Status(*enabled, *revision),
+            Information::Names(names) => AuthAnswer::Names(field, names),
+            Information::Role(_) => AuthAnswer::Role(&permissions),
         };
         return format.succeeded(Body::Full(json::auth(&header, answer)));
     }
     let header = message(&header);
     match answer {
-        Answer::Done => framed(&NamesResponse { header, names: Vec::new() }),
-        Answer::Token(token) => framed(&proto::AuthenticateResponse { header, token }),
-        Answer::Status { enabled, revision: auth_revision } => {
+        Information::Done => framed(&NamesResponse { header, names: Vec::new() }),
+        Information::Token(token) => framed(&proto::AuthenticateResponse { header, token }),
+        Information::Status { enabled, revision: auth_revision } => {
             framed(&proto::AuthStatusResponse { header, enabled, auth_revision })
         }
-        Answer::Names(names) => framed(&NamesResponse { header, names }),
-        Answer::Role(_) => framed(&proto::RoleGetResponse { header, perm: permissions }),
+        Information::Names(names) => framed(&NamesResponse { header, names }),
+        Information::Role(_) => framed(&proto::RoleGetResponse { header, perm: permissions }),
     }
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{self, Failure};
-use quorra_core::store::membership::{self, Change, Refusal};
+use quorra_core::store::membership::{self, Change, MembershipError};
 
 use super::begin::Begin;
 use super::errors::{self, Nonsense};
@@ -49,7 +49,7 @@ pub(super) fn update(format: Format, body: &Bytes, view: View<'_>) -> Result<Cha
     let id = MemberId(request.id);
     let urls = checked(&request.peer_urls);
     if urls.is_err() && !view.replica.membership().members.contains_key(&id) {
-        return Err(errors::of_replica(Failure::Membership(Refusal::NotFound)));
+        return Err(errors::of_replica(Failure::Membership(MembershipError::NotFound)));
     }
     Ok(Change::Update(id, urls?))
 }

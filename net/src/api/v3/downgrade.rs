@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorra_core::replica::Request as Question;
-use quorra_core::store::downgrade::{Change, Refusal};
+use quorra_core::store::downgrade::{Change, DowngradeError};
 
 use super::format::{Format, framed, message, of_member};
 use crate::api::View;
@@ -30,7 +30,7 @@ pub(super) fn question(format: Format, body: &Bytes) -> Result<Question, Status>
 /// The answer: the cluster's version, without its patch level.
 pub(super) fn answer(
     format: Format,
-    outcome: Result<(), Refusal>,
+    outcome: Result<(), DowngradeError>,
     view: View<'_>,
 ) -> Result<Response, Status> {
     outcome.map_err(refused)?;
@@ -46,15 +46,15 @@ pub(super) fn answer(
     })
 }
 
-fn refused(refusal: Refusal) -> Status {
+fn refused(refusal: DowngradeError) -> Status {
     let (code, text) = match refusal {
-        Refusal::NoVersion => {
+        DowngradeError::NoVersion => {
             (Code::FailedPrecondition, "etcdserver: cluster version not found during downgrade")
         }
-        Refusal::NotBefore => {
+        DowngradeError::NotBefore => {
             (Code::InvalidArgument, "etcdserver: invalid downgrade target version")
         }
-        Refusal::UnderWay => {
+        DowngradeError::UnderWay => {
             (Code::FailedPrecondition, "etcdserver: cluster has a downgrade job in progress")
         }
     };

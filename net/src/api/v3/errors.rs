@@ -1,7 +1,7 @@
 //! Every error of the v3 API: its code and its text, in one place (reference, section 12).
 
 use quorra_core::replica::Failure;
-use quorra_core::store::membership::Refusal;
+use quorra_core::store::membership::MembershipError;
 use quorra_core::store::v3::{Error, auth};
 
 use crate::grpc::{Code, Status, TOO_MANY_REQUESTS};
@@ -191,27 +191,31 @@ pub(super) fn of_replica(failure: Failure) -> Status {
     Status::new(code, text)
 }
 
-fn of_membership(refusal: Refusal) -> (Code, &'static str) {
+fn of_membership(refusal: MembershipError) -> (Code, &'static str) {
     match refusal {
-        Refusal::IdExists => (Code::FailedPrecondition, "etcdserver: member ID already exist"),
-        Refusal::PeerUrlExists => {
+        MembershipError::IdExists => {
+            (Code::FailedPrecondition, "etcdserver: member ID already exist")
+        }
+        MembershipError::PeerUrlExists => {
             (Code::FailedPrecondition, "etcdserver: Peer URLs already exists")
         }
-        Refusal::NotFound | Refusal::Removed => (Code::NotFound, "etcdserver: member not found"),
-        Refusal::NotLearner => {
+        MembershipError::NotFound | MembershipError::Removed => {
+            (Code::NotFound, "etcdserver: member not found")
+        }
+        MembershipError::NotLearner => {
             (Code::FailedPrecondition, "etcdserver: can only promote a learner member")
         }
-        Refusal::LearnerNotReady => (
+        MembershipError::LearnerNotReady => (
             Code::FailedPrecondition,
             "etcdserver: can only promote a learner member which is in sync with leader",
         ),
-        Refusal::TooManyLearners => {
+        MembershipError::TooManyLearners => {
             (Code::FailedPrecondition, "etcdserver: too many learner members in cluster")
         }
         // etcd loses the code of this one.
-        Refusal::NotEnoughStarted => {
+        MembershipError::NotEnoughStarted => {
             (Code::Unknown, "etcdserver: re-configuration failed due to not enough started members")
         }
-        Refusal::Unhealthy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
+        MembershipError::Unhealthy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
     }
 }

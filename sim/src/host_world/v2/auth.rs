@@ -1,7 +1,7 @@
 //! The words of `/v2/auth` from a client's side: changes as JSON, and what came of them.
 
 use quorra_core::replica::{Failure, Password, Response};
-use quorra_core::store::v2::auth::{Access, Answer, Change, Permissions, Refusal};
+use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed, Permissions};
 use serde_json::{Value, json};
 
 use super::parse;
@@ -86,9 +86,9 @@ pub(super) fn outcome(status: u16, body: &[u8]) -> Result<Outcome, Violation> {
     }
 }
 
-fn answer(status: u16, body: &[u8]) -> Result<Answer, Violation> {
+fn answer(status: u16, body: &[u8]) -> Result<Changed, Violation> {
     if body.is_empty() {
-        return Ok(Answer::Done);
+        return Ok(Changed::Done);
     }
     let value = parse(body)?;
     let list = |value: &Value| {
@@ -96,16 +96,16 @@ fn answer(status: u16, body: &[u8]) -> Result<Answer, Violation> {
         Some(texts.map(|text| text.as_str().unwrap_or_default().to_owned()).collect())
     };
     if value.get("user").is_some() {
-        return Ok(Answer::User { roles: list(&value["roles"]), created: status == 201 });
+        return Ok(Changed::User { roles: list(&value["roles"]), created: status == 201 });
     }
     let lists = &value["permissions"]["kv"];
-    Ok(Answer::Role(Permissions { read: list(&lists["read"]), write: list(&lists["write"]) }))
+    Ok(Changed::Role(Permissions { read: list(&lists["read"]), write: list(&lists["write"]) }))
 }
 
 /// etcd tells why only in its own words.
-fn refusal(status: u16, message: &str) -> Option<Refusal> {
+fn refusal(status: u16, message: &str) -> Option<ChangeError> {
     if (status, message) == (401, "Insufficient credentials") {
-        return Some(Refusal::NotPermitted);
+        return Some(ChangeError::NotPermitted);
     }
     let text = message.strip_prefix("auth: ")?;
     let of_user = text.starts_with("User ");
@@ -117,23 +117,23 @@ fn refusal(status: u16, message: &str) -> Option<Refusal> {
         Some(rest.split(' ').next().unwrap_or_default().to_owned())
     };
     let refusal = match status {
-        409 if text.ends_with("already exists.") && of_user => Refusal::UserExists,
-        409 if text.ends_with("already exists.") => Refusal::RoleExists,
-        404 if is_gone && of_user => Refusal::NoSuchUser,
-        404 if is_gone => Refusal::NoSuchRole,
-        400 if text.starts_with("Cannot create user") => Refusal::EmptyPassword,
-        400 if text.starts_with("User not updated") => Refusal::UserUnchanged,
-        400 if text.starts_with("Role not updated") => Refusal::RoleUnchanged,
-        403 if text.starts_with("Cannot delete root user") => Refusal::RootUserNeeded,
-        403 if text.starts_with("Cannot modify role") => Refusal::RootRole,
-        409 if text == "already enabled" => Refusal::AlreadyEnabled,
-        409 if text == "already disabled" => Refusal::AlreadyDisabled,
-        409 if text.starts_with("No root user available") => Refusal::NoRootUser,
+        409 if text.ends_with("already exists.") && of_user => ChangeError::UserExists,
+        409 if text.ends_with("already exists.") => ChangeError::RoleExists,
+        404 if is_gone && of_user => ChangeError::NoSuchUser,
+        404 if is_gone => ChangeError::NoSuchRole,
+        400 if text.starts_with("Cannot create user") => ChangeError::EmptyPassword,
+        400 if text.starts_with("User not updated") => ChangeError::UserUnchanged,
+        400 if text.starts_with("Role not updated") => ChangeError::RoleUnchanged,
+        403 if text.starts_with("Cannot delete root user") => ChangeError::RootUserNeeded,
+        403 if text.starts_with("Cannot modify role") => ChangeError::RootRole,
+        409 if text == "already enabled" => ChangeError::AlreadyEnabled,
+        409 if text == "already disabled" => ChangeError::AlreadyDisabled,
+        409 if text.starts_with("No root user available") => ChangeError::NoRootUser,
         409 => {
-            let role = named("Granting duplicate role ").map(Refusal::DuplicateRole);
-            let ungranted = named("Revoking ungranted role ").map(Refusal::UngrantedRole);
+            let role = named("Granting duplicate role ").map(ChangeError::DuplicateRole);
+            let ungranted = named("Revoking ungranted role ").map(ChangeError::UngrantedRole);
             let pattern = |access, prefix: &str| {
-                named(prefix).map(|pattern| Refusal::DuplicatePermission(access, pattern))
+                named(prefix).map(|pattern| ChangeError::DuplicatePermission(access, pattern))
             };
             let read = pattern(Access::Read, "Granting duplicate read permission ");
             let write = pattern(Access::Write, "Granting duplicate write permission ");

@@ -69,7 +69,7 @@ pub enum Change {
 
 /// What came of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Changed {
     /// The user as it is now.
     User {
         /// Its roles.
@@ -85,7 +85,7 @@ pub enum Answer {
 
 /// Why a change was not made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ChangeError {
     /// The caller does not have the role `root`.
     NotPermitted,
     /// There is such a user.
@@ -151,13 +151,13 @@ impl Auth {
     pub(in crate::store::v2) fn apply(
         &mut self,
         change: &Change,
-    ) -> (usize, Result<Answer, Refusal>) {
+    ) -> (usize, Result<Changed, ChangeError>) {
         let mut touches = 0;
         let outcome = self.carry_out(change, &mut touches);
         (touches, outcome)
     }
 
-    fn carry_out(&mut self, change: &Change, touches: &mut usize) -> Result<Answer, Refusal> {
+    fn carry_out(&mut self, change: &Change, touches: &mut usize) -> Result<Changed, ChangeError> {
         match change {
             Change::CreateUser { name, hash, roles } => {
                 let roles = Some(roles.clone());
@@ -193,12 +193,12 @@ impl Auth {
     }
 
     /// Whether there is room for a record in the place of another one.
-    fn fits(&self, old: usize, new: usize) -> Result<(), Refusal> {
+    fn fits(&self, old: usize, new: usize) -> Result<(), ChangeError> {
         let fits = self.bytes - old + new <= limits::V2_AUTH_BYTES_MAX;
-        if fits { Ok(()) } else { Err(Refusal::TooLarge) }
+        if fits { Ok(()) } else { Err(ChangeError::TooLarge) }
     }
 
-    fn set_user(&mut self, name: &str, user: User, touches: &mut usize) -> Result<(), Refusal> {
+    fn set_user(&mut self, name: &str, user: User, touches: &mut usize) -> Result<(), ChangeError> {
         let old = self.users.get(name).map_or(0, |old| record::of_user(name, old).len());
         self.fits(old, record::of_user(name, &user).len())?;
         self.put_user(name.into(), Some(user));
@@ -211,7 +211,7 @@ impl Auth {
         name: &str,
         permissions: Permissions,
         touches: &mut usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ChangeError> {
         let old = self.roles.get(name).map_or(0, |old| record::of_role(name, old).len());
         self.fits(old, record::of_role(name, &permissions).len())?;
         self.put_role(name.into(), Some(permissions));
@@ -226,15 +226,15 @@ impl Auth {
         roles: Option<Vec<String>>,
         created: bool,
         touches: &mut usize,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Changed, ChangeError> {
         let roles = if name == ROOT { with_root(roles) } else { roles };
-        let hash = hash.ok_or(Refusal::EmptyPassword)?;
+        let hash = hash.ok_or(ChangeError::EmptyPassword)?;
         self.prepare(touches);
         if self.users.contains_key(name) {
-            return Err(Refusal::UserExists);
+            return Err(ChangeError::UserExists);
         }
         self.set_user(name, User { hash: hash.clone(), roles: roles.clone() }, touches)?;
-        Ok(Answer::User { roles, created })
+        Ok(Changed::User { roles, created })
     }
 
     fn update_user(
@@ -243,44 +243,46 @@ impl Auth {
         hash: Option<&PasswordHash>,
         (grant, revoke): (&[String], &[String]),
         touches: &mut usize,
-    ) -> Result<Answer, Refusal> {
-        let Some(mut old) = self.users.get(name).cloned() else { return Err(Refusal::NoSuchUser) };
+    ) -> Result<Changed, ChangeError> {
+        let Some(mut old) = self.users.get(name).cloned() else {
+            return Err(ChangeError::NoSuchUser);
+        };
         if name == ROOT {
             old.roles = with_root(old.roles);
         }
         let mut roles: BTreeSet<String> = old.roles.iter().flatten().cloned().collect();
         for role in grant {
             if !roles.insert(role.clone()) {
-                return Err(Refusal::DuplicateRole(role.clone()));
+                return Err(ChangeError::DuplicateRole(role.clone()));
             }
         }
         for role in revoke {
             if !roles.remove(role) {
-                return Err(Refusal::UngrantedRole(role.clone()));
+                return Err(ChangeError::UngrantedRole(role.clone()));
             }
         }
         let roles = Some(roles.into_iter().collect());
         let new = User { hash: hash.unwrap_or(&old.hash).clone(), roles };
         if new == old {
-            return Err(Refusal::UserUnchanged);
+            return Err(ChangeError::UserUnchanged);
         }
         self.prepare(touches);
         let roles = new.roles.clone();
         self.set_user(name, new, touches)?;
-        Ok(Answer::User { roles, created: false })
+        Ok(Changed::User { roles, created: false })
     }
 
-    fn delete_user(&mut self, name: &str, touches: &mut usize) -> Result<Answer, Refusal> {
+    fn delete_user(&mut self, name: &str, touches: &mut usize) -> Result<Changed, ChangeError> {
         if self.enabled && name == ROOT {
-            return Err(Refusal::RootUserNeeded);
+            return Err(ChangeError::RootUserNeeded);
         }
         self.prepare(touches);
         if !self.users.contains_key(name) {
-            return Err(Refusal::NoSuchUser);
+            return Err(ChangeError::NoSuchUser);
         }
         self.put_user(name.into(), None);
         *touches += 1;
-        Ok(Answer::Done)
+        Ok(Changed::Done)
     }
 
     fn create_role(
@@ -288,16 +290,16 @@ impl Auth {
         name: &str,
         permissions: &Permissions,
         touches: &mut usize,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Changed, ChangeError> {
         if name == ROOT {
-            return Err(Refusal::RootRole);
+            return Err(ChangeError::RootRole);
         }
         self.prepare(touches);
         if self.roles.contains_key(name) {
-            return Err(Refusal::RoleExists);
+            return Err(ChangeError::RoleExists);
         }
         self.set_role(name, permissions.clone(), touches)?;
-        Ok(Answer::Role(permissions.clone()))
+        Ok(Changed::Role(permissions.clone()))
     }
 
     fn update_role(
@@ -306,56 +308,56 @@ impl Auth {
         grant: Option<&Permissions>,
         revoke: Option<&Permissions>,
         touches: &mut usize,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Changed, ChangeError> {
         if name == ROOT {
-            return Err(Refusal::RootRole);
+            return Err(ChangeError::RootRole);
         }
-        let old = self.roles.get(name).ok_or(Refusal::NoSuchRole)?;
+        let old = self.roles.get(name).ok_or(ChangeError::NoSuchRole)?;
         let granted = grant.map_or_else(|| Ok(old.clone()), |grant| old.granted(grant))?;
         let new = revoke.map_or_else(|| granted.clone(), |revoke| granted.revoked(revoke));
         if new == *old {
-            return Err(Refusal::RoleUnchanged);
+            return Err(ChangeError::RoleUnchanged);
         }
         self.prepare(touches);
         self.set_role(name, new.clone(), touches)?;
-        Ok(Answer::Role(new))
+        Ok(Changed::Role(new))
     }
 
-    fn delete_role(&mut self, name: &str, touches: &mut usize) -> Result<Answer, Refusal> {
+    fn delete_role(&mut self, name: &str, touches: &mut usize) -> Result<Changed, ChangeError> {
         if name == ROOT {
-            return Err(Refusal::RootRole);
+            return Err(ChangeError::RootRole);
         }
         self.prepare(touches);
         if !self.roles.contains_key(name) {
-            return Err(Refusal::NoSuchRole);
+            return Err(ChangeError::NoSuchRole);
         }
         self.put_role(name.into(), None);
         *touches += 1;
-        Ok(Answer::Done)
+        Ok(Changed::Done)
     }
 
-    fn enable(&mut self, touches: &mut usize) -> Result<Answer, Refusal> {
+    fn enable(&mut self, touches: &mut usize) -> Result<Changed, ChangeError> {
         if self.enabled {
-            return Err(Refusal::AlreadyEnabled);
+            return Err(ChangeError::AlreadyEnabled);
         }
         if !self.users.contains_key(ROOT) {
-            return Err(Refusal::NoRootUser);
+            return Err(ChangeError::NoRootUser);
         }
         if !self.roles.contains_key(GUEST) {
             self.set_role(GUEST, Permissions::everything(), touches)?;
         }
         self.enabled = true;
         *touches += 1;
-        Ok(Answer::Done)
+        Ok(Changed::Done)
     }
 
-    fn disable(&mut self, touches: &mut usize) -> Result<Answer, Refusal> {
+    fn disable(&mut self, touches: &mut usize) -> Result<Changed, ChangeError> {
         if !self.enabled {
-            return Err(Refusal::AlreadyDisabled);
+            return Err(ChangeError::AlreadyDisabled);
         }
         self.enabled = false;
         *touches += 1;
-        Ok(Answer::Done)
+        Ok(Changed::Done)
     }
 }
 

@@ -32,7 +32,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-pub use change::{Answer, Change, Refusal};
+pub use change::{Change, ChangeError, Changed};
 pub use claim::{Caller, Claim};
 pub use permissions::{Access, Permissions};
 

@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::Refusal;
+use super::ChangeError;
 
 /// What is done to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,12 +87,12 @@ impl Permissions {
     ///
     /// # Errors
     /// When one of them is there already.
-    pub(super) fn granted(&self, more: &Self) -> Result<Self, Refusal> {
+    pub(super) fn granted(&self, more: &Self) -> Result<Self, ChangeError> {
         let add = |list: &Option<Vec<String>>, more: &Option<Vec<String>>, access| {
             let mut set: BTreeSet<String> = list.iter().flatten().cloned().collect();
             for pattern in more.iter().flatten() {
                 if !set.insert(pattern.clone()) {
-                    return Err(Refusal::DuplicatePermission(access, pattern.clone()));
+                    return Err(ChangeError::DuplicatePermission(access, pattern.clone()));
                 }
             }
             Ok(Some(set.into_iter().collect()))

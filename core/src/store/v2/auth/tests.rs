@@ -32,7 +32,7 @@ fn grant_role(name: &str, grant: Option<Permissions>, revoke: Option<Permissions
     Change::UpdateRole { name: name.into(), grant, revoke }
 }
 
-fn apply(auth: &mut Auth, change: &Change) -> (usize, Result<Answer, Refusal>) {
+fn apply(auth: &mut Auth, change: &Change) -> (usize, Result<Changed, ChangeError>) {
     let applied = auth.apply(change);
     auth.check();
     applied
@@ -59,31 +59,31 @@ fn changes_take_the_indices_that_etcd_takes() {
     let mut auth = Auth::default();
     let everything = Permissions::everything;
     let some = |read: &[&str]| Some(Permissions { read: list(read), write: None });
-    let rows: Vec<(Change, usize, Option<Refusal>)> = vec![
-        (Change::Enable, 0, Some(Refusal::NoRootUser)),
-        (Change::Disable, 0, Some(Refusal::AlreadyDisabled)),
-        (update("ann", &["r"], &[]), 0, Some(Refusal::NoSuchUser)),
-        (grant_role("r", some(&["/"]), None), 0, Some(Refusal::NoSuchRole)),
-        (role(ROOT, &[], &[]), 0, Some(Refusal::RootRole)),
-        (Change::DeleteRole(ROOT.into()), 0, Some(Refusal::RootRole)),
-        (grant_role(ROOT, some(&["/"]), None), 0, Some(Refusal::RootRole)),
-        (Change::DeleteUser("ann".into()), 4, Some(Refusal::NoSuchUser)),
-        (Change::DeleteRole("r".into()), 0, Some(Refusal::NoSuchRole)),
+    let rows: Vec<(Change, usize, Option<ChangeError>)> = vec![
+        (Change::Enable, 0, Some(ChangeError::NoRootUser)),
+        (Change::Disable, 0, Some(ChangeError::AlreadyDisabled)),
+        (update("ann", &["r"], &[]), 0, Some(ChangeError::NoSuchUser)),
+        (grant_role("r", some(&["/"]), None), 0, Some(ChangeError::NoSuchRole)),
+        (role(ROOT, &[], &[]), 0, Some(ChangeError::RootRole)),
+        (Change::DeleteRole(ROOT.into()), 0, Some(ChangeError::RootRole)),
+        (grant_role(ROOT, some(&["/"]), None), 0, Some(ChangeError::RootRole)),
+        (Change::DeleteUser("ann".into()), 4, Some(ChangeError::NoSuchUser)),
+        (Change::DeleteRole("r".into()), 0, Some(ChangeError::NoSuchRole)),
         (put("ann"), 1, None),
         (put("ann"), 1, None),
-        (put("ann"), 0, Some(Refusal::UserUnchanged)),
+        (put("ann"), 0, Some(ChangeError::UserUnchanged)),
         (update("ann", &["r", "q"], &[]), 1, None),
-        (update("ann", &["q"], &[]), 0, Some(Refusal::DuplicateRole("q".into()))),
-        (update("ann", &[], &["x"]), 0, Some(Refusal::UngrantedRole("x".into()))),
+        (update("ann", &["q"], &[]), 0, Some(ChangeError::DuplicateRole("q".into()))),
+        (update("ann", &[], &["x"]), 0, Some(ChangeError::UngrantedRole("x".into()))),
         (update("ann", &["x"], &["x", "q"]), 1, None),
         (role("r", &["/b", "/a"], &[]), 1, None),
-        (role("r", &[], &[]), 0, Some(Refusal::RoleExists)),
+        (role("r", &[], &[]), 0, Some(ChangeError::RoleExists)),
         (grant_role("r", None, some(&["/none"])), 1, None),
-        (grant_role("r", None, some(&["/none"])), 0, Some(Refusal::RoleUnchanged)),
+        (grant_role("r", None, some(&["/none"])), 0, Some(ChangeError::RoleUnchanged)),
         (put(ROOT), 1, None),
         (Change::Enable, 2, None),
-        (Change::Enable, 0, Some(Refusal::AlreadyEnabled)),
-        (Change::DeleteUser(ROOT.into()), 0, Some(Refusal::RootUserNeeded)),
+        (Change::Enable, 0, Some(ChangeError::AlreadyEnabled)),
+        (Change::DeleteUser(ROOT.into()), 0, Some(ChangeError::RootUserNeeded)),
         (Change::Disable, 1, None),
         (Change::Enable, 1, None),
         (Change::Disable, 1, None),
@@ -100,7 +100,7 @@ fn changes_take_the_indices_that_etcd_takes() {
 #[test]
 fn a_list_that_was_never_given_is_told_from_an_empty_one() {
     let mut auth = Auth::default();
-    let roles = |roles: Option<Vec<String>>, created| Ok(Answer::User { roles, created });
+    let roles = |roles: Option<Vec<String>>, created| Ok(Changed::User { roles, created });
     assert_eq!(apply(&mut auth, &put("ann")).1, roles(None, true));
     assert_eq!(apply(&mut auth, &put("ann")).1, roles(list(&[]), false));
     assert_eq!(apply(&mut auth, &put(ROOT)).1, roles(list(&[ROOT]), true));
@@ -109,13 +109,13 @@ fn a_list_that_was_never_given_is_told_from_an_empty_one() {
     assert_eq!(auth.roles_of(ROOT), Some(vec![ROOT]), "root never loses its role");
     let create = Change::CreateUser { name: "bob".into(), hash: hash(), roles: names(&["b", "a"]) };
     assert_eq!(apply(&mut auth, &create).1, roles(list(&["b", "a"]), false));
-    assert_eq!(apply(&mut auth, &create).1, Err(Refusal::UserExists));
+    assert_eq!(apply(&mut auth, &create).1, Err(ChangeError::UserExists));
     assert_eq!(
         apply(&mut auth, &update("bob", &["c"], &[])).1,
         roles(list(&["a", "b", "c"]), false)
     );
     let unset = Change::PutUser { name: "eve".into(), hash: None, has_list: true };
-    assert_eq!(apply(&mut auth, &unset).1, Err(Refusal::EmptyPassword));
+    assert_eq!(apply(&mut auth, &unset).1, Err(ChangeError::EmptyPassword));
 }
 
 #[test]
@@ -125,12 +125,12 @@ fn granting_and_revoking_keep_lists_sorted() {
         |read: &[&str], write: &[&str]| Permissions { read: list(read), write: list(write) };
     let both = grant_role("r", Some(lists(&["/b", "/a*"], &["/w"])), Some(lists(&["/z"], &["/x"])));
     let answer = apply(&mut auth, &both).1;
-    assert_eq!(answer, Ok(Answer::Role(lists(&["/a*", "/b"], &["/w"]))));
+    assert_eq!(answer, Ok(Changed::Role(lists(&["/a*", "/b"], &["/w"]))));
     let twice = grant_role("r", Some(lists(&["/new", "/new"], &[])), None);
-    let refusal = Refusal::DuplicatePermission(Access::Read, "/new".into());
+    let refusal = ChangeError::DuplicatePermission(Access::Read, "/new".into());
     assert_eq!(apply(&mut auth, &twice).1, Err(refusal));
     let there = grant_role("r", Some(lists(&["/new"], &["/w"])), None);
-    let refusal = Refusal::DuplicatePermission(Access::Write, "/w".into());
+    let refusal = ChangeError::DuplicatePermission(Access::Write, "/w".into());
     assert_eq!(apply(&mut auth, &there).1, Err(refusal));
     assert_eq!(auth.role("r"), Some(lists(&["/a*", "/b"], &["/w"])), "a refusal changes nothing");
 }
@@ -212,7 +212,7 @@ fn users_and_roles_have_a_bound() {
     let half = "x".repeat(crate::limits::V2_AUTH_BYTES_MAX / 2);
     let large = |name: &str| role(name, &[&half], &[]);
     apply(&mut auth, &large("r")).1.expect("there is room for one");
-    assert_eq!(apply(&mut auth, &large("s")), (0, Err(Refusal::TooLarge)));
+    assert_eq!(apply(&mut auth, &large("s")), (0, Err(ChangeError::TooLarge)));
     apply(&mut auth, &put("ann")).1.expect("there is room for a small one");
     apply(&mut auth, &Change::DeleteRole("r".into())).1.expect("it exists");
     apply(&mut auth, &large("s")).1.expect("there is room again");

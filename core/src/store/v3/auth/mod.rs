@@ -40,7 +40,7 @@ use alloc::vec::Vec;
 pub use caller::Caller;
 pub use change::Change;
 pub use permission::{Access, Permission};
-pub use query::{Answer, Query};
+pub use query::{Information, Query};
 
 use crate::limits;
 use crate::store::hash;

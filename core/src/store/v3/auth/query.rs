@@ -22,7 +22,7 @@ pub enum Query {
 
 /// What is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Information {
     /// To a change.
     Done,
     /// To who logs in: by this he is known.
@@ -40,7 +40,7 @@ pub enum Answer {
     Role(Option<Vec<Permission>>),
 }
 
-impl Answer {
+impl Information {
     /// How much it tells: names, or permissions.
     pub(crate) fn len(&self) -> usize {
         match self {
@@ -56,12 +56,12 @@ impl Auth {
     ///
     /// # Errors
     /// The caller may not know it, or there is no such user or role.
-    pub fn answer(&self, caller: &Caller, query: &Query) -> Result<Answer, Refusal> {
+    pub fn answer(&self, caller: &Caller, query: &Query) -> Result<Information, Refusal> {
         let is_root = self.check_root(caller);
         let names = |names: Vec<&String>| names.into_iter().cloned().collect();
         match query {
             Query::Status => {
-                Ok(Answer::Status { enabled: self.is_enabled(), revision: self.revision() })
+                Ok(Information::Status { enabled: self.is_enabled(), revision: self.revision() })
             }
             Query::User(name) => {
                 is_root.or_else(
@@ -70,17 +70,21 @@ impl Auth {
                     },
                 )?;
                 let user = self.user(name).ok_or(Refusal::NoSuchUser)?;
-                Ok(Answer::Names(user.roles.clone()))
+                Ok(Information::Names(user.roles.clone()))
             }
             Query::Role(name) => {
                 let user = caller.name().and_then(|name| self.user(name));
                 let has_it = user.is_some_and(|user| user.roles.contains(name));
                 is_root.or_else(|refused| if has_it { Ok(()) } else { Err(refused) })?;
                 let role = self.roles.get(name).ok_or(Refusal::NoSuchRole)?;
-                Ok(Answer::Role((name != ROOT).then(|| role.permissions.clone())))
+                Ok(Information::Role((name != ROOT).then(|| role.permissions.clone())))
             }
-            Query::Users => is_root.map(|()| Answer::Names(names(self.users.keys().collect()))),
-            Query::Roles => is_root.map(|()| Answer::Names(names(self.roles.keys().collect()))),
+            Query::Users => {
+                is_root.map(|()| Information::Names(names(self.users.keys().collect())))
+            }
+            Query::Roles => {
+                is_root.map(|()| Information::Names(names(self.roles.keys().collect())))
+            }
         }
     }
 }

@@ -18,7 +18,7 @@
 //! the replica to be told first.
 
 use quorra_core::replica::{self, Reply, Request as Question, Response as Content};
-use quorra_core::store::v2::auth::{Auth, Caller, Claim, Refusal as Denial};
+use quorra_core::store::v2::auth::{Auth, Caller, ChangeError, Claim};
 
 use super::{basic, failed, not_permitted, of_cluster};
 use crate::api::respond;
@@ -256,7 +256,7 @@ impl Gate {
 impl Exchange for Gate {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         if let Stage::Through { claim, exchange } = &mut self.stage {
-            if matches!(reply.outcome, Ok(Content::V2Auth(Err(Denial::NotPermitted)))) {
+            if matches!(reply.outcome, Ok(Content::V2Auth(Err(ChangeError::NotPermitted)))) {
                 return Outcome::Respond(not_permitted());
             }
             let outcome = exchange.on_reply(reply, view);

@@ -17,7 +17,7 @@ mod gate;
 mod print;
 
 use quorra_core::replica::{Failure, Password, Reply, Request as Question, Response as Content};
-use quorra_core::store::v2::auth::{Access, Answer, Change, Refusal};
+use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed};
 
 use self::body::{RoleBody, UserBody};
 use super::form::Form;
@@ -200,59 +200,63 @@ impl ChangeExchange {
         Self { subject, name }
     }
 
-    fn answer(&self, answer: &Answer) -> Response {
+    fn answer(&self, answer: &Changed) -> Response {
         let (status, body) = match answer {
-            Answer::User { roles, created } => {
+            Changed::User { roles, created } => {
                 (if *created { 201 } else { 200 }, print::changed_user(&self.name, roles.as_ref()))
             }
-            Answer::Role(permissions) => {
+            Changed::Role(permissions) => {
                 let created = self.subject == Subject::Role { created: true };
                 (if created { 201 } else { 200 }, print::changed_role(&self.name, permissions))
             }
-            Answer::Done => return Response::new(200, "").with("Content-Type", "application/json"),
+            Changed::Done => {
+                return Response::new(200, "").with("Content-Type", "application/json");
+            }
         };
         Response::new(status, body).with("Content-Type", "application/json")
     }
 
-    fn refusal(&self, refusal: &Refusal) -> Response {
+    fn refusal(&self, refusal: &ChangeError) -> Response {
         let (name, gone) =
             (&self.name, matches!(self.subject, Subject::GoneUser | Subject::GoneRole));
         let (status, text) = match refusal {
-            Refusal::NotPermitted => return not_permitted(),
-            Refusal::UserExists => (409, format!("User {name} already exists.")),
-            Refusal::NoSuchUser if gone => (404, format!("User {name} does not exist")),
-            Refusal::NoSuchUser => (404, format!("User {name} does not exist.")),
-            Refusal::EmptyPassword => {
+            ChangeError::NotPermitted => return not_permitted(),
+            ChangeError::UserExists => (409, format!("User {name} already exists.")),
+            ChangeError::NoSuchUser if gone => (404, format!("User {name} does not exist")),
+            ChangeError::NoSuchUser => (404, format!("User {name} does not exist.")),
+            ChangeError::EmptyPassword => {
                 (400, format!("Cannot create user {name} with an empty password"))
             }
-            Refusal::UserUnchanged => {
+            ChangeError::UserUnchanged => {
                 let text = "User not updated. Use grant/revoke/password to update the user.";
                 (400, text.to_owned())
             }
-            Refusal::DuplicateRole(role) => {
+            ChangeError::DuplicateRole(role) => {
                 (409, format!("Granting duplicate role {role} for user {name}"))
             }
-            Refusal::UngrantedRole(role) => {
+            ChangeError::UngrantedRole(role) => {
                 (409, format!("Revoking ungranted role {role} for user {name}"))
             }
-            Refusal::RootUserNeeded => {
+            ChangeError::RootUserNeeded => {
                 (403, "Cannot delete root user while auth is enabled.".to_owned())
             }
-            Refusal::RoleExists => (409, format!("Role {name} already exists.")),
-            Refusal::NoSuchRole if gone => (404, format!("Role {name} doesn't exist.")),
-            Refusal::NoSuchRole => (404, format!("Role {name} does not exist.")),
-            Refusal::RoleUnchanged => {
+            ChangeError::RoleExists => (409, format!("Role {name} already exists.")),
+            ChangeError::NoSuchRole if gone => (404, format!("Role {name} doesn't exist.")),
+            ChangeError::NoSuchRole => (404, format!("Role {name} does not exist.")),
+            ChangeError::RoleUnchanged => {
                 (400, "Role not updated. Use grant/revoke to update the role.".to_owned())
             }
-            Refusal::RootRole => (403, format!("Cannot modify role {name}: is root role.")),
-            Refusal::DuplicatePermission(access, pattern) => {
+            ChangeError::RootRole => (403, format!("Cannot modify role {name}: is root role.")),
+            ChangeError::DuplicatePermission(access, pattern) => {
                 let kind = if *access == Access::Read { "read" } else { "write" };
                 (409, format!("Granting duplicate {kind} permission {pattern}"))
             }
-            Refusal::AlreadyEnabled => (409, "already enabled".to_owned()),
-            Refusal::AlreadyDisabled => (409, "already disabled".to_owned()),
-            Refusal::NoRootUser => (409, "No root user available, please create one".to_owned()),
-            Refusal::TooLarge => (507, "users and roles would take too much space".to_owned()),
+            ChangeError::AlreadyEnabled => (409, "already enabled".to_owned()),
+            ChangeError::AlreadyDisabled => (409, "already disabled".to_owned()),
+            ChangeError::NoRootUser => {
+                (409, "No root user available, please create one".to_owned())
+            }
+            ChangeError::TooLarge => (507, "users and roles would take too much space".to_owned()),
         };
         message(status, &format!("auth: {text}"))
     }
@@ -262,7 +266,7 @@ impl Exchange for ChangeExchange {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         Outcome::Respond(match reply.outcome {
             Ok(Content::V2Auth(Ok(answer))) => of_cluster(self.answer(&answer), view),
-            Ok(Content::V2Auth(Err(Refusal::NotPermitted))) => not_permitted(),
+            Ok(Content::V2Auth(Err(ChangeError::NotPermitted))) => not_permitted(),
             Ok(Content::V2Auth(Err(refusal))) => of_cluster(self.refusal(&refusal), view),
             Err(failure) => of_cluster(failed(failure), view),
             Ok(other) => unreachable!("{other:?} does not answer a change of authentication"),
