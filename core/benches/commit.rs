@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cluster::Cluster;
 use quorra_core::limits;
 use quorra_core::replica::{Input, Request, RequestId};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Put, Write};
 
 fn main() {
@@ -24,12 +25,12 @@ fn main() {
 }
 
 fn put(number: u64) -> Request {
-    Request::V3Write(Write::Put(Put {
+    Request::Write(Body::V3(Write::Put(Put {
         key: Bytes::from(format!("{:032}", number % 10_000)),
         value: Some(Bytes::from(vec![b'v'; 256])),
         lease: Some(None),
         previous: false,
-    }))
+    })))
 }
 
 /// Commits so many commands, `batch` of them in each turn of the leader.

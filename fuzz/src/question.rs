@@ -65,8 +65,8 @@ impl Asked {
 
 fn check(question: &replica::Request) {
     let body = match question {
-        replica::Request::V2Write(write) => Body::V2(write.clone()),
-        replica::Request::V3Write(write) => Body::V3(write.clone()),
+        replica::Request::Write(Body::V2(write)) => Body::V2(write.clone()),
+        replica::Request::Write(Body::V3(write)) => Body::V3(write.clone()),
         _ => return,
     };
     let (identity, stamp) = (Identity::default(), WallTime(0));

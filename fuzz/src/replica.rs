@@ -7,8 +7,9 @@ use quorra_core::disk::{DiskOp, Lane, Ticket};
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{Index, Position, Term};
 use quorra_core::replica::{
-    Effect, Effects, Input, Message, RecoveryError, Replica, Request, RequestId, StopReason,
+    Effect, Effects, Input, Message, Read, RecoveryError, Replica, Request, RequestId, StopReason,
 };
+use quorra_core::store::command::Body;
 use quorra_core::store::v3;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
 use quorra_net::peer;
@@ -186,7 +187,12 @@ fn check_sent(to: MemberId, message: &Message) {
 
 fn put(key: Bytes) -> Request {
     let value = Some(key.clone());
-    Request::V3Write(v3::Write::Put(v3::Put { key, value, lease: Some(None), previous: false }))
+    Request::Write(Body::V3(v3::Write::Put(v3::Put {
+        key,
+        value,
+        lease: Some(None),
+        previous: false,
+    })))
 }
 
 fn range(what: u8, key: Bytes) -> Request {
@@ -201,5 +207,5 @@ fn range(what: u8, key: Bytes) -> Request {
         mod_revisions: (0, 0),
         create_revisions: (0, 0),
     };
-    Request::V3Range { range, serializable: what & 0x40 != 0 }
+    Request::Read(Read::V3Range { range, serializable: what & 0x40 != 0 })
 }

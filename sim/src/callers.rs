@@ -7,7 +7,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorra_core::replica::{Password, Request};
+use quorra_core::replica::{Password, Read, Request};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2::Write;
 use quorra_core::store::v2::auth::{Caller, Change, Claim, Permissions};
 
@@ -44,7 +45,9 @@ impl Callers {
             return self.administer();
         }
         match request {
-            Request::V2Write(_) | Request::V2Get { .. } if self.chance.per_mille(700) => {
+            Request::Write(Body::V2(_)) | Request::Read(Read::V2Get { .. })
+                if self.chance.per_mille(700) =>
+            {
                 let claim = self.claim();
                 Request::OnBehalf { claim, request: Box::new(request) }
             }
@@ -186,11 +189,11 @@ fn password_of(name: &str) -> String {
 /// A request as it can be said over HTTP. Only keys, users and roles ask who it is.
 fn over_http(caller: Caller, request: Request) -> Request {
     let (request, slash, recursive) = match request {
-        Request::V2Get { ref get, .. } => {
+        Request::Read(Read::V2Get { ref get, .. }) => {
             let (slash, recursive) = (get.path.is_root(), get.recursive);
             (request, slash, recursive)
         }
-        Request::V2Write(ref write) => {
+        Request::Write(Body::V2(ref write)) => {
             let recursive = matches!(write, Write::Delete { recursive: true, .. });
             let slash = write.path().is_root();
             (request, slash, recursive)

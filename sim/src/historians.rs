@@ -1,6 +1,7 @@
 //! Who looks at the past: clients that read it as it was, and now and then have some of it forgotten.
 
-use quorra_core::replica::Request;
+use quorra_core::replica::{Read, Request};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Range, Write};
 
 use crate::chance::Chance;
@@ -30,12 +31,12 @@ impl Historians {
     pub fn look_back(&mut self, request: Request, newest: i64) -> Request {
         if self.chance.per_mille(30) {
             let (revision, physical) = (self.past(newest), self.chance.per_mille(500));
-            return Request::V3Write(Write::Compact { revision, physical });
+            return Request::Write(Body::V3(Write::Compact { revision, physical }));
         }
         match request {
-            Request::V3Range { range, serializable } if self.chance.per_mille(400) => {
+            Request::Read(Read::V3Range { range, serializable }) if self.chance.per_mille(400) => {
                 let range = Range { revision: self.past(newest), ..range };
-                Request::V3Range { range, serializable }
+                Request::Read(Read::V3Range { range, serializable })
             }
             other => other,
         }

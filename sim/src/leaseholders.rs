@@ -4,6 +4,7 @@
 //! that a lease may have the name of one that is just ending.
 
 use quorra_core::replica::Request;
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{LeaseId, Put, Write};
 
 use crate::chance::Chance;
@@ -33,8 +34,8 @@ impl Leaseholders {
             return self.tend();
         }
         match request {
-            Request::V3Write(Write::Put(put)) if self.chance.per_mille(500) => {
-                Request::V3Write(Write::Put(Put { lease: Some(Some(self.name())), ..put }))
+            Request::Write(Body::V3(Write::Put(put))) if self.chance.per_mille(500) => {
+                Request::Write(Body::V3(Write::Put(Put { lease: Some(Some(self.name())), ..put })))
             }
             other => other,
         }
@@ -52,7 +53,7 @@ impl Leaseholders {
                 let ttl = 2 + lease.0.unsigned_abs() % 3;
                 Request::LeaseGrant { lease: Some(lease), ttl }
             }
-            3 => Request::LeaseRevoke(lease),
+            3 => Request::Write(Body::LeaseRevoke { lease, expired: None }),
             4 => Request::LeaseTime { lease, renews: false },
             _ => Request::LeaseTime { lease, renews: true },
         }

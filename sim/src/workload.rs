@@ -4,7 +4,8 @@
 //! write it came from, and whether one took effect twice.
 
 use bytes::Bytes;
-use quorra_core::replica::Request;
+use quorra_core::replica::{Read, Request};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2;
 use quorra_core::store::v3::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, Op, Put, Range, SortOrder,
@@ -63,22 +64,22 @@ impl Workload {
     fn draw_plain(&mut self) -> Request {
         self.made += 1;
         match self.chance.between(0, 99) {
-            0..30 => Request::V3Write(self.v3_write()),
-            30..50 => Request::V3Range { range: self.range(), serializable: false },
-            50..55 => Request::V3Range { range: self.range(), serializable: true },
+            0..30 => Request::Write(Body::V3(self.v3_write())),
+            30..50 => Request::Read(Read::V3Range { range: self.range(), serializable: false }),
+            50..55 => Request::Read(Read::V3Range { range: self.range(), serializable: true }),
             55..60 => {
                 let ops = vec![Op::Range(self.range()), Op::Range(self.range())];
                 let txn = Txn { compares: vec![self.compare()], success: ops, failure: Vec::new() };
-                Request::V3ReadTxn { txn, serializable: self.chance.per_mille(200) }
+                Request::Read(Read::V3ReadTxn { txn, serializable: self.chance.per_mille(200) })
             }
-            60..80 => Request::V2Write(self.v2_write()),
+            60..80 => Request::Write(Body::V2(self.v2_write())),
             80..95 => {
                 let (path, recursive) = (self.directory_or_file(), self.chance.per_mille(500));
                 let get = v2::Get { path, recursive, sorted: true };
-                Request::V2Get { get, quorum: self.chance.per_mille(700) }
+                Request::Read(Read::V2Get { get, quorum: self.chance.per_mille(700) })
             }
-            95..97 => Request::Members { linearizable: self.chance.per_mille(500) },
-            _ => Request::Barrier,
+            95..97 => Request::Read(Read::Members { linearizable: self.chance.per_mille(500) }),
+            _ => Request::Read(Read::Barrier),
         }
     }
 
@@ -86,27 +87,27 @@ impl Workload {
     pub fn probe(&mut self) -> Request {
         self.made += 1;
         let value = Some(format!("#{}#", self.made).into());
-        Request::V3Write(Write::Put(Put { value, ..self.put() }))
+        Request::Write(Body::V3(Write::Put(Put { value, ..self.put() })))
     }
 
     /// A read that must show whatever was written before.
     pub fn look(&mut self) -> Request {
         let interval = Interval::From(Bytes::from_static(b"\0"));
         let range = Range { interval, limit: 1, ..self.range() };
-        Request::V3Range { range, serializable: false }
+        Request::Read(Read::V3Range { range, serializable: false })
     }
 
     /// A write to the v2 store whose success shows that the cluster works.
     pub fn v2_probe(&mut self) -> Request {
         self.made += 1;
         let (path, value) = (self.file(), format!("#{}#", self.made).into());
-        Request::V2Write(v2::Write::Set {
+        Request::Write(Body::V2(v2::Write::Set {
             path,
             value,
             directory: false,
             ttl: None,
             refresh: false,
-        })
+        }))
     }
 
     /// A write that makes the log longer, and the state hardly larger.
@@ -115,7 +116,7 @@ impl Workload {
         let value = self.padded(bytes);
         let path = v2::Path::clean(b"/dir1/large");
         let (directory, ttl, refresh) = (false, None, false);
-        Request::V2Write(v2::Write::Set { path, value, directory, ttl, refresh })
+        Request::Write(Body::V2(v2::Write::Set { path, value, directory, ttl, refresh }))
     }
 
     fn value(&mut self) -> Bytes {

@@ -5,13 +5,12 @@ use alloc::vec::Vec;
 
 use super::clients::writes::Writes;
 use super::life::reports::Hashes;
-use super::{Failure, LeaseTime, Request, RequestId, Response};
+use super::{Failure, LeaseTime, RequestId, Response};
 use crate::limits;
 use crate::raft::{Index, Position, Raft};
 use crate::store::alarm;
 use crate::store::v2::ListingId;
-use crate::store::v2::auth::Claim;
-use crate::store::v3::{self, LeaseId};
+use crate::store::v3::LeaseId;
 use crate::store::{Outcome, Session, State, WorkId};
 use crate::time::{Duration, Instant};
 
@@ -216,7 +215,7 @@ impl Machine {
         match outcome {
             Outcome::Later(work) if is_waited_for => drop(self.begun.insert(*work, (name, now))),
             outcome => {
-                let (succeeded, took) = (has_succeeded(outcome), Duration::ZERO);
+                let (succeeded, took) = (outcome.has_succeeded(), Duration::ZERO);
                 self.operations.push(Operation { name, succeeded, took });
             }
         }
@@ -260,7 +259,7 @@ impl Machine {
         }
         for (work, outcome) in self.state.work() {
             if let Some((name, since)) = self.begun.remove(&work) {
-                let (succeeded, took) = (has_succeeded(&outcome), now.since(since));
+                let (succeeded, took) = (outcome.has_succeeded(), now.since(since));
                 self.operations.push(Operation { name, succeeded, took });
             }
             if let Some(request) = self.works.finish(work) {
@@ -269,21 +268,12 @@ impl Machine {
         }
     }
 
-    /// Reads the store; none when the answer is still being worked out.
-    pub(super) fn read(
+    /// What is told of a read of the state; none when the answer is still being worked out.
+    pub(super) fn settle_read(
         &mut self,
         id: RequestId,
-        request: &Request,
-        claim: Option<&Claim>,
+        outcome: Outcome,
     ) -> Option<Result<Response, Failure>> {
-        let outcome = match request {
-            Request::V2Get { get, .. } => self.state.v2_get(ListingId(id.0), get, claim),
-            Request::V3Range { range, .. } => self.state.range(range),
-            Request::V3ReadTxn { txn, .. } => self.state.read_txn(txn),
-            Request::V3Hash { revision } => self.state.hash_history(*revision),
-            Request::LeaseKeys(lease) => self.state.lease_keys(*lease),
-            other => unreachable!("{other:?} is not a read of a store"),
-        };
         match outcome {
             Outcome::Later(work)
                 if self.works.requests.len() >= limits::LONG_READS_MAX
@@ -322,15 +312,6 @@ impl Machine {
     }
 }
 
-/// As etcd counts it.
-fn has_succeeded(outcome: &Outcome) -> bool {
-    match outcome {
-        Outcome::V3(Err(error)) => *error == v3::Error::Compacted,
-        Outcome::Alarmed(_) | Outcome::Members(Err(_)) | Outcome::Downgrade(Err(_)) => false,
-        _ => true,
-    }
-}
-
 fn response(outcome: Outcome) -> Result<Response, Failure> {
     match outcome {
         Outcome::V2(outcome) => Ok(Response::V2(outcome)),
@@ -340,8 +321,7 @@ fn response(outcome: Outcome) -> Result<Response, Failure> {
         Outcome::V3Auth(answer) => Ok(Response::V3Auth(answer)),
         Outcome::Alarmed(alarm::Kind::NoSpace) => Err(Failure::NoSpace),
         Outcome::Alarmed(alarm::Kind::Corrupt) => Err(Failure::Corrupt),
-        Outcome::Alarms(alarms) => Ok(Response::Alarms(alarms)),
-        Outcome::Downgrade(outcome) => Ok(Response::Downgrade(outcome)),
+        Outcome::Maintenance(told) => Ok(Response::Maintenance(told)),
         Outcome::LeaseGranted { lease, ttl } => {
             let remaining = i64::try_from(ttl).unwrap_or(i64::MAX);
             Ok(Response::Lease(Some(LeaseTime { lease, ttl, remaining })))

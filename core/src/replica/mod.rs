@@ -44,7 +44,7 @@ use alloc::vec::Vec;
 
 pub use clients::leases::LeasesKept;
 pub use clients::request::{
-    Asker, Credential, Failure, Header, LeaseTime, Need, Reply, Request, Response, Status,
+    Asker, Credential, Failure, Header, LeaseTime, Need, Read, Reply, Request, Response, Status,
 };
 pub use door::{
     Bearer, Effect, Effects, Input, Job, JobId, JobResult, Message, Password, ReadId, RequestId,
@@ -60,7 +60,7 @@ use clients::credentials::Credentials;
 use clients::jobs::Jobs;
 use clients::leases::Leases;
 use clients::proposals::Proposals;
-use clients::reads::{EarlyReads, Reads};
+use clients::reads::{EarlyReads, Purpose, Reads};
 use clients::sessions::Sessions;
 use clients::watches::Watches;
 use clients::writes::Writes;
@@ -342,7 +342,7 @@ impl Replica {
             }
             Message::Published(incarnation) => self.on_published(incarnation),
             Message::LeaseQuestion { number, lease, renews } => {
-                self.on_lease_question(from, number, Request::LeaseTime { lease, renews });
+                self.on_lease_question(from, number, Purpose::LeaseTime { lease, renews });
             }
             Message::LeaseAnswer { number, time } => self.on_lease_answer(number, time, effects),
         }

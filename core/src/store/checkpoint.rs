@@ -19,8 +19,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::particulars::Particulars;
-use super::state::State;
+use super::state::{Particulars, State};
 use super::{v2, v3};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
@@ -105,7 +104,7 @@ impl State {
         self.v3_mut().keep_for_snapshot(true);
         let hashes = (self.hash_beside_v3(), self.v3().hash());
         self.v2_mut().begin_checkpoint(events_bytes);
-        Some(Writer::new(at, &self.particulars(), v3, hashes))
+        Some(Writer::new(at, self.particulars(), v3, hashes))
     }
 }
 

@@ -15,9 +15,8 @@ pub mod export;
 mod hash;
 pub mod import;
 pub mod membership;
-mod particulars;
 mod state;
 pub mod v2;
 pub mod v3;
 
-pub use state::{Applied, Outcome, Session, State, WorkId};
+pub use state::{Applied, Maintenance, Outcome, Session, State, WorkId};

@@ -3,25 +3,20 @@
 mod application;
 mod judgement;
 mod outcome;
+mod particulars;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::alarm::Alarms;
-use super::downgrade::Downgrade;
-use super::membership::Membership;
-use super::particulars::Particulars;
 use super::v2::auth::{Access, Claim};
-use super::{hash, v2, v3};
-use crate::identity::{ClusterId, Incarnation, MemberId};
-use crate::peer_key::PeerKey;
-use crate::raft::{Configuration, Index};
+use super::{v2, v3};
+use crate::identity::{ClusterId, MemberId};
+use crate::raft::Index;
 use crate::time::WallTime;
-pub use outcome::{Applied, Outcome, Session, WorkId};
+pub use outcome::{Applied, Maintenance, Outcome, Session, WorkId};
+pub(super) use particulars::Particulars;
 
 /// The replicated state of a member.
 ///
@@ -31,19 +26,7 @@ pub use outcome::{Applied, Outcome, Session, WorkId};
 pub struct State {
     v2: v2::Store,
     v3: v3::Store,
-    auth: Rc<v3::auth::Auth>,
-    /// No part of the hash.
-    authors: Rc<v3::Authors>,
-    membership: Membership,
-    alarms: Alarms,
-    downgrade: Downgrade,
-    cluster_version: Option<String>,
-    cluster_key: Option<PeerKey>,
-    /// The start in which each member published itself last. No part of the hash: checkpoints of
-    /// earlier builds lack it.
-    published_in: BTreeMap<MemberId, Incarnation>,
-    /// Of the newest command. Leaders keep time going: whoever leads goes on from the last one's.
-    stamp: WallTime,
+    particulars: Particulars,
     /// v2 nodes whose time is up until then are being removed.
     expiring: Option<WallTime>,
     next_work: u64,
@@ -64,63 +47,21 @@ impl State {
         particulars: Particulars,
         slice_keys: usize,
     ) -> Self {
-        let Particulars {
-            membership,
-            cluster_version,
-            stamp,
-            cluster_key,
-            published_in,
-            alarms,
-            auth,
-            authors,
-            downgrade,
-        } = particulars;
-        Self {
-            v2,
-            v3,
-            auth,
-            authors,
-            membership,
-            alarms,
-            downgrade,
-            cluster_version,
-            cluster_key,
-            published_in,
-            stamp,
-            expiring: None,
-            next_work: 0,
-            slice_keys,
-        }
+        Self { v2, v3, particulars, expiring: None, next_work: 0, slice_keys }
     }
 
-    pub(super) fn particulars(&self) -> Particulars {
-        Particulars {
-            membership: self.membership.clone(),
-            cluster_version: self.cluster_version.clone(),
-            stamp: self.stamp,
-            cluster_key: self.cluster_key.clone(),
-            published_in: self.published_in.clone(),
-            alarms: self.alarms.clone(),
-            auth: Rc::clone(&self.auth),
-            authors: Rc::clone(&self.authors),
-            downgrade: self.downgrade.clone(),
-        }
+    pub(super) fn particulars(&self) -> &Particulars {
+        &self.particulars
     }
 
     /// Tells which cluster this is the state of, for a state that begins without a checkpoint.
     pub fn found_cluster(&mut self, cluster: ClusterId) {
-        let known = self.membership.cluster;
+        let known = self.particulars.membership.cluster;
         assert!(
             known == ClusterId::default() || known == cluster,
             "a state belongs to one cluster"
         );
-        self.membership.cluster = cluster;
-    }
-
-    /// Everybody who has ever changed something in the v3 store.
-    #[must_use]
-    pub fn authors(&self) -> &v3::Authors {
-        &self.authors
+        self.particulars.membership.cluster = cluster;
     }
 
     fn new_work(&mut self) -> WorkId {
@@ -204,12 +145,6 @@ impl State {
         }
     }
 
-    /// v3's users and roles.
-    #[must_use]
-    pub fn v3_auth(&self) -> &v3::auth::Auth {
-        &self.auth
-    }
-
     /// The v2 store, for statistics.
     #[must_use]
     pub fn v2(&self) -> &v2::Store {
@@ -243,57 +178,9 @@ impl State {
         self.v3.revision()
     }
 
-    /// The stamp of the newest command.
-    #[must_use]
-    pub fn stamp(&self) -> WallTime {
-        self.stamp
-    }
-
     /// Spoils this member's state, where no client sees it.
     pub(crate) fn spoil(&mut self) {
-        self.membership.removed.insert(MemberId(u64::MAX));
-    }
-
-    /// The members.
-    #[must_use]
-    pub fn membership(&self) -> &Membership {
-        &self.membership
-    }
-
-    /// The alarms that were raised and not disarmed.
-    #[must_use]
-    pub fn alarms(&self) -> &Alarms {
-        &self.alarms
-    }
-
-    /// The way back to the release before, if the cluster is on it.
-    #[must_use]
-    pub fn downgrade(&self) -> &Downgrade {
-        &self.downgrade
-    }
-
-    /// Who votes and who learns, by the membership.
-    #[must_use]
-    pub fn configuration(&self) -> Configuration {
-        self.membership.configuration()
-    }
-
-    /// The start in which a member last told the cluster where clients reach it, if it did.
-    #[must_use]
-    pub fn published_in(&self, member: MemberId) -> Option<Incarnation> {
-        self.published_in.get(&member).copied()
-    }
-
-    /// The replicated cluster version, once decided.
-    #[must_use]
-    pub fn cluster_version(&self) -> Option<&str> {
-        self.cluster_version.as_deref()
-    }
-
-    /// By which members know each other, once a leader has drawn it.
-    #[must_use]
-    pub fn cluster_key(&self) -> Option<&PeerKey> {
-        self.cluster_key.as_ref()
+        self.particulars.membership.removed.insert(MemberId(u64::MAX));
     }
 
     /// The logical size, in bytes: what a checkpoint would hold. (The quota counts v3's part, as in etcd.)
@@ -313,11 +200,7 @@ impl State {
     }
 
     pub(super) fn hash_beside_v3(&self) -> u64 {
-        let version = self.cluster_version.as_deref().unwrap_or_default();
-        let rest = hash::of_block(version.as_bytes()).wrapping_add(self.membership.hash());
-        let rest = rest.wrapping_add(self.alarms.hash()).wrapping_add(self.auth.hash());
-        let rest = rest.wrapping_add(self.downgrade.hash());
-        self.v2.hash().wrapping_add(rest)
+        self.v2.hash().wrapping_add(self.particulars.hash())
     }
 
     /// The v3 store is written: it need keep nothing for that any more.
@@ -341,8 +224,8 @@ impl State {
     pub fn check(&self) {
         self.v2.check();
         self.v3.check();
-        self.membership.check();
-        self.auth.check();
+        self.particulars.membership.check();
+        self.particulars.auth.check();
     }
 }
 

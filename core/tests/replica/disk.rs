@@ -4,6 +4,7 @@ use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Notice;
 use quorra_core::replica::{Failure, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2;
 use quorra_core::time::Duration;
 
@@ -102,7 +103,7 @@ fn a_full_disk_takes_removals_and_gives_back_what_they_free() {
     assert!(asked < 100, "the disk is asked again when the log has grown");
     let (path, recursive) = (v2::Path::clean(b"/big"), true);
     let delete = v2::Write::Delete { path, directory: true, recursive };
-    let reply = cluster.call(ONE, Request::V2Write(delete));
+    let reply = cluster.call(ONE, Request::Write(Body::V2(delete)));
     assert!(matches!(reply.outcome, Ok(Response::V2(Ok(_)))), "{reply:?}");
     let is_segment = |(file, _): &(&File, &Vec<u8>)| matches!(file, File::Segment(_));
     let log = |cluster: &Cluster| -> usize {
@@ -195,6 +196,6 @@ fn a_leader_without_room_takes_no_more_from_its_followers() {
     assert!(matches!(through_v3, Err(Failure::NoSpace)), "{through_v3:?}");
     let delete =
         v2::Write::Delete { path: v2::Path::clean(b"/more"), directory: false, recursive: false };
-    let removed = cluster.call(follower, Request::V2Write(delete)).outcome;
+    let removed = cluster.call(follower, Request::Write(Body::V2(delete))).outcome;
     assert!(matches!(removed, Ok(Response::V2(Ok(_)))), "{removed:?}");
 }

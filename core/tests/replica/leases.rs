@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{LeaseTime, Reply, Request, Response};
+use quorra_core::replica::{LeaseTime, Read, Reply, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{self, LeaseId, Put, Write};
 use quorra_core::time::Duration;
 
@@ -33,7 +34,7 @@ fn ask(cluster: &mut Cluster, through: MemberId, renews: bool) -> Option<LeaseTi
 fn attach(cluster: &mut Cluster, through: MemberId) -> i64 {
     let (key, value) = (Bytes::from_static(b"k"), Some(Bytes::from_static(b"v")));
     let put = Put { key, value, lease: Some(Some(LEASE)), previous: false };
-    put_revision(&cluster.call(through, Request::V3Write(Write::Put(put))))
+    put_revision(&cluster.call(through, Request::Write(Body::V3(Write::Put(put)))))
 }
 
 fn is_there(cluster: &mut Cluster, through: MemberId) -> bool {
@@ -68,7 +69,8 @@ fn every_member_grants_keeps_alive_and_tells_the_end() {
         assert!(!is_there(&mut cluster, member));
         assert_eq!([false, true].map(|renews| ask(&mut cluster, member, renews)), [None, None]);
     }
-    let again = cluster.call(leader, Request::LeaseRevoke(LEASE));
+    let again =
+        cluster.call(leader, Request::Write(Body::LeaseRevoke { lease: LEASE, expired: None }));
     assert!(matches!(again.outcome, Ok(Response::V3(Err(v3::Error::LeaseNotFound)))), "{again:?}");
 }
 
@@ -148,7 +150,7 @@ fn the_names_that_members_choose_differ() {
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), 18);
-    let listed = cluster.call(MemberId(2), Request::Leases);
+    let listed = cluster.call(MemberId(2), Request::Read(Read::Leases));
     let Ok(Response::Leases(mut listed)) = listed.outcome else { panic!("not a list: {listed:?}") };
     listed.sort_unstable();
     assert_eq!(listed, names);

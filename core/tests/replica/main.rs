@@ -15,19 +15,20 @@ use quorra_core::disk::File;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::raft::{self, Entry, EntryKind, Index, Position, Term};
 use quorra_core::replica::{
-    Effect, Effects, Failure, Input, Job, JobResult, Message, Reply, Request, RequestId, Response,
-    StopReason,
+    Effect, Effects, Failure, Input, Job, JobResult, Message, Read, Reply, Request, RequestId,
+    Response, StopReason,
 };
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{self, Answer, Interval, Put, Range, Write};
 use quorra_core::store::{State, v2};
 
 fn put(key: &str, value: &[u8]) -> Request {
-    Request::V3Write(Write::Put(Put {
+    Request::Write(Body::V3(Write::Put(Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Some(Bytes::copy_from_slice(value)),
         lease: Some(None),
         previous: false,
-    }))
+    })))
 }
 
 fn range(key: &str, serializable: bool) -> Request {
@@ -42,22 +43,25 @@ fn range(key: &str, serializable: bool) -> Request {
         mod_revisions: (0, 0),
         create_revisions: (0, 0),
     };
-    Request::V3Range { range, serializable }
+    Request::Read(Read::V3Range { range, serializable })
 }
 
 fn set(path: &str, value: &str, ttl: Option<u64>) -> Request {
-    Request::V2Write(v2::Write::Set {
+    Request::Write(Body::V2(v2::Write::Set {
         path: v2::Path::clean(path.as_bytes()),
         value: Bytes::copy_from_slice(value.as_bytes()),
         directory: false,
         ttl,
         refresh: false,
-    })
+    }))
 }
 
 fn get(path: &str) -> Request {
     let path = v2::Path::clean(path.as_bytes());
-    Request::V2Get { get: v2::Get { path, recursive: false, sorted: true }, quorum: true }
+    Request::Read(Read::V2Get {
+        get: v2::Get { path, recursive: false, sorted: true },
+        quorum: true,
+    })
 }
 
 fn value_of(reply: &Reply) -> Option<Vec<u8>> {

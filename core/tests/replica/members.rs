@@ -3,6 +3,7 @@
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, Index};
 use quorra_core::replica::{Failure, Input, Message, Request, Response, StopReason};
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member, MembershipError};
 use quorra_core::store::v3::auth::Change as Rule;
 use quorra_core::time::Duration;
@@ -11,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::{get, put, put_revision, range, set, value_of};
 
 fn change(cluster: &mut Cluster, through: MemberId, change: Change) -> Result<usize, Failure> {
-    let reply = cluster.call(through, Request::ChangeMembership(change));
+    let reply = cluster.call(through, Request::Write(Body::Membership(change)));
     reply.outcome.map(|response| match response {
         Response::Members(members) => members.len(),
         other => panic!("{other:?} does not answer a change"),
@@ -87,7 +88,7 @@ fn removals_that_are_safe_alone_are_not_so_together() {
     let others: Vec<MemberId> = cluster.nodes.keys().copied().filter(|id| *id != leader).collect();
     pass(&mut cluster, Duration::from_secs(6));
     cluster.kill(others[0]);
-    let first = cluster.ask(leader, Request::ChangeMembership(Change::Remove(others[1])));
+    let first = cluster.ask(leader, Request::Write(Body::Membership(Change::Remove(others[1]))));
     let second = change(&mut cluster, leader, Change::Remove(others[2]));
     assert!(cluster.replies[&first][0].outcome.is_ok());
     assert_eq!(second, refused(MembershipError::Unhealthy));
@@ -125,7 +126,7 @@ fn a_followers_clients_change_members_one_after_the_other() {
     let leader = cluster.leader().expect("it was started");
     let follower = *cluster.nodes.keys().find(|id| **id != leader).expect("three members");
     pass(&mut cluster, Duration::from_secs(6));
-    cluster.ask(follower, Request::ChangeMembership(newcomer(true)));
+    cluster.ask(follower, Request::Write(Body::Membership(newcomer(true))));
     let urls = vec!["http://elsewhere:2380".to_string()];
     assert_eq!(change(&mut cluster, follower, Change::Update(MemberId(9), urls)), Ok(4));
 }

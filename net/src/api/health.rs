@@ -1,7 +1,7 @@
 //! Whether the member is well: `/health` for people and balancers, `/livez` and `/readyz` for whoever
 //! restarts it or sends it requests.
 
-use quorra_core::replica::{Reply, Request as Question};
+use quorra_core::replica::{Read, Reply, Request as Question};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
         return respond(unhealthy(view));
     }
     let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT };
-    (Outcome::Ask(Box::new(Question::Barrier)), Some(Box::new(exchange)))
+    (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(exchange)))
 }
 
 /// Of a voter without alarms it is said as 3.4 says it (see the table in `front`).
@@ -157,7 +157,7 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let place = usize::from(path.starts_with(PROBES[1].0));
     let probe = Probe { place, checks, is_verbose };
     match probe.checks.contains(&Check::LinearizableRead) {
-        true => (Outcome::Ask(Box::new(Question::Barrier)), Some(Box::new(probe))),
+        true => (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(probe))),
         false => respond(probe.answer(None, view)),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorra_core::replica::{self, Reply, RequestId, Response};
+use quorra_core::replica::{self, Read, Reply, RequestId, Response};
 use quorra_core::store::v3::{self, auth};
 use quorra_core::time::{Duration, Instant, Now};
 
@@ -364,7 +364,7 @@ impl Host {
         let id = RequestId(self.requests);
         self.owners.insert(id, owner);
         self.has_asked = true;
-        if matches!(request.asked(), replica::Request::Leases) {
+        if matches!(request.asked(), replica::Request::Read(Read::Leases)) {
             self.asked_work += self.replica.state().v3().leases_len() * LEASE_WORK;
         }
         self.step(now, replica::Input::Request(id, request));

@@ -3,6 +3,7 @@
 
 use quorra_core::peer_key::{KEY_BYTES, PeerKey};
 use quorra_core::replica::{Reply, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::time::Now;
 
 use super::{Host, Owner};
@@ -33,7 +34,7 @@ impl Host {
             _ => None,
         };
         match drawn {
-            Some(key) => drop(self.ask(now, Owner::Key, Request::ShareKey(key))),
+            Some(key) => drop(self.ask(now, Owner::Key, Request::Write(Body::ClusterKey(key)))),
             None => self.key_is_asked = false,
         }
     }

@@ -1,6 +1,7 @@
 //! Reads of the past: what was compacted is refused, and nothing else.
 
-use quorra_core::replica::{Request, Response};
+use quorra_core::replica::{Read, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Error, Write};
 
 use super::{Verdict, require};
@@ -16,12 +17,14 @@ pub fn check(history: &History) -> Verdict {
         .operations()
         .iter()
         .filter_map(|operation| match &operation.request {
-            Request::V3Write(Write::Compact { revision, .. }) => Some((*revision, operation)),
+            Request::Write(Body::V3(Write::Compact { revision, .. })) => {
+                Some((*revision, operation))
+            }
             _ => None,
         })
         .collect();
     for read in history.operations() {
-        let (Request::V3Range { range, serializable }, Outcome::Answered(_, response)) =
+        let (Request::Read(Read::V3Range { range, serializable }), Outcome::Answered(_, response)) =
             (&read.request, &read.outcome)
         else {
             continue;
@@ -63,7 +66,7 @@ mod tests {
         let mut history = History::default();
         let answer =
             |finished| Outcome::Answered(Header::default(), Box::new(Response::V3(finished)));
-        let compact = Request::V3Write(Write::Compact { revision: 5, physical: false });
+        let compact = Request::Write(Body::V3(Write::Compact { revision: 5, physical: false }));
         let compaction = history.begin(0, 1, compact);
         history.end(compaction, 2, answer(Ok(Answer::Compact { revision: 9 })));
         let range = Range {
@@ -77,7 +80,7 @@ mod tests {
             mod_revisions: (0, 0),
             create_revisions: (0, 0),
         };
-        let read = history.begin(0, 3, Request::V3Range { range, serializable });
+        let read = history.begin(0, 3, Request::Read(Read::V3Range { range, serializable }));
         history.end(read, 4, answer(finished));
         check(&history).is_ok()
     }

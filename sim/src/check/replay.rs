@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorra_core::raft::{Entry, EntryKind, Index};
-use quorra_core::replica::{Job, JobResult, Request, Response};
+use quorra_core::replica::{Job, JobResult, Read, Request, Response};
 use quorra_core::store::alarm::{self, Alarm, Kind};
 use quorra_core::store::command::{Body, Command};
 use quorra_core::store::membership::Member;
@@ -67,8 +67,8 @@ impl State {
             return Some(Err(self.denied()));
         }
         match operation.request.asked() {
-            Request::V2Get { get, .. } => Some(self.v2.get(get)),
-            Request::V2Write(write) => Some(self.v2.apply(write, self.clock)),
+            Request::Read(Read::V2Get { get, .. }) => Some(self.v2.get(get)),
+            Request::Write(Body::V2(write)) => Some(self.v2.apply(write, self.clock)),
             _ => None,
         }
     }
@@ -76,8 +76,8 @@ impl State {
     /// Whether what is asked of a key is permitted, for each reading of the claim.
     fn readings(&self, operation: &Operation) -> Option<Vec<bool>> {
         let (path, access) = match operation.request.asked() {
-            Request::V2Get { get, .. } => (&get.path, Access::Read),
-            Request::V2Write(write) => (write.path(), Access::Write),
+            Request::Read(Read::V2Get { get, .. }) => (&get.path, Access::Read),
+            Request::Write(Body::V2(write)) => (write.path(), Access::Write),
             _ => return None,
         };
         let permits = |claim| self.auth.permits(claim, path.as_bytes(), access);
@@ -210,7 +210,7 @@ impl<'a> Claims<'a> {
                         Error::LeaseNotFound | Error::Compacted | Error::FutureRevision,
                     )),
                 ) => {
-                    if let Request::V3Write(write) = &operation.request {
+                    if let Request::Write(Body::V3(write)) = &operation.request {
                         claims.unnumbered.push((write, finished));
                     }
                 }
@@ -243,7 +243,7 @@ impl<'a> Claims<'a> {
         let mut unclaimed = made;
         for (operation, answer) in self.v3.remove(&revision).unwrap_or_default() {
             let own = match (unclaimed, &operation.request) {
-                (Some(Made::V3(write, made)), Request::V3Write(asked)) => {
+                (Some(Made::V3(write, made)), Request::Write(Body::V3(asked))) => {
                     write == asked && shown_v3(made) == shown_v3(answer)
                 }
                 _ => false,
@@ -252,9 +252,9 @@ impl<'a> Claims<'a> {
                 unclaimed = None;
             } else {
                 let expected = match &operation.request {
-                    Request::V3Range { range, .. } => state.v3.range(range),
-                    Request::V3ReadTxn { txn, .. } => state.v3.read_txn(txn),
-                    Request::V3Write(write) => state.v3.apply(write),
+                    Request::Read(Read::V3Range { range, .. }) => state.v3.range(range),
+                    Request::Read(Read::V3ReadTxn { txn, .. }) => state.v3.read_txn(txn),
+                    Request::Write(Body::V3(write)) => state.v3.apply(write),
                     _ => continue,
                 };
                 require(expected.as_ref().map(shown_v3) == Ok(shown_v3(answer)), || {
@@ -289,7 +289,7 @@ impl<'a> Claims<'a> {
         for (operation, answer) in self.v2.remove(&index).unwrap_or_default() {
             let request = operation.request.asked();
             let own = match (unclaimed, request) {
-                (Some(Made::V2(claim, write, made)), Request::V2Write(asked)) => {
+                (Some(Made::V2(claim, write, made)), Request::Write(Body::V2(asked))) => {
                     operation.claims().contains(&claim.as_ref())
                         && write == asked
                         && answer.is_ok_and(|answer| shown_v2(made, answer) == *answer)
@@ -457,10 +457,9 @@ fn judge_administration(mut made: Vec<Administered>, history: &History) -> Verdi
 /// Whether a request promises to show everything that ended before it began.
 fn is_fresh(request: &Request) -> bool {
     match request {
-        Request::V3Range { serializable, .. } | Request::V3ReadTxn { serializable, .. } => {
-            !serializable
-        }
-        Request::V2Get { quorum, .. } => *quorum,
+        Request::Read(Read::V3Range { serializable, .. })
+        | Request::Read(Read::V3ReadTxn { serializable, .. }) => !serializable,
+        Request::Read(Read::V2Get { quorum, .. }) => *quorum,
         _ => true,
     }
 }
@@ -540,7 +539,7 @@ fn refused_writes(history: &History) -> Vec<&v3::Write> {
     let operations = history.operations().iter();
     operations
         .filter_map(|operation| match (&operation.outcome, &operation.request) {
-            (Outcome::Refused(failure), Request::V3Write(write @ v3::Write::Put(_)))
+            (Outcome::Refused(failure), Request::Write(Body::V3(write @ v3::Write::Put(_))))
                 if is_definite(*failure) =>
             {
                 Some(write)

@@ -6,6 +6,7 @@
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Credential, Request};
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member as Identity, Membership};
 use quorra_core::store::v3::auth::Caller;
 
@@ -214,6 +215,6 @@ impl CoreWorld {
 /// An operator may change members whoever else may not: v2's users come and go in this world, its `root`
 /// among them.
 pub(super) fn by_operator(change: Change) -> Request {
-    let request = Box::new(Request::ChangeMembership(change));
+    let request = Box::new(Request::Write(Body::Membership(change)));
     Request::ByClient { credential: Credential::Known(Caller::Member), request }
 }

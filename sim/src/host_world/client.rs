@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorra_core::replica::{Request, Response};
+use quorra_core::replica::{Read, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2::ErrorKind;
 use quorra_net::host::Listener;
 
@@ -34,7 +35,9 @@ impl Dialect {
     fn call(self, request: &Request) -> Option<Call> {
         let v3 = matches!(
             request,
-            Request::V3Range { .. } | Request::V3ReadTxn { .. } | Request::V3Write(_)
+            Request::Read(Read::V3Range { .. })
+                | Request::Read(Read::V3ReadTxn { .. })
+                | Request::Write(Body::V3(_))
         );
         match self {
             Self::V2 => {
@@ -43,7 +46,7 @@ impl Dialect {
             }
             Self::V3 => {
                 let is_lease = leases::question(request).is_some();
-                let said = v3 || is_lease || matches!(request, Request::Members { .. });
+                let said = v3 || is_lease || matches!(request, Request::Read(Read::Members { .. }));
                 said.then(|| words::call(request))
             }
             Self::Gateway => words::gateway_call(request),

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use prost::Message;
 use quorra_core::replica::{LeaseTime, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Error, LeaseId};
 
 use crate::check::Violation;
@@ -38,7 +39,9 @@ pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
             let ttl = i64::try_from(*ttl).expect("no lease is long");
             ("Lease/LeaseGrant", ttl, lease.map_or(0, |lease| lease.0))
         }
-        Request::LeaseRevoke(lease) => ("Lease/LeaseRevoke", lease.0, 0),
+        Request::Write(Body::LeaseRevoke { lease, expired: None }) => {
+            ("Lease/LeaseRevoke", lease.0, 0)
+        }
         Request::LeaseTime { lease, renews: true } => ("Lease/LeaseKeepAlive", lease.0, 0),
         Request::LeaseTime { lease, renews: false } => ("Lease/LeaseTimeToLive", lease.0, 0),
         _ => return None,

@@ -5,7 +5,8 @@ mod auth;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorra_core::replica::{Failure, Request, Response};
+use quorra_core::replica::{Failure, Read, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2::{
     Action, Condition, Error, ErrorKind, Event, NodeView, Path, Watch, Write,
 };
@@ -69,20 +70,20 @@ pub(super) fn call(request: &Request) -> Call {
     };
     let none = Form::default;
     match request.asked() {
-        Request::V2Get { get, quorum } => {
+        Request::Read(Read::V2Get { get, quorum }) => {
             let query = none()
                 .flag("recursive", get.recursive)
                 .flag("sorted", get.sorted)
                 .flag("quorum", *quorum);
             keys("GET", &get.path, query, none())
         }
-        Request::V2Watch(watch) => keys("GET", &watch.path, watching(watch), none()),
-        Request::V2Write(write) => {
+        Request::Read(Read::V2Watch(watch)) => keys("GET", &watch.path, watching(watch), none()),
+        Request::Write(Body::V2(write)) => {
             let (method, path, query, body) = change(write);
             keys(method, path, query, body)
         }
         Request::V2Auth { change, password } => auth::call(change, password.as_ref()),
-        Request::Members { .. } => plain("/v2/members"),
+        Request::Read(Read::Members { .. }) => plain("/v2/members"),
         _ => plain("/health"),
     }
 }
@@ -140,7 +141,7 @@ pub(super) fn outcome(
     if matches!(request.asked(), Request::V2Auth { .. }) {
         return auth::outcome(status, body);
     }
-    if !matches!(request.asked(), Request::V2Get { .. } | Request::V2Write(_)) {
+    if !matches!(request.asked(), Request::Read(Read::V2Get { .. }) | Request::Write(Body::V2(_))) {
         return Ok(match status {
             200 => Outcome::Answered(Default::default(), Box::new(Response::Done)),
             _ => Outcome::Refused(Failure::Timeout),
@@ -285,13 +286,13 @@ mod tests {
     fn values_are_escaped_and_an_answer_is_read_back() {
         let (path, value) = (Path::clean(b"/a"), Bytes::from_static(b"#5# x"));
         let set = Write::Set { path, value, directory: false, ttl: Some(3), refresh: false };
-        let call = call(&Request::V2Write(set));
+        let call = call(&Request::Write(Body::V2(set)));
         assert_eq!((call.method, &*call.target), ("PUT", "/v2/keys/a"));
         assert_eq!(call.body, "value=%235%23%20x&ttl=3");
         let body = b"{\"errorCode\":101,\"message\":\"m\",\"cause\":\"c\",\"index\":7}\n";
         let get =
             quorra_core::store::v2::Get { path: Path::root(), recursive: false, sorted: true };
-        let request = Request::V2Get { get, quorum: true };
+        let request = Request::Read(Read::V2Get { get, quorum: true });
         let read = outcome(&request, 412, &Vec::new(), body).expect("a good error");
         let Outcome::Answered(_, answer) = read else { panic!("an error is an answer") };
         let Response::V2(Err(error)) = *answer else { panic!("it is an error") };

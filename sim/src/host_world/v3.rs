@@ -9,7 +9,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorra_core::replica::{Failure, Request, Response};
+use quorra_core::replica::{Failure, Read, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRange, Error, Interval, Op, Put, Range,
     RangeAnswer, Record, SortOrder, Txn, Write,
@@ -117,18 +118,20 @@ enum ResponseKind {
 /// A question over gRPC.
 pub(super) fn call(request: &Request) -> Call {
     let (method, message) = match request {
-        Request::V3Range { range, serializable } => {
+        Request::Read(Read::V3Range { range, serializable }) => {
             ("KV/Range", range_request(range, *serializable).encode_to_vec())
         }
-        Request::V3ReadTxn { txn, serializable } => {
+        Request::Read(Read::V3ReadTxn { txn, serializable }) => {
             ("KV/Txn", txn_request(txn, *serializable).encode_to_vec())
         }
-        Request::V3Write(Write::Put(put)) => ("KV/Put", put_request(put).encode_to_vec()),
-        Request::V3Write(Write::DeleteRange(delete)) => {
+        Request::Write(Body::V3(Write::Put(put))) => ("KV/Put", put_request(put).encode_to_vec()),
+        Request::Write(Body::V3(Write::DeleteRange(delete))) => {
             ("KV/DeleteRange", delete_request(delete).encode_to_vec())
         }
-        Request::V3Write(Write::Txn(txn)) => ("KV/Txn", txn_request(txn, false).encode_to_vec()),
-        &Request::V3Write(Write::Compact { revision, physical }) => {
+        Request::Write(Body::V3(Write::Txn(txn))) => {
+            ("KV/Txn", txn_request(txn, false).encode_to_vec())
+        }
+        &Request::Write(Body::V3(Write::Compact { revision, physical })) => {
             ("KV/Compact", proto::CompactionRequest { revision, physical }.encode_to_vec())
         }
         other => leases::question(other).unwrap_or(("Cluster/MemberList", Vec::new())),
@@ -244,17 +247,17 @@ pub(super) fn outcome(
         return leases::answer(request, message);
     }
     let read = match request {
-        Request::V3Range { range, .. } => {
+        Request::Read(Read::V3Range { range, .. }) => {
             RangeResponse::decode(message).map(|answer| range_answer(range, answer))
         }
-        Request::V3ReadTxn { txn, .. } | Request::V3Write(Write::Txn(txn)) => {
+        Request::Read(Read::V3ReadTxn { txn, .. }) | Request::Write(Body::V3(Write::Txn(txn))) => {
             TxnResponse::decode(message).map(|answer| txn_answer(txn, answer))
         }
-        Request::V3Write(Write::Put(_)) => PutResponse::decode(message).map(put_answer),
-        Request::V3Write(Write::DeleteRange(_)) => {
+        Request::Write(Body::V3(Write::Put(_))) => PutResponse::decode(message).map(put_answer),
+        Request::Write(Body::V3(Write::DeleteRange(_))) => {
             DeleteRangeResponse::decode(message).map(delete_answer)
         }
-        Request::V3Write(Write::Compact { .. }) => CompactionResponse::decode(message)
+        Request::Write(Body::V3(Write::Compact { .. })) => CompactionResponse::decode(message)
             .map(|answer| Answer::Compact { revision: revision(answer.header) }),
         _ => return Ok(Outcome::Answered(Default::default(), Box::new(Response::Done))),
     };
@@ -338,7 +341,7 @@ fn txn_answer(txn: &Txn, answer: TxnResponse) -> Answer {
 pub(super) fn gateway_call(request: &Request) -> Option<Call> {
     let text = |bytes: &Bytes| STANDARD.encode(bytes);
     let (path, body) = match request {
-        Request::V3Range { range, serializable } => {
+        Request::Read(Read::V3Range { range, serializable }) => {
             let (key, end) = ends(&range.interval);
             let body = json!({
                 "key": text(&key),
@@ -352,7 +355,7 @@ pub(super) fn gateway_call(request: &Request) -> Option<Call> {
             });
             ("range", body)
         }
-        Request::V3Write(Write::Put(put)) => {
+        Request::Write(Body::V3(Write::Put(put))) => {
             let value = text(put.value.as_ref()?);
             let key = text(&put.key);
             let lease = put.lease.flatten().map_or(0, |lease| lease.0).to_string();
@@ -360,12 +363,12 @@ pub(super) fn gateway_call(request: &Request) -> Option<Call> {
                 json!({ "key": key, "value": value, "lease": lease, "prev_kv": put.previous });
             ("put", put)
         }
-        Request::V3Write(Write::DeleteRange(delete)) => {
+        Request::Write(Body::V3(Write::DeleteRange(delete))) => {
             let (key, end) = ends(&delete.interval);
             let (key, end) = (text(&key), text(&end));
             ("deleterange", json!({ "key": key, "range_end": end, "prev_kv": delete.previous }))
         }
-        Request::V3Write(Write::Compact { revision, physical }) => {
+        Request::Write(Body::V3(Write::Compact { revision, physical })) => {
             ("compaction", json!({ "revision": revision.to_string(), "physical": physical }))
         }
         _ => return None,
@@ -397,18 +400,18 @@ pub(super) fn gateway_outcome(
     };
     let unsigned = |name: &str| u64::try_from(number(&value[name])).unwrap_or(u64::MAX);
     let answer = match request {
-        Request::V3Range { range, .. } => Answer::Range(RangeAnswer {
+        Request::Read(Read::V3Range { range, .. }) => Answer::Range(RangeAnswer {
             revision,
             records: list("kvs"),
             detail: range.detail(),
             more: value["more"] == Value::Bool(true),
             count: unsigned("count"),
         }),
-        Request::V3Write(Write::Put(_)) => {
+        Request::Write(Body::V3(Write::Put(_))) => {
             let previous = value.get("prev_kv").map(pair);
             Answer::Put { revision, previous }
         }
-        Request::V3Write(Write::Compact { .. }) => Answer::Compact { revision },
+        Request::Write(Body::V3(Write::Compact { .. })) => Answer::Compact { revision },
         _ => Answer::DeleteRange {
             revision,
             deleted: unsigned("deleted"),

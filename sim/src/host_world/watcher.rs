@@ -4,7 +4,7 @@
 //! in order, none twice, and none missing between the first index waited for and the last heard.
 //! Nobody hears of a change that he had no right to read at any time since.
 
-use quorra_core::replica::Request;
+use quorra_core::replica::{Read, Request};
 use quorra_core::store::v2::auth::{Access, Caller, Claim};
 use quorra_core::store::v2::{Action, Event, Path, Watch};
 use quorra_net::host::Listener;
@@ -106,7 +106,7 @@ impl HostWorld {
             let (slash, recursive) = (watch.path.is_root(), watch.recursive);
             let (caller, authorization) = reader.unzip();
             line.record.claim = caller.map(|caller| Claim { caller, slash, recursive });
-            let request = Request::V2Watch(watch);
+            let request = Request::Read(Read::V2Watch(watch));
             let call = Call { authorization, ..v2::call(&request) };
             line.ear.ask(token, &call);
         }

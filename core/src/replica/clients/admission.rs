@@ -4,11 +4,11 @@ use crate::identity::MemberId;
 use crate::limits;
 use crate::raft::{Raft, RoleName};
 use crate::replica::life::peers::Peers;
-use crate::replica::{Failure, Options, Request};
+use crate::replica::{Failure, Options, Read, Request};
 use crate::store::State;
-use crate::store::command::Body;
+use crate::store::command::{Body, Space};
 use crate::store::membership::{Change, Member, Membership, MembershipError};
-use crate::store::{v2, v3};
+use crate::store::v3;
 use crate::time::{Duration, Instant};
 
 /// How long members must have been connected before the membership may change (etcd).
@@ -41,6 +41,10 @@ pub(crate) struct Reach<'a> {
 
 /// Why a request is not even looked at, if so.
 pub(crate) fn refuse_any(view: &View<'_>, request: &Request) -> Option<Failure> {
+    // It has no answer, and only frees something.
+    if matches!(request, Request::V3Unwatch(_)) {
+        return None;
+    }
     if view.stopping {
         return Some(Failure::Stopped);
     }
@@ -53,20 +57,22 @@ pub(crate) fn refuse_any(view: &View<'_>, request: &Request) -> Option<Failure> 
     None
 }
 
-/// Why a request is not begun, if so; its caller may ask it.
+/// Why a request is not begun, if so. That of a v3 client is looked at once it is known that he may
+/// ask it: a stranger raises no alarm.
 pub(crate) fn refuse(view: &View<'_>, request: &Request) -> Option<Failure> {
-    match request.asked() {
-        Request::V2Watch(_) | Request::V3Watch { .. } if view.memory_is_short => {
+    match request {
+        Request::OnBehalf { request, .. } => refuse(view, request),
+        Request::Read(Read::V2Watch(_) | Read::V3Watch { .. }) if view.memory_is_short => {
             Some(Failure::TooManyRequests)
         }
-        Request::V3Write(v3::Write::Txn(txn))
+        Request::Write(Body::V3(v3::Write::Txn(txn)))
             if view.state.v3().reads_waiting() >= limits::LONG_READS_WITHIN_MAX && reads(txn) =>
         {
             Some(Failure::TooManyRequests)
         }
-        Request::V3Write(write) => refuse_over_quota(view, put_cost(write)),
+        Request::Write(Body::V3(write)) => refuse_over_quota(view, put_cost(write)),
         Request::LeaseGrant { .. } => refuse_over_quota(view, LEASE_COST_BYTES),
-        Request::ChangeMembership(change) => refuse_change(view, change),
+        Request::Write(Body::Membership(change)) => refuse_change(view, change),
         Request::TransferLeadership(target) => refuse_transfer(view, *target),
         _ => None,
     }
@@ -78,44 +84,8 @@ fn is_learner(view: &View<'_>) -> bool {
 
 fn is_allowed_on_learner(request: &Request) -> bool {
     match request.asked() {
-        Request::Publish { .. }
-        | Request::V2Watch(_)
-        | Request::Authenticate { .. }
-        | Request::Permission(_)
-        // Whether the cluster works is for everybody to find out.
-        | Request::Barrier
-        | Request::CaughtUp => true,
-        // Not even one that reads nothing (etcd).
-        Request::V3ReadTxn { .. } => false,
-        read => is_read(read) && !is_linearizable(read),
-    }
-}
-
-fn is_read(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::V2Get { .. }
-            | Request::V3Range { .. }
-            | Request::V3ReadTxn { .. }
-            | Request::V3Hash { .. }
-            | Request::Alarms(_)
-            | Request::LeaseKeys(_)
-            | Request::Members { .. }
-            | Request::Barrier
-    )
-}
-
-/// Whether a read must be as new as its request.
-pub(crate) fn is_linearizable(request: &Request) -> bool {
-    match request.asked() {
-        Request::V2Get { quorum, .. } => *quorum,
-        Request::V3Range { serializable, .. } | Request::V3ReadTxn { serializable, .. } => {
-            !serializable
-        }
-        Request::Members { linearizable } => *linearizable,
-        Request::LeaseTime { .. } | Request::LeaseKeys(_) => true,
-        Request::Barrier | Request::Alarms(_) => true,
-        Request::V3AuthQuery(_) | Request::CheckDowngrade(_) => true,
+        Request::Read(read) => read.is_allowed_on_learner(),
+        Request::Publish { .. } | Request::Authenticate { .. } | Request::Permission(_) => true,
         _ => false,
     }
 }
@@ -148,17 +118,12 @@ impl Shortage {
         if !(log_is_full || space_is_short || memory_is_short) {
             return None;
         }
-        let is_clients = match body {
-            Body::V2(_) | Body::V2Auth(_) | Body::V3(_) | Body::LeaseGrant { .. } => true,
-            Body::V3Auth(_) | Body::V3Login { .. } => true,
-            Body::LeaseRevoke { expired, .. } => expired.is_none(),
-            _ => false,
-        };
-        match grows(body) {
-            _ if log_is_full && is_clients => Some(Failure::NoSpace),
-            true if space_is_short => Some(Failure::NoSpace),
-            true if memory_is_short => Some(Failure::TooManyRequests),
-            _ => None,
+        match body.space() {
+            Space::Reserved => None,
+            _ if log_is_full => Some(Failure::NoSpace),
+            Space::LogOnly => None,
+            Space::Grows if space_is_short => Some(Failure::NoSpace),
+            Space::Grows => Some(Failure::TooManyRequests),
         }
     }
 }
@@ -166,20 +131,6 @@ impl Shortage {
 fn refuse_over_quota(view: &View<'_>, cost: u64) -> Option<Failure> {
     let quota = view.options.quota_bytes?;
     (cost > 0 && view.state.v3().bytes() + cost >= quota).then_some(Failure::NoSpace)
-}
-
-/// Whether a command of a client may add to what the stores hold.
-fn grows(body: &Body) -> bool {
-    use v2::auth::Change as Auth;
-    match body {
-        Body::V2(v2::Write::Delete { .. } | v2::Write::CompareAndDelete { .. }) => false,
-        Body::V2Auth(Auth::DeleteUser(_) | Auth::DeleteRole(_) | Auth::Disable) => false,
-        Body::V2(_) | Body::V2Auth(_) => true,
-        Body::V3Auth(change) => !change.shrinks(),
-        Body::V3(write) => put_cost(write) > 0,
-        Body::LeaseGrant { .. } => true,
-        _ => false,
-    }
 }
 
 /// What a write may add: for a transaction, the dearer of its two lists.

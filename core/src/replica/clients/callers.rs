@@ -5,10 +5,9 @@
 //! so that most refusals cost no entry, and again where it stands in the log: that judgement is
 //! the one that counts.
 
-use alloc::boxed::Box;
-
 use super::credentials::{Finished, Login, Unhashed, Verdict};
 use super::proposals;
+use super::reads::Principal;
 use crate::replica::{
     Asker, Effect, Effects, Failure, JobId, JobResult, Password, Replica, Request, RequestId,
     Response,
@@ -33,7 +32,7 @@ impl Replica {
         effects: &mut Effects,
     ) {
         match request {
-            Request::V2Write(write) => {
+            Request::Write(Body::V2(write)) => {
                 let v2 = self.machine.state().v2();
                 let refused = v2.authorize(Some(&claim), write.path(), Access::Write).err();
                 if let Some(error) = refused.filter(|_| self.has_caught_up()) {
@@ -46,7 +45,7 @@ impl Replica {
                     self.change_auth(id, change, password, Some(claim), effects);
                 }
             }
-            Request::ChangeMembership(change) => {
+            Request::Write(Body::Membership(change)) => {
                 if self.is_administrator(id, &claim, effects) {
                     let user = Claim::encode(Some(&claim));
                     self.write(Some(id), user, Body::Membership(change), effects);
@@ -59,10 +58,9 @@ impl Replica {
                     self.hash_and_write(id, unhashed, password, effects);
                 }
             }
-            read => {
-                let request = Box::new(read);
-                self.read(id, Request::OnBehalf { claim, request }, effects);
-            }
+            Request::Read(read) => self.read(id, read, Principal::V2(claim), effects),
+            // v2's users have no say in anything else.
+            other => self.admit(id, other, None, effects),
         }
     }
 
@@ -179,32 +177,6 @@ impl Replica {
         match state.v2().authorize(claim, &watch.path, Access::Read) {
             Ok(()) => self.watches.open(id, watch, claim, state),
             Err(error) => Response::V2(Err(error)),
-        }
-    }
-}
-
-impl Request {
-    /// What is asked, on whose behalf ever.
-    #[must_use]
-    pub fn asked(&self) -> &Self {
-        match self {
-            Self::OnBehalf { request, .. } | Self::ByClient { request, .. } => request,
-            plain => plain,
-        }
-    }
-
-    /// Whether it is a read that the leader must confirm.
-    #[must_use]
-    pub fn is_linearizable(&self) -> bool {
-        super::admission::is_linearizable(self)
-    }
-
-    /// On whose behalf it is asked, if that was found out.
-    #[must_use]
-    pub fn claim(&self) -> Option<&Claim> {
-        match self {
-            Self::OnBehalf { claim, .. } => Some(claim),
-            _ => None,
         }
     }
 }

@@ -11,13 +11,11 @@ use alloc::vec::Vec;
 use sha1::{Digest, Sha1};
 
 use super::lease_clock::LeaseClock;
-use super::reads::{AskedBy, Read};
+use super::reads::{AskedBy, Pending, Purpose};
 use crate::identity::{Incarnation, MemberId};
 use crate::limits;
 use crate::raft::RoleName;
-use crate::replica::{
-    Effect, Effects, Failure, LeaseTime, Message, Options, Replica, Request, Response,
-};
+use crate::replica::{Effect, Effects, Failure, LeaseTime, Message, Options, Replica, Response};
 use crate::store::command::Body;
 use crate::store::v3::LeaseId;
 use crate::time::Instant;
@@ -62,13 +60,13 @@ impl Leases {
     }
 
     /// Takes the questions whose time is up.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Read> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Pending> {
         let waiting = &mut self.questions.waiting;
         waiting.extract_if(.., |_, read| read.deadline <= now).map(|(_, read)| read).collect()
     }
 
     /// Takes all questions, for a member that goes.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Read> + use<> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Pending> + use<> {
         core::mem::take(&mut self.questions.waiting).into_values()
     }
 
@@ -111,7 +109,7 @@ impl Names {
 /// # Invariants
 /// - Whatever is `unsent` was not asked of the present leader.
 struct Questions {
-    waiting: BTreeMap<u64, Read>,
+    waiting: BTreeMap<u64, Pending>,
     unsent: BTreeSet<u64>,
     next: u64,
 }
@@ -122,7 +120,7 @@ impl Questions {
         Self { waiting: BTreeMap::new(), unsent: BTreeSet::new(), next: incarnation.0 << 40 }
     }
 
-    fn add(&mut self, read: Read) {
+    fn add(&mut self, read: Pending) {
         self.waiting.insert(self.next, read);
         self.unsent.insert(self.next);
         self.next += 1;
@@ -157,7 +155,7 @@ impl Replica {
     }
 
     /// Asks whoever leads for the time of a lease.
-    pub(crate) fn ask_lease(&mut self, read: Read) {
+    pub(crate) fn ask_lease(&mut self, read: Pending) {
         if self.raft.role() == RoleName::Leader {
             self.reads.gather(read);
         } else if matches!(read.asked_by, AskedBy::Client(_)) {
@@ -167,7 +165,7 @@ impl Replica {
 
     /// A client of that member wants to know it. Whoever does not lead says nothing: the member
     /// asks again when it hears of another leader.
-    pub(crate) fn on_lease_question(&mut self, from: MemberId, number: u64, question: Request) {
+    pub(crate) fn on_lease_question(&mut self, from: MemberId, number: u64, question: Purpose) {
         let is_member = self.membership().members.contains_key(&from);
         if is_member && self.reads.len() < limits::REQUESTS_PENDING_MAX {
             let read = self.new_read(AskedBy::Member(from, number), question);
@@ -204,7 +202,7 @@ impl Replica {
                 self.reads.gather(read);
                 continue;
             }
-            if let Request::LeaseTime { lease, renews } = read.request {
+            if let Purpose::LeaseTime { lease, renews } = read.purpose {
                 let question = Message::LeaseQuestion { number, lease, renews };
                 effects.push(Effect::Send(leader, question));
             }
@@ -214,10 +212,13 @@ impl Replica {
 
     /// Answers a question whose round has confirmed that this member led, if it still does. A lease
     /// whose time is up is told to be gone when it is.
-    pub(crate) fn answer_lease(&mut self, read: Read, effects: &mut Effects) {
-        let Request::LeaseTime { lease, renews } = read.request else {
-            unreachable!("{:?} is no question about a lease", read.request);
-        };
+    pub(crate) fn answer_lease(
+        &mut self,
+        read: Pending,
+        lease: LeaseId,
+        renews: bool,
+        effects: &mut Effects,
+    ) {
         let is_leader = self.raft.role() == RoleName::Leader;
         let Some(clock) = self.leases.clock.as_mut().filter(|_| is_leader) else {
             return self.ask_lease(read);

@@ -5,12 +5,17 @@
 //! later read. A round that fails because the leadership changed is tried again until the time of
 //! the oldest read in it is up: a read has no effect that could happen twice.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::identity::MemberId;
 use crate::raft::{Index, ReadContext, ReadReady};
-use crate::replica::{Request, RequestId};
+use crate::replica::{Asker, Credential, Password, Read, Request, RequestId};
+use crate::store::v2::auth::Claim;
+use crate::store::v3::LeaseId;
+use crate::store::v3::auth::Caller;
 use crate::time::Instant;
 
 /// Who waits for a read.
@@ -22,20 +27,51 @@ pub(crate) enum AskedBy {
     Member(MemberId, u64),
 }
 
-/// A read on its way.
-pub(crate) struct Read {
-    pub(crate) asked_by: AskedBy,
-    pub(crate) request: Request,
-    pub(crate) since: Instant,
-    pub(crate) deadline: Instant,
+/// On whose behalf a read is answered.
+pub(crate) enum Principal {
+    /// Nobody had to say who he is.
+    Unasked,
+    V2(Claim),
+    V3(Caller),
 }
 
-impl Read {
-    /// Whether it is known who asks, or nobody had to say so.
-    pub(crate) fn is_of_known(&self) -> bool {
-        !matches!(self.request, Request::ByClient { .. } | Request::V3LogIn { .. })
-            || self.request.caller().is_some()
+impl Principal {
+    pub(crate) fn claim(&self) -> Option<&Claim> {
+        match self {
+            Self::V2(claim) => Some(claim),
+            Self::Unasked | Self::V3(_) => None,
+        }
     }
+
+    /// Who did not have to say who he is when he asked, and has to now, is nobody.
+    pub(crate) fn caller(&self) -> &Caller {
+        match self {
+            Self::V3(caller) => caller,
+            Self::Unasked | Self::V2(_) => &Caller::Nobody,
+        }
+    }
+}
+
+/// What is done once this member's state is new enough.
+pub(crate) enum Purpose {
+    Read(Read, Principal),
+    /// See [`Request::LeaseTime`].
+    LeaseTime {
+        lease: LeaseId,
+        renews: bool,
+    },
+    /// It is found out who asks this.
+    Identify(Credential, Box<Request>),
+    /// See [`Request::V3LogIn`].
+    LogIn(String, Password, Asker),
+}
+
+/// A read on its way.
+pub(crate) struct Pending {
+    pub(crate) asked_by: AskedBy,
+    pub(crate) purpose: Purpose,
+    pub(crate) since: Instant,
+    pub(crate) deadline: Instant,
 }
 
 /// # Invariants
@@ -43,9 +79,9 @@ impl Read {
 /// - Contexts are never reused.
 /// - In each list the first deadline comes first.
 pub(crate) struct Reads {
-    gathered: Vec<Read>,
-    rounds: BTreeMap<ReadContext, Vec<Read>>,
-    confirmed: BTreeMap<Index, Vec<Read>>,
+    gathered: Vec<Pending>,
+    rounds: BTreeMap<ReadContext, Vec<Pending>>,
+    confirmed: BTreeMap<Index, Vec<Pending>>,
     next_context: u64,
     count: usize,
 }
@@ -68,7 +104,7 @@ impl Reads {
     }
 
     /// Adds a read to this turn's round.
-    pub(crate) fn gather(&mut self, read: Read) {
+    pub(crate) fn gather(&mut self, read: Pending) {
         self.gathered.push(read);
         self.count += 1;
     }
@@ -102,7 +138,7 @@ impl Reads {
     }
 
     /// A confirmed read waits for what comes up to this entry.
-    pub(crate) fn wait_for(&mut self, index: Index, read: Read) {
+    pub(crate) fn wait_for(&mut self, index: Index, read: Pending) {
         let list = self.confirmed.entry(index).or_default();
         let place = list.partition_point(|other| other.deadline <= read.deadline);
         list.insert(place, read);
@@ -110,7 +146,7 @@ impl Reads {
     }
 
     /// Takes the reads that the applied state is new enough for.
-    pub(crate) fn release(&mut self, applied: Index) -> Vec<Read> {
+    pub(crate) fn release(&mut self, applied: Index) -> Vec<Pending> {
         let mut released = Vec::new();
         while let Some(entry) = self.confirmed.first_entry() {
             if *entry.key() > applied {
@@ -123,8 +159,8 @@ impl Reads {
     }
 
     /// Takes released ones back that there was no time for: they come first next time.
-    pub(crate) fn put_back(&mut self, reads: impl Iterator<Item = Read>) {
-        let mut left: Vec<Read> = reads.collect();
+    pub(crate) fn put_back(&mut self, reads: impl Iterator<Item = Pending>) {
+        let mut left: Vec<Pending> = reads.collect();
         if !left.is_empty() {
             left.sort_by_key(|read| read.deadline);
             self.count += left.len();
@@ -138,8 +174,8 @@ impl Reads {
     }
 
     /// Takes the reads whose time is up.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Read> {
-        let mut expired: Vec<Read> = Vec::new();
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Pending> {
+        let mut expired: Vec<Pending> = Vec::new();
         let lists = self.rounds.values_mut().chain(self.confirmed.values_mut());
         for list in lists.chain(core::iter::once(&mut self.gathered)) {
             expired.extend(list.extract_if(.., |read| read.deadline <= now));
@@ -151,7 +187,7 @@ impl Reads {
     }
 
     /// Takes all of them, for a member that goes.
-    pub(crate) fn drain(&mut self) -> Vec<Read> {
+    pub(crate) fn drain(&mut self) -> Vec<Pending> {
         self.count = 0;
         let rounds = core::mem::take(&mut self.rounds).into_values();
         let confirmed = core::mem::take(&mut self.confirmed).into_values();
@@ -170,11 +206,11 @@ impl Reads {
 /// restart: a restart never shows an older revision.
 #[derive(Default)]
 pub(crate) struct EarlyReads {
-    waiting: VecDeque<Read>,
+    waiting: VecDeque<Pending>,
 }
 
 impl EarlyReads {
-    pub(crate) fn push(&mut self, read: Read) {
+    pub(crate) fn push(&mut self, read: Pending) {
         self.waiting.push_back(read);
     }
 
@@ -183,12 +219,12 @@ impl EarlyReads {
     }
 
     /// Takes all of them.
-    pub(crate) fn release(&mut self) -> impl Iterator<Item = Read> + use<> {
+    pub(crate) fn release(&mut self) -> impl Iterator<Item = Pending> + use<> {
         core::mem::take(&mut self.waiting).into_iter()
     }
 
     /// Takes the next one whose time is up.
-    pub(crate) fn expire(&mut self, now: Instant) -> Option<Read> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Option<Pending> {
         self.waiting.pop_front_if(|read| read.deadline <= now)
     }
 
@@ -202,17 +238,17 @@ mod tests {
     use super::*;
     use crate::identity::Incarnation;
 
-    fn read(id: u64, deadline: u64) -> Read {
-        Read {
+    fn read(id: u64, deadline: u64) -> Pending {
+        Pending {
             asked_by: AskedBy::Client(RequestId(id)),
-            request: Request::Barrier,
+            purpose: Purpose::Read(Read::Barrier, Principal::Unasked),
             since: Instant(0),
             deadline: Instant(deadline),
         }
     }
 
-    fn ids(reads: &[Read]) -> Vec<u64> {
-        let id = |read: &Read| match read.asked_by {
+    fn ids(reads: &[Pending]) -> Vec<u64> {
+        let id = |read: &Pending| match read.asked_by {
             AskedBy::Client(id) => id.0,
             AskedBy::Member(..) => panic!("no member asks here"),
         };

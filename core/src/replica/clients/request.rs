@@ -9,27 +9,24 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::{ClusterId, MemberId};
-use crate::peer_key::PeerKey;
 use crate::raft::{Index, Term};
 use crate::replica::Password;
-use crate::store::alarm::{self, Alarm};
-use crate::store::downgrade;
+use crate::store::command::Body;
 use crate::store::membership::Member;
-use crate::store::{v2, v3};
+use crate::store::{Maintenance, alarm, v2, v3};
 
 /// A client's request.
+///
+/// Nearly all are a [`Read`] or a command's [`Body`], and a new one of those needs no variant here.
+/// The others take work of this member first: it finds out who asks, hashes a password, chooses a
+/// name, or asks the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// A v2 change.
-    V2Write(v2::Write),
-    /// A v2 read; with `quorum` it is linearizable, else answered from the local store.
-    V2Get {
-        /// What is read.
-        get: v2::Get,
-        /// Whether it waits for a read-index round.
-        quorum: bool,
-    },
-    /// The same on behalf of a caller, while v2's rules count. A write, a read or a watch of the v2
+    /// Looks at the applied state.
+    Read(Read),
+    /// Has a command put into the log as it is; answered by its outcome.
+    Write(Body),
+    /// A request on behalf of a caller, while v2's rules count. A write, a read or a watch of the v2
     /// store, a change of users and roles, or of the membership.
     OnBehalf {
         /// Who asks. That it is this user was checked.
@@ -53,8 +50,6 @@ pub enum Request {
         /// The new password.
         password: Option<Password>,
     },
-    /// Asks about v3's users and roles; answered by [`Response::V3Auth`].
-    V3AuthQuery(v3::auth::Query),
     /// A v3 user wants to be known by a token; answered by [`Response::V3Auth`].
     V3LogIn {
         /// His name.
@@ -80,8 +75,77 @@ pub enum Request {
         /// Who waits for it.
         asker: Asker,
     },
-    /// Answers as soon as this member's state is no older than what it showed before its start.
-    CaughtUp,
+    /// Ends a watch of the request of this name. It has no answer.
+    V3Unwatch(i64),
+    /// Grants a v3 lease; answered by [`Response::Lease`].
+    LeaseGrant {
+        /// Its name; without one the member chooses.
+        lease: Option<v3::LeaseId>,
+        /// How long it is to live, in seconds; too few become the least that leases have.
+        ttl: u64,
+    },
+    /// How long a v3 lease has left; answered by [`Response::Lease`].
+    LeaseTime {
+        /// Its name.
+        lease: v3::LeaseId,
+        /// Whether it is kept alive: it has its whole time again.
+        renews: bool,
+    },
+    /// Publishes this member's name and client URLs.
+    Publish {
+        /// `--name`
+        name: String,
+        /// `--advertise-client-urls`
+        client_urls: Vec<String>,
+    },
+    /// Hands leadership to that member.
+    TransferLeadership(MemberId),
+    /// As many random bytes, fit for secrets; asked of the driver.
+    Secret(usize),
+}
+
+impl Request {
+    /// What is asked, on whose behalf ever.
+    #[must_use]
+    pub fn asked(&self) -> &Self {
+        match self {
+            Self::OnBehalf { request, .. } | Self::ByClient { request, .. } => request,
+            plain => plain,
+        }
+    }
+
+    /// Whether the leader must confirm that it leads before this is answered.
+    #[must_use]
+    pub fn is_linearizable(&self) -> bool {
+        match self.asked() {
+            Self::Read(read) => read.is_linearizable(),
+            other => matches!(other, Self::LeaseTime { .. }),
+        }
+    }
+
+    /// On whose behalf it is asked of v2, if that was found out.
+    #[must_use]
+    pub fn claim(&self) -> Option<&v2::auth::Claim> {
+        match self {
+            Self::OnBehalf { claim, .. } => Some(claim),
+            _ => None,
+        }
+    }
+}
+
+/// What is answered from a member's applied state, and never reaches the log.
+///
+/// How new that state must be, who may ask and what is answered are each decided by a `match` without
+/// a wildcard: a new read does not compile until all of it is said.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// A v2 read; with `quorum` it is linearizable, else answered from the local store.
+    V2Get {
+        /// What is read.
+        get: v2::Get,
+        /// Whether it waits for a read-index round.
+        quorum: bool,
+    },
     /// A v2 watch: answered by [`Response::V2Watching`], then by [`Response::V2Event`]s, until it
     /// is cancelled, or [`Response::V2WatchEnd`] or [`Response::V2WatchCut`] came.
     V2Watch(v2::Watch),
@@ -93,8 +157,6 @@ pub enum Request {
         /// What is watched.
         interval: v3::Interval,
     },
-    /// Ends a watch of the request of this name. It has no answer.
-    V3Unwatch(i64),
     /// A v3 read.
     V3Range {
         /// What is read.
@@ -109,8 +171,6 @@ pub enum Request {
         /// Whether the local store may answer without a read-index round.
         serializable: bool,
     },
-    /// A v3 change.
-    V3Write(v3::Write),
     /// The hash of this member's v3 history: answered by [`v3::Answer::Hash`].
     V3Hash {
         /// Up to which revision; zero is the present.
@@ -118,41 +178,14 @@ pub enum Request {
     },
     /// The alarms of this kind, or all, after a read-index round.
     Alarms(Option<alarm::Kind>),
-    /// Raises or disarms an alarm.
-    ChangeAlarm(alarm::Change),
     /// Whether the cluster may go back to this version, `3.6.0`, after a read-index round.
     CheckDowngrade(String),
-    /// Begins or ends the way back to the release before.
-    ChangeDowngrade(downgrade::Change),
-    /// Grants a v3 lease; answered by [`Response::Lease`].
-    LeaseGrant {
-        /// Its name; without one the member chooses.
-        lease: Option<v3::LeaseId>,
-        /// How long it is to live, in seconds; too few become the least that leases have.
-        ttl: u64,
-    },
-    /// Ends a v3 lease and removes its keys.
-    LeaseRevoke(v3::LeaseId),
-    /// How long a v3 lease has left; answered by [`Response::Lease`].
-    LeaseTime {
-        /// Its name.
-        lease: v3::LeaseId,
-        /// Whether it is kept alive: it has its whole time again.
-        renews: bool,
-    },
+    /// Asks about v3's users and roles; answered by [`Response::V3Auth`].
+    V3AuthQuery(v3::auth::Query),
     /// The keys of a v3 lease, answered like a range.
     LeaseKeys(v3::LeaseId),
     /// The v3 leases that this member knows of.
     Leases,
-    /// Publishes this member's name and client URLs.
-    Publish {
-        /// `--name`
-        name: String,
-        /// `--advertise-client-urls`
-        client_urls: Vec<String>,
-    },
-    /// Makes this the key by which members know each other, unless they have one.
-    ShareKey(PeerKey),
     /// The members.
     Members {
         /// Whether it waits for a read-index round.
@@ -160,12 +193,51 @@ pub enum Request {
     },
     /// Answers when the leader has confirmed that it leads: `/health`.
     Barrier,
-    /// Adds, removes, changes or promotes a member.
-    ChangeMembership(crate::store::membership::Change),
-    /// Hands leadership to that member.
-    TransferLeadership(MemberId),
-    /// As many random bytes, fit for secrets; asked of the driver.
-    Secret(usize),
+    /// Answers as soon as this member's state is no older than what it showed before its start.
+    CaughtUp,
+}
+
+impl Read {
+    /// Whether its answer must be as new as the request: then it waits for a read-index round.
+    pub(crate) fn is_linearizable(&self) -> bool {
+        match self {
+            Self::V2Get { quorum: linearizable, .. } | Self::Members { linearizable } => {
+                *linearizable
+            }
+            Self::V3Range { serializable, .. } | Self::V3ReadTxn { serializable, .. } => {
+                !serializable
+            }
+            Self::LeaseKeys(_)
+            | Self::Barrier
+            | Self::Alarms(_)
+            | Self::V3AuthQuery(_)
+            | Self::CheckDowngrade(_) => true,
+            Self::V2Watch(_)
+            | Self::V3Watch { .. }
+            | Self::V3Hash { .. }
+            | Self::Leases
+            | Self::CaughtUp => false,
+        }
+    }
+
+    /// Whether a learner answers it.
+    pub(crate) fn is_allowed_on_learner(&self) -> bool {
+        match self {
+            // Whether the cluster works is for everybody to find out.
+            Self::Barrier | Self::CaughtUp | Self::V2Watch(_) | Self::V3Hash { .. } => true,
+            Self::V2Get { .. } | Self::V3Range { .. } | Self::Members { .. } => {
+                !self.is_linearizable()
+            }
+            // Not even a transaction that reads nothing (etcd).
+            Self::V3ReadTxn { .. }
+            | Self::V3Watch { .. }
+            | Self::V3AuthQuery(_)
+            | Self::Alarms(_)
+            | Self::CheckDowngrade(_)
+            | Self::LeaseKeys(_)
+            | Self::Leases => false,
+        }
+    }
 }
 
 /// What a v3 client shows of who he is.
@@ -271,19 +343,17 @@ pub enum Response {
     Authenticated(bool),
     /// To a v3 request. The error is the store's, and is replicated like a success.
     V3(Result<v3::Answer, v3::Error>),
-    /// To [`Request::Alarms`] all of them, to [`Request::ChangeAlarm`] the one that was changed.
-    Alarms(Vec<Alarm>),
-    /// To [`Request::CheckDowngrade`] and [`Request::ChangeDowngrade`].
-    Downgrade(Result<(), downgrade::DowngradeError>),
+    /// To what operators read or change of the cluster as a whole.
+    Maintenance(Maintenance),
     /// To [`Request::LeaseTime`], none if there is no such lease; and to a grant.
     Lease(Option<LeaseTime>),
-    /// To [`Request::Leases`]: a leader tells them in the order in which they end.
+    /// To [`Read::Leases`]: a leader tells them in the order in which they end.
     Leases(Vec<v3::LeaseId>),
     /// The v3 watch of this number is registered. `Header::revision` is the newest revision.
     V3Watching(i64),
     /// These watches have something to read, each from some revision on.
     V3Hits(Vec<v3::Hit>),
-    /// To [`Request::Members`], sorted by id, and to a change of membership.
+    /// To [`Read::Members`], sorted by id, and to a change of membership.
     Members(Vec<Member>),
     /// To [`Request::Secret`].
     Secret(Bytes),

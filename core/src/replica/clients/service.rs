@@ -1,32 +1,28 @@
 //! What clients ask: admitted, then proposed as a command, read, or given to a job.
 
-use alloc::boxed::Box;
-
 use bytes::Bytes;
 
 use super::admission::Shortage;
 use super::credentials::Unhashed;
 use super::proposals::{self, Proposals, Way};
-use super::reads::{AskedBy, Read};
+use super::reads::{AskedBy, Pending, Principal, Purpose};
 use super::{admission, watches};
 use crate::identity::MemberId;
 use crate::raft::RoleName;
 use crate::replica::life::duties;
 use crate::replica::{
-    Credential, Effect, Effects, Failure, Job, JobId, JobResult, Replica, Request, RequestId,
+    Credential, Effect, Effects, Failure, Job, JobId, JobResult, Read, Replica, Request, RequestId,
     Response,
 };
 use crate::store::alarm::{self, Alarm};
-use crate::store::command::Body;
-use crate::store::v3;
+use crate::store::command::{Body, Guard};
+use crate::store::v2::ListingId;
 use crate::store::v3::auth::{Caller, Information, Refusal};
+use crate::store::{Maintenance, Outcome, v3};
 use crate::time::WallTime;
 
 impl Replica {
     pub(crate) fn on_request(&mut self, id: RequestId, request: Request, effects: &mut Effects) {
-        if let Request::V3Unwatch(number) = request {
-            return watches::unwatch(id, number, self.machine.state_mut());
-        }
         let reads = self.reads.len() + self.early.len() + self.leases.waiting();
         let works = self.machine.works() + self.jobs.len() + self.alarming.len();
         let waiting = self.proposals.writes.len() + reads + works;
@@ -34,13 +30,7 @@ impl Replica {
         if let Some(failure) = admission::refuse_any(&self.admission_view(waiting), &request) {
             return self.reply(id, Err(failure), effects);
         }
-        match request {
-            Request::ByClient { credential, request } => {
-                self.on_call(id, (credential, *request), false, effects);
-            }
-            login @ Request::V3LogIn { .. } => self.on_log_in(id, login),
-            request => self.admit(id, request, None, effects),
-        }
+        self.admit(id, request, None, effects);
     }
 
     /// Begins what is asked, on behalf of a caller of v3 if one had to say who he is.
@@ -59,8 +49,13 @@ impl Replica {
         }
         let user = caller.as_ref().map_or_else(Bytes::new, Caller::encode);
         match request {
-            Request::V2Write(write) => self.write(Some(id), user, Body::V2(write), effects),
-            Request::V3Write(write) => self.write(Some(id), user, Body::V3(write), effects),
+            Request::Read(read) => {
+                self.read(id, read, caller.map_or(Principal::Unasked, Principal::V3), effects);
+            }
+            Request::Write(body) => self.write(Some(id), user, body, effects),
+            Request::ByClient { credential, request } => {
+                self.on_call(id, (credential, *request), false, effects);
+            }
             Request::OnBehalf { claim, request } => self.on_behalf(id, claim, *request, effects),
             Request::V2Auth { change, password } => {
                 self.change_auth(id, change, password, None, effects);
@@ -76,37 +71,27 @@ impl Replica {
                 let body = Body::Publish { member: self.member, name, client_urls };
                 self.write(Some(id), user, body, effects);
             }
-            Request::ChangeAlarm(change) => {
-                self.write(Some(id), user, Body::Alarm(change), effects);
-            }
-            Request::ChangeDowngrade(change) => {
-                self.write(Some(id), user, Body::Downgrade(change), effects);
-            }
             Request::LeaseGrant { lease, ttl } => {
                 let grant = self.lease_grant(lease, ttl);
                 self.write(Some(id), user, grant, effects);
-            }
-            Request::LeaseRevoke(lease) => {
-                let revocation = Body::LeaseRevoke { lease, expired: None };
-                self.write(Some(id), user, revocation, effects);
-            }
-            Request::ShareKey(key) => self.write(Some(id), user, Body::ClusterKey(key), effects),
-            Request::ChangeMembership(change) => {
-                self.write(Some(id), user, Body::Membership(change), effects);
             }
             Request::TransferLeadership(target) => self.transfer(id, target, effects),
             Request::Secret(length) => {
                 effects.push(Effect::Job(self.jobs.begin(id), Job::Secret(length)));
             }
-            // The leader is asked for the time alone.
-            question @ Request::LeaseTime { .. } => self.read(id, question, effects),
-            read => match caller {
-                None => self.read(id, read, effects),
-                Some(caller) => {
-                    let (credential, request) = (Credential::Known(caller), Box::new(read));
-                    self.read(id, Request::ByClient { credential, request }, effects);
-                }
-            },
+            Request::LeaseTime { lease, renews } => {
+                let question = Purpose::LeaseTime { lease, renews };
+                self.ask_lease(self.new_read(AskedBy::Client(id), question));
+            }
+            Request::V3LogIn { user, password, asker } => {
+                self.on_log_in(id, Purpose::LogIn(user, password, asker));
+            }
+            Request::V3Unwatch(number) => watches::unwatch(id, number, self.machine.state_mut()),
+            // A caller was judged before he came here.
+            Request::Permission(_) if caller.is_some() => {
+                self.reply(id, Ok(Response::Done), effects);
+            }
+            Request::Permission(_) => self.on_call(id, (Credential::None, request), false, effects),
         }
     }
 
@@ -148,8 +133,9 @@ impl Replica {
 
     /// etcd looks up its auth switch in the store for each keys request, and counts that.
     fn count_v2(&mut self, request: &Request) {
-        let asked = request.asked();
-        if matches!(asked, Request::V2Write(_) | Request::V2Get { .. } | Request::V2Watch(_)) {
+        if let Request::Write(Body::V2(_)) | Request::Read(Read::V2Get { .. } | Read::V2Watch(_)) =
+            request.asked()
+        {
             self.machine.state_mut().v2_mut().count_auth_read();
         }
     }
@@ -223,96 +209,108 @@ impl Replica {
 
     /// The same on the member's own behalf.
     pub(crate) fn write_own(&mut self, body: Body, effects: &mut Effects) {
-        let is_judged = matches!(body, Body::V3(_) | Body::Alarm(_));
+        let is_judged = !matches!(body.guard(), Guard::Open);
         let user = if is_judged { Caller::Member.encode() } else { Bytes::new() };
         self.write(None, user, body, effects);
     }
 
-    pub(crate) fn read(&mut self, id: RequestId, request: Request, effects: &mut Effects) {
-        let linearizable = admission::is_linearizable(&request);
+    /// Answers a read as soon as the state is new enough for it.
+    pub(crate) fn read(&mut self, id: RequestId, read: Read, by: Principal, effects: &mut Effects) {
+        let linearizable = read.is_linearizable();
         if !linearizable && self.shows_state() {
-            return self.answer(id, &request, effects);
+            return self.answer(id, &read, &by, effects);
         }
-        let read = self.new_read(AskedBy::Client(id), request);
-        if matches!(read.request, Request::LeaseTime { .. }) {
-            self.ask_lease(read);
-        } else if linearizable {
-            self.reads.gather(read);
-        } else {
-            self.early.push(read);
-        }
+        let read = self.new_read(AskedBy::Client(id), Purpose::Read(read, by));
+        if linearizable { self.reads.gather(read) } else { self.early.push(read) }
     }
 
     /// A read that begins now.
-    pub(crate) fn new_read(&self, asked_by: AskedBy, request: Request) -> Read {
+    pub(crate) fn new_read(&self, asked_by: AskedBy, purpose: Purpose) -> Pending {
         let deadline = proposals::deadline(self.now, &self.options);
-        Read { asked_by, request, since: self.now.monotonic, deadline }
+        Pending { asked_by, purpose, since: self.now.monotonic, deadline }
     }
 
-    /// Answers a read whose round is over, and that the state is new enough for.
-    pub(crate) fn answer_read(&mut self, read: Read, effects: &mut Effects) {
-        match read.asked_by {
-            AskedBy::Client(id) if !read.is_of_known() => {
-                self.begin_late(id, read.request, effects);
+    /// Goes on with a read whose round is over, and that the state is new enough for.
+    pub(crate) fn answer_read(&mut self, pending: Pending, effects: &mut Effects) {
+        use AskedBy::Client;
+        match pending {
+            Pending { purpose: Purpose::LeaseTime { lease, renews }, .. } => {
+                self.answer_lease(pending, lease, renews, effects);
             }
-            AskedBy::Client(id) if !matches!(read.request, Request::LeaseTime { .. }) => {
-                self.answer(id, &read.request, effects);
+            // Members have no way to ask anything else.
+            Pending { asked_by: AskedBy::Member(..), .. } => {}
+            Pending { asked_by: Client(id), purpose: Purpose::Read(read, by), .. } => {
+                self.answer(id, &read, &by, effects);
             }
-            _ => self.answer_lease(read, effects),
+            Pending {
+                asked_by: Client(id), purpose: Purpose::Identify(shown, request), ..
+            } => {
+                self.on_call(id, (shown, *request), true, effects);
+            }
+            Pending {
+                asked_by: Client(id), purpose: Purpose::LogIn(user, given, asker), ..
+            } => {
+                // Nobody may wait for it any more.
+                if self.sessions.end_wait(id) {
+                    self.log_in(id, (user, given, asker), effects);
+                }
+            }
         }
     }
 
     /// Answers a read from the applied state.
-    pub(crate) fn answer(&mut self, id: RequestId, request: &Request, effects: &mut Effects) {
-        if let Err(refusal) = self.judge_read(request) {
-            return self.refuse(id, request, refusal, effects);
+    fn answer(&mut self, id: RequestId, read: &Read, by: &Principal, effects: &mut Effects) {
+        if let Err(refusal) = self.judge_read(read, by.caller()) {
+            return self.refuse_read(id, read, refusal, effects);
         }
-        let claim = request.claim();
-        let outcome = match request.asked() {
-            Request::V2Watch(watch) => Ok(self.watch(id, watch, claim)),
-            Request::V3Watch { number, interval } => {
-                let caller = request.caller().unwrap_or(&Caller::Nobody);
-                let watched = (*number, interval.clone());
-                Ok(self.watches.watch(id, watched, caller, self.machine.state_mut()))
-            }
-            Request::V3AuthQuery(query) => {
-                let caller = request.caller().unwrap_or(&Caller::Nobody);
-                let answer = self.machine.state().v3_auth().answer(caller, query);
-                if let Ok(answer) = &answer {
-                    self.machine.state_mut().v3_mut().visit(answer.len());
+        let state = self.machine.state_mut();
+        let outcome = match read {
+            Read::V3Range { range, .. } => state.range(range),
+            Read::V3ReadTxn { txn, .. } => state.read_txn(txn),
+            Read::V3Hash { revision } => state.hash_history(*revision),
+            Read::V2Get { get, .. } => state.v2_get(ListingId(id.0), get, by.claim()),
+            Read::LeaseKeys(lease) => state.lease_keys(*lease),
+            Read::V3AuthQuery(query) => match state.v3_auth().answer(by.caller(), query) {
+                Ok(answer) => {
+                    state.v3_mut().visit(answer.len());
+                    Outcome::V3Auth(answer)
                 }
-                let refused = |refusal| Response::V3(Err(v3::Error::Auth(refusal)));
-                Ok(answer.map_or_else(refused, Response::V3Auth))
+                Err(refusal) => Outcome::V3(Err(v3::Error::Auth(refusal))),
+            },
+            Read::Members { .. } => {
+                Outcome::Members(Ok(state.membership().members.values().cloned().collect()))
             }
-            Request::Permission(_) => Ok(Response::Done),
-            Request::Members { .. } => {
-                let members = self.machine.state().membership().members.values();
-                Ok(Response::Members(members.cloned().collect()))
-            }
-            Request::Alarms(kind) => {
-                let alarms = self.machine.state().alarms().iter();
+            Read::Alarms(kind) => {
+                let alarms = state.alarms().iter();
                 let wanted = alarms.filter(|alarm| kind.is_none_or(|kind| alarm.kind == kind));
-                Ok(Response::Alarms(wanted.collect()))
+                Outcome::Maintenance(Maintenance::Alarms(wanted.collect()))
             }
-            Request::CheckDowngrade(target) => {
+            Read::CheckDowngrade(target) => {
                 // A cluster that has just begun is about to be told its version: this one.
                 let own = duties::cluster_version_of(&self.options.version);
-                let state = self.machine.state();
                 let version = state.cluster_version().unwrap_or(&own);
-                Ok(Response::Downgrade(state.downgrade().check(Some(version), target)))
+                let checked = state.downgrade().check(Some(version), target);
+                Outcome::Maintenance(Maintenance::Downgrade(checked))
             }
-            Request::Leases => {
+            Read::Barrier | Read::CaughtUp => Outcome::Done,
+            Read::V2Watch(watch) => {
+                let opened = self.watch(id, watch, by.claim());
+                return self.reply(id, Ok(opened), effects);
+            }
+            Read::V3Watch { number, interval } => {
+                let opened =
+                    self.watches.watch(id, (*number, interval.clone()), by.caller(), state);
+                return self.reply(id, Ok(opened), effects);
+            }
+            Read::Leases => {
                 let leases = self.list_leases();
                 self.machine.state_mut().v3_mut().visit(leases.len());
-                Ok(Response::Leases(leases))
+                return self.reply(id, Ok(Response::Leases(leases)), effects);
             }
-            Request::Barrier | Request::CaughtUp => Ok(Response::Done),
-            store_read => match self.machine.read(id, store_read, claim) {
-                Some(outcome) => outcome,
-                None => return,
-            },
         };
-        self.reply(id, outcome, effects);
+        if let Some(told) = self.machine.settle_read(id, outcome) {
+            self.reply(id, told, effects);
+        }
     }
 
     pub(crate) fn on_job(&mut self, id: JobId, result: JobResult, effects: &mut Effects) {

@@ -277,7 +277,7 @@ mod tests {
         let reading = Reading {
             id: RequestId(1),
             token: "t".into(),
-            request: Request::Barrier,
+            request: Request::Read(crate::replica::Read::Barrier),
             is_late: false,
         };
         assert!(sessions.read(JobId(1), reading).is_none());

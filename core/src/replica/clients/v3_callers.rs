@@ -16,14 +16,14 @@ use bytes::Bytes;
 
 use super::credentials::{Login, Verdict};
 use super::proposals;
-use super::reads::{AskedBy, Read};
+use super::reads::{AskedBy, Pending, Purpose};
 use super::sessions::Reading;
 use crate::raft::Index;
 use crate::replica::{
-    Asker, Bearer, Credential, Effect, Effects, Failure, Job, JobId, Need, Password, Replica,
+    Asker, Bearer, Credential, Effect, Effects, Failure, Job, JobId, Need, Password, Read, Replica,
     Request, RequestId, Response,
 };
-use crate::store::command::Body;
+use crate::store::command::{Body, Guard};
 use crate::store::v2::auth::PasswordHash;
 use crate::store::v3;
 use crate::store::v3::auth::{Access, Caller, ROOT, Refusal, User};
@@ -47,8 +47,7 @@ impl Replica {
         is_late: bool,
         effects: &mut Effects,
     ) {
-        let again =
-            |credential, request| Request::ByClient { credential, request: Box::new(request) };
+        let again = |credential, request| Purpose::Identify(credential, Box::new(request));
         // What takes a mere permission is local, and must be told also where nobody leads. Who is known
         // already is asked nothing.
         let is_known = matches!(credential, Credential::Known(_));
@@ -142,13 +141,10 @@ impl Replica {
             && is_judged_in_log(&request)
             && let Some(credential) = again
         {
-            let request = Request::ByClient { credential, request: Box::new(request) };
-            return self.reads.gather(self.new_read(AskedBy::Client(id), request));
+            let again = Purpose::Identify(credential, Box::new(request));
+            return self.reads.gather(self.new_read(AskedBy::Client(id), again));
         }
         match judged {
-            Ok(()) if matches!(request, Request::Permission(_)) => {
-                self.reply(id, Ok(Response::Done), effects);
-            }
             Ok(()) => self.admit(id, request, Some(caller), effects),
             Err(refusal) => self.refuse(id, &request, refusal, effects),
         }
@@ -157,63 +153,51 @@ impl Replica {
     fn judge_early(&self, caller: &Caller, request: &Request) -> Result<(), Refusal> {
         let state = self.machine.state();
         let auth = state.v3_auth();
-        let lease = |lease| (lease, state.v3());
-        match request {
-            _ if !auth.is_enabled() => Ok(()),
-            Request::V3Auth { .. }
-            | Request::ChangeAlarm(_)
-            | Request::ChangeDowngrade(_)
-            | Request::CheckDowngrade(_)
-            | Request::ChangeMembership(_)
-            | Request::TransferLeadership(_)
-            | Request::V3Write(v3::Write::Compact { .. })
-            | Request::V3Hash { .. }
-            // For a copy of everything.
-            | Request::CaughtUp
-            | Request::Permission(Need::Root) => auth.check_root(caller),
-            // An alarm outweighs his rights (etcd), and that is found out where it stands in the log.
-            Request::V3Write(write)
-                if *caller == Caller::Nobody && state.alarm_against(write).is_none() =>
-            {
-                auth.check_write(caller, write, state.v3())
-            }
-            Request::LeaseTime { lease: id, renews: true } | Request::LeaseRevoke(id) => {
-                auth.check_lease(caller, lease(*id), Access::Write)
-            }
-            Request::LeaseGrant { .. }
-            | Request::LeaseTime { .. }
-            | Request::Alarms(_)
-            | Request::Members { .. }
-            // Which leases he may see is looked at once, when they are told.
-            | Request::Leases
-            | Request::Permission(Need::Name) => auth.check_known(caller),
-            Request::Permission(Need::Keys(interval)) => {
-                auth.check_keys(caller, interval, Access::Read)
-            }
-            _ => Ok(()),
+        if !auth.is_enabled() {
+            return Ok(());
         }
+        let guard = match request {
+            Request::Write(Body::V3(v3::Write::Compact { .. })) => Guard::Root,
+            // An alarm outweighs his rights (etcd), and that is found out where it stands in the log.
+            Request::Write(Body::V3(write))
+                if *caller != Caller::Nobody || state.alarm_against(write).is_some() =>
+            {
+                Guard::Open
+            }
+            Request::Write(body) => body.guard(),
+            // Who catches up wants a copy of everything.
+            Request::Read(Read::CheckDowngrade(_) | Read::V3Hash { .. } | Read::CaughtUp)
+            | Request::V3Auth { .. }
+            | Request::TransferLeadership(_)
+            | Request::Permission(Need::Root) => Guard::Root,
+            Request::LeaseTime { lease, renews: true } => Guard::Lease(*lease),
+            // Which leases he may see is looked at once, when they are told.
+            Request::Read(Read::Alarms(_) | Read::Members { .. } | Read::Leases)
+            | Request::LeaseGrant { .. }
+            | Request::LeaseTime { .. }
+            | Request::Permission(Need::Name) => Guard::Name,
+            Request::Permission(Need::Keys(interval)) => {
+                return auth.check_keys(caller, interval, Access::Read);
+            }
+            _ => Guard::Open,
+        };
+        state.judge_v3(guard, caller)
     }
 
-    /// Whether a read may be answered by the state as it is. Who did not have to say who he is when he
-    /// asked, and has to now, is nobody.
-    pub(crate) fn judge_read(&self, request: &Request) -> Result<(), Refusal> {
+    /// Whether a read may be answered by the state as it is.
+    pub(crate) fn judge_read(&self, read: &Read, caller: &Caller) -> Result<(), Refusal> {
         let state = self.machine.state();
         let auth = state.v3_auth();
         if !auth.is_enabled() {
             return Ok(());
         }
-        let caller = request.caller().unwrap_or(&Caller::Nobody);
-        match request.asked() {
-            Request::V3Range { range, .. } => {
-                auth.check_keys(caller, &range.interval, Access::Read)
-            }
-            Request::V3ReadTxn { txn, .. } => auth.check_txn(caller, txn, state.v3()),
-            Request::V3Watch { interval, .. } => auth.check_keys(caller, interval, Access::Read),
-            Request::LeaseKeys(lease) => {
-                auth.check_lease(caller, (*lease, state.v3()), Access::Read)
-            }
-            Request::Alarms(_) | Request::Members { .. } => auth.check_known(caller),
-            Request::Leases => {
+        match read {
+            Read::V3Range { range, .. } => auth.check_keys(caller, &range.interval, Access::Read),
+            Read::V3ReadTxn { txn, .. } => auth.check_txn(caller, txn, state.v3()),
+            Read::V3Watch { interval, .. } => auth.check_keys(caller, interval, Access::Read),
+            Read::LeaseKeys(lease) => auth.check_lease(caller, (*lease, state.v3()), Access::Read),
+            Read::Alarms(_) | Read::Members { .. } => auth.check_known(caller),
+            Read::Leases => {
                 auth.check_known(caller)?;
                 let everything = v3::Interval::From(Bytes::from_static(&[0]));
                 if auth.check_keys(caller, &everything, Access::Read).is_ok() {
@@ -224,20 +208,31 @@ impl Replica {
                     auth.check_lease(caller, (id, state.v3()), Access::Read)
                 })
             }
-            _ => Ok(()),
+            // These were judged when they were asked.
+            Read::CheckDowngrade(_) | Read::V3Hash { .. } | Read::CaughtUp => Ok(()),
+            // These are judged by who answers them, or are for everybody.
+            Read::V3AuthQuery(_) | Read::V2Get { .. } | Read::V2Watch(_) | Read::Barrier => Ok(()),
         }
     }
 
-    /// Tells a client that he may not have what he asks; of watches, which one.
-    pub(crate) fn refuse(
+    /// Tells a client that he may not have what he asks.
+    fn refuse(&self, id: RequestId, request: &Request, refusal: Refusal, effects: &mut Effects) {
+        match request {
+            Request::Read(read) => self.refuse_read(id, read, refusal, effects),
+            _ => self.deny(id, refusal, effects),
+        }
+    }
+
+    /// The same of a read; of watches, which one.
+    pub(crate) fn refuse_read(
         &self,
         id: RequestId,
-        request: &Request,
+        read: &Read,
         refusal: Refusal,
         effects: &mut Effects,
     ) {
-        match request.asked() {
-            Request::V3Watch { number, .. } => {
+        match read {
+            Read::V3Watch { number, .. } => {
                 let denied = Response::V3WatchDenied { number: *number, refusal };
                 self.reply(id, Ok(denied), effects);
             }
@@ -249,38 +244,22 @@ impl Replica {
         self.reply(id, Ok(Response::V3(Err(v3::Error::Auth(refusal)))), effects);
     }
 
-    /// A client had to wait until this member was new enough to know him.
-    pub(crate) fn begin_late(&mut self, id: RequestId, request: Request, effects: &mut Effects) {
-        match request {
-            Request::ByClient { credential, request } => {
-                self.on_call(id, (credential, *request), true, effects);
-            }
-            Request::V3LogIn { user, password, asker } => {
-                // Nobody may wait for it any more.
-                if self.sessions.end_wait(id) {
-                    self.log_in(id, (user, password, asker), effects);
-                }
-            }
-            request => self.on_request(id, request, effects),
-        }
-    }
-
     /// Somebody wants to be known by a token. Perhaps he was made a user just now, by way of another
     /// member: this one is to know.
-    pub(crate) fn on_log_in(&mut self, id: RequestId, login: Request) {
+    pub(crate) fn on_log_in(&mut self, id: RequestId, login: Purpose) {
         self.sessions.wait(id);
         let read = self.new_read(AskedBy::Client(id), login);
         if self.shows_state() { self.reads.gather(read) } else { self.early.push(read) }
     }
 
     /// A read is over before its round is: it may have been a login.
-    pub(crate) fn end_wait(&mut self, read: &Read) {
+    pub(crate) fn end_wait(&mut self, read: &Pending) {
         if let AskedBy::Client(id) = read.asked_by {
             self.sessions.end_wait(id);
         }
     }
 
-    fn log_in(
+    pub(crate) fn log_in(
         &mut self,
         id: RequestId,
         (user, password, asker): (String, Password, Asker),
@@ -346,7 +325,10 @@ impl Replica {
 
 /// Whether a request is judged once more where it stands in the log.
 fn is_judged_in_log(request: &Request) -> bool {
-    matches!(request, Request::V3Auth { .. } | Request::V3Write(_) | Request::LeaseRevoke(_))
+    matches!(
+        request,
+        Request::V3Auth { .. } | Request::Write(Body::V3(_) | Body::LeaseRevoke { .. })
+    )
 }
 
 /// Who holds a signed token. He was known when it was signed.
@@ -359,15 +341,4 @@ fn caller_of(bearer: &Bearer) -> Caller {
 fn place_of(token: &str) -> Option<Index> {
     let (_, place) = token.rsplit_once('.')?;
     place.parse().ok().map(Index)
-}
-
-impl Request {
-    /// On whose behalf it is asked of v3, if that was found out.
-    #[must_use]
-    pub fn caller(&self) -> Option<&Caller> {
-        match self {
-            Self::ByClient { credential: Credential::Known(caller), .. } => Some(caller),
-            _ => None,
-        }
-    }
 }

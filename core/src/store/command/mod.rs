@@ -11,6 +11,9 @@
 //!
 //! A member only ever proposes commands of the layout that the replicated cluster version allows;
 //! there is one layout so far.
+//!
+//! All that the replica needs to know of a command is said here, by a `match` without a wildcard: its
+//! bytes, who may ask for it, and what space it takes. What it does is said in `state::application`.
 
 mod v2;
 mod v2_auth;
@@ -106,6 +109,40 @@ pub enum Body {
     },
     /// The membership; travels in entries of kind `Configuration`.
     Membership(Change),
+}
+
+/// What it takes to have a command carried out, while users count. `state::judgement` has the rules.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Guard<'a> {
+    /// Nothing: members ask it on their own behalf, or it brings its own proof.
+    Open,
+    /// To be a v3 user.
+    Name,
+    /// v3's role `root`.
+    Root,
+    /// v3's rights to all that this touches.
+    V3Keys(&'a super::v3::Write),
+    /// v3's right to write all keys of this lease.
+    Lease(LeaseId),
+    /// v2's right to write there.
+    V2Keys(&'a super::v2::Write),
+    /// To administer v2's users.
+    V2Users,
+    /// To administer v3's users.
+    V3Users,
+    /// To administer the members.
+    Members,
+}
+
+/// What a command takes of disk and memory: by that it is refused when they are short.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Space {
+    /// The cluster needs it to go on, or to be mended: it is never refused.
+    Reserved,
+    /// Its place in the log. It adds nothing to the stores.
+    LogOnly,
+    /// It may add to the stores.
+    Grows,
 }
 
 /// A decoded command.
@@ -258,6 +295,47 @@ impl Body {
             Self::Downgrade(_) => "DowngradeInfoSet",
             _ => return None,
         })
+    }
+
+    pub(crate) fn guard(&self) -> Guard<'_> {
+        match self {
+            Self::V3(write) => Guard::V3Keys(write),
+            Self::V2(write) => Guard::V2Keys(write),
+            Self::V2Auth(_) => Guard::V2Users,
+            Self::V3Auth(_) => Guard::V3Users,
+            Self::Membership(_) => Guard::Members,
+            Self::Alarm(_) | Self::Downgrade(_) => Guard::Root,
+            Self::LeaseGrant { .. } => Guard::Name,
+            Self::LeaseRevoke { lease, expired: None } => Guard::Lease(*lease),
+            Self::LeaseRevoke { expired: Some(_), .. }
+            | Self::V3Login { .. }
+            | Self::V2Sync
+            | Self::Publish { .. }
+            | Self::ClusterVersion(_)
+            | Self::ClusterKey(_) => Guard::Open,
+        }
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        use super::v2::Write::{CompareAndDelete, Delete};
+        use super::v2::auth::Change::{DeleteRole, DeleteUser, Disable};
+        let grows = match self {
+            Self::V3(write) => write.has_put(),
+            Self::V2(write) => !matches!(write, Delete { .. } | CompareAndDelete { .. }),
+            Self::V2Auth(change) => !matches!(change, DeleteUser(_) | DeleteRole(_) | Disable),
+            Self::V3Auth(change) => !change.shrinks(),
+            Self::LeaseGrant { .. } => true,
+            Self::V3Login { .. } | Self::LeaseRevoke { expired: None, .. } => false,
+            Self::LeaseRevoke { expired: Some(_), .. }
+            | Self::V2Sync
+            | Self::Publish { .. }
+            | Self::ClusterVersion(_)
+            | Self::ClusterKey(_)
+            | Self::Alarm(_)
+            | Self::Downgrade(_)
+            | Self::Membership(_) => return Space::Reserved,
+        };
+        if grows { Space::Grows } else { Space::LogOnly }
     }
 
     fn write(&self, out: &mut impl Write) {

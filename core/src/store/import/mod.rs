@@ -26,7 +26,7 @@ use super::alarm::{Alarm, Alarms, Kind};
 use super::bolt::{Bolt, Damage, File, Items};
 use super::membership::Membership;
 use super::state::WorkId;
-use super::{particulars, v2, v3};
+use super::{state, v2, v3};
 use crate::identity::MemberId;
 use crate::limits::ENTRY_BYTES_MAX;
 
@@ -108,7 +108,7 @@ pub fn import<F: File>(
     }
     let auth = Rc::new(auth::read_auth(&mut buckets)?);
     let (store, orphans) = store.finish(slice_keys).map_err(|error| damage(error.rule))?;
-    let particulars = particulars::Particulars { membership, alarms, auth, ..Default::default() };
+    let particulars = state::Particulars { membership, alarms, auth, ..Default::default() };
     Ok((State::restored((v2, store), particulars, slice_keys), orphans))
 }
 

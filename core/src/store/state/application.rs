@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Applied, Outcome, Session, State, refused, token};
+use super::{Applied, Maintenance, Outcome, Session, State, refused, token};
 use crate::codec::DecodeError;
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, Index};
@@ -38,7 +38,7 @@ impl State {
         if command::entry_kind(&command.body) != entry.kind {
             return Err(DecodeError { rule: "a command in an entry of another kind", offset: 0 });
         }
-        self.stamp = command.stamp;
+        self.particulars.stamp = command.stamp;
         let ends_sessions = matches!(command.body, Body::V3Auth(v3::auth::Change::Disable));
         let login = match &command.body {
             Body::V3Login { user, mark, .. } => Some((user.clone(), *mark)),
@@ -49,9 +49,9 @@ impl State {
             _ => 0,
         };
         if let Body::Publish { member, .. } = &command.body
-            && self.membership.members.contains_key(member)
+            && self.particulars.membership.members.contains_key(member)
         {
-            self.published_in.insert(*member, command.identity.incarnation);
+            self.particulars.published_in.insert(*member, command.identity.incarnation);
         }
         let lease = match &command.body {
             Body::LeaseGrant { lease, .. } | Body::LeaseRevoke { lease, .. } => Some(*lease),
@@ -61,7 +61,7 @@ impl State {
         let outcome = self.carry_out(command.body, entry.index, &command.user);
         let directories = directories + self.v2.take_visited();
         let is_configuration = entry.kind == EntryKind::Configuration;
-        let configuration = is_configuration.then(|| self.membership.configuration());
+        let configuration = is_configuration.then(|| self.particulars.membership.configuration());
         let lease = lease.filter(|_| !matches!(outcome, Outcome::V3(Err(_)) | Outcome::Alarmed(_)));
         let session = match (&outcome, login) {
             (Outcome::V3Auth(v3::auth::Information::Token(token)), Some((user, mark))) => {
@@ -78,7 +78,7 @@ impl State {
     /// (etcd).
     pub(crate) fn alarm_against(&self, write: &v3::Write) -> Option<alarm::Kind> {
         let is_compaction = matches!(write, v3::Write::Compact { .. });
-        self.alarms.against(write).filter(|_| !is_compaction)
+        self.alarms().against(write).filter(|_| !is_compaction)
     }
 
     fn carry_out(&mut self, body: Body, at: Index, user: &Bytes) -> Outcome {
@@ -92,16 +92,16 @@ impl State {
         }
         match body {
             Body::V3(write) => {
-                if let Some(kind) = self.alarms.against(&write) {
+                if let Some(kind) = self.alarms().against(&write) {
                     return Outcome::Alarmed(kind);
                 }
                 let work = self.new_work();
                 let author = self.author(user);
-                self.v3.set_authorship(v3::Authorship { time: self.stamp, author });
+                self.v3.set_authorship(v3::Authorship { time: self.stamp(), author });
                 self.v3.apply(write, work).map_or(Outcome::Later(work), Outcome::V3)
             }
             Body::LeaseGrant { lease, ttl } => {
-                if let Some(kind) = self.alarms.against_lease(true) {
+                if let Some(kind) = self.alarms().against_lease(true) {
                     return Outcome::Alarmed(kind);
                 }
                 let granted = self.v3.grant(lease, v3::Lease { ttl, granted_at: at });
@@ -109,26 +109,28 @@ impl State {
                 granted.map_or_else(|error| Outcome::V3(Err(error)), answer)
             }
             Body::LeaseRevoke { lease, expired } => {
-                if let Some(kind) = self.alarms.against_lease(false) {
+                if let Some(kind) = self.alarms().against_lease(false) {
                     return Outcome::Alarmed(kind);
                 }
                 let work = self.new_work();
                 let author = expired.map_or_else(|| self.author(user), |_| v3::Author::CLUSTER);
-                self.v3.set_authorship(v3::Authorship { time: self.stamp, author });
+                self.v3.set_authorship(v3::Authorship { time: self.stamp(), author });
                 self.v3.revoke(lease, expired, work).map_or(Outcome::Later(work), Outcome::V3)
             }
-            Body::V2(write) => Outcome::V2(self.v2.apply(&write, self.stamp)),
+            Body::V2(write) => Outcome::V2(self.v2.apply(&write, self.stamp())),
             Body::V2Auth(change) => Outcome::V2Auth(self.v2.change_auth(&change)),
-            Body::V3Auth(change) => match Rc::make_mut(&mut self.auth).apply(&change) {
+            Body::V3Auth(change) => match Rc::make_mut(&mut self.particulars.auth).apply(&change) {
                 Ok(()) => Outcome::V3Auth(v3::auth::Information::Done),
                 Err(refusal) => refused(refusal),
             },
-            Body::V3Login { user, mark, letters } => match self.auth.log_in(&user, mark) {
-                Ok(()) => Outcome::V3Auth(v3::auth::Information::Token(token(&letters, at))),
-                Err(refusal) => refused(refusal),
-            },
+            Body::V3Login { user, mark, letters } => {
+                match self.particulars.auth.log_in(&user, mark) {
+                    Ok(()) => Outcome::V3Auth(v3::auth::Information::Token(token(&letters, at))),
+                    Err(refusal) => refused(refusal),
+                }
+            }
             Body::V2Sync => {
-                self.expiring = Some(self.stamp);
+                self.expiring = Some(self.stamp());
                 self.expire();
                 Outcome::Done
             }
@@ -138,17 +140,20 @@ impl State {
             }
             Body::ClusterVersion(version) => {
                 self.v2.touch_as(v2::Action::Set);
-                self.cluster_version = Some(version);
+                self.particulars.cluster_version = Some(version);
                 Outcome::Done
             }
             Body::ClusterKey(key) => {
-                self.cluster_key.get_or_insert(key);
+                self.particulars.cluster_key.get_or_insert(key);
                 Outcome::Done
             }
-            Body::Alarm(change) => Outcome::Alarms(self.alarms.change(change)),
+            Body::Alarm(change) => {
+                Outcome::Maintenance(Maintenance::Alarms(self.particulars.alarms.change(change)))
+            }
             Body::Downgrade(change) => {
-                let version = self.cluster_version.as_deref();
-                Outcome::Downgrade(self.downgrade.change(version, change))
+                let version = self.particulars.cluster_version.as_deref();
+                let changed = self.particulars.downgrade.change(version, change);
+                Outcome::Maintenance(Maintenance::Downgrade(changed))
             }
             Body::Membership(change) => Outcome::Members(self.change_members(change)),
         }
@@ -161,13 +166,13 @@ impl State {
             let is_cluster = caller == v3::auth::Caller::Member;
             return if is_cluster { v3::Author::CLUSTER } else { v3::Author::NOBODY };
         };
-        let known = self.authors.find(name);
-        known.unwrap_or_else(|| Rc::make_mut(&mut self.authors).add(name))
+        let known = self.particulars.authors.find(name);
+        known.unwrap_or_else(|| Rc::make_mut(&mut self.particulars.authors).add(name))
     }
 
     /// A member that was removed meanwhile publishes in vain (etcd).
     fn publish(&mut self, member: MemberId, name: String, client_urls: Vec<String>) {
-        if let Some(member) = self.membership.members.get_mut(&member) {
+        if let Some(member) = self.particulars.membership.members.get_mut(&member) {
             member.name = name;
             member.client_urls = client_urls;
             self.v2.touch_as(v2::Action::Set);
@@ -182,12 +187,12 @@ impl State {
             Change::Update(..) | Change::Promote(_) => &[v2::Action::Update],
             Change::Remove(_) => &[v2::Action::Delete, v2::Action::Create],
         };
-        self.membership.change(change)?;
-        let members = &self.membership.members;
-        self.published_in.retain(|member, _| members.contains_key(member));
+        self.particulars.membership.change(change)?;
+        let members = &self.particulars.membership.members;
+        self.particulars.published_in.retain(|member, _| members.contains_key(member));
         for action in actions {
             self.v2.touch_as(*action);
         }
-        Ok(self.membership.members.values().cloned().collect())
+        Ok(self.particulars.membership.members.values().cloned().collect())
     }
 }

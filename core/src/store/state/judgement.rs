@@ -14,7 +14,7 @@
 use bytes::Bytes;
 
 use super::{Outcome, State, refused};
-use crate::store::command::{Body, Command};
+use crate::store::command::{Body, Command, Guard};
 use crate::store::v2::auth::{Access, Caller as V2Caller, ChangeError, Claim};
 use crate::store::v3::auth::{Access as V3Access, Caller, Refusal};
 use crate::store::v3::{self, Op, Put, Write};
@@ -25,41 +25,37 @@ const PLANTED_UNJUDGED_WRITE: bool = cfg!(feature = "planted-unjudged-write");
 impl State {
     /// Refuses a command that whoever asks may not have carried out.
     pub(super) fn judge(&self, body: &Body, user: &Bytes) -> Result<(), Outcome> {
-        match body {
-            Body::V2(write) if !PLANTED_UNJUDGED_WRITE => {
+        match body.guard() {
+            Guard::V2Keys(write) if !PLANTED_UNJUDGED_WRITE => {
                 // Whoever was not asked for a name counts as a guest, if that matters by now.
                 let claim = Claim::decode(user);
                 let judged = self.v2.authorize(claim.as_ref(), write.path(), Access::Write);
                 judged.map_err(|error| Outcome::V2(Err(error)))
             }
-            Body::V2Auth(_) if self.auth.is_enabled() && !self.v2.auth().is_enabled() => {
-                self.auth.check_root(&Caller::decode(user)).map_err(|_| not_permitted())
+            Guard::V2Users if self.v3_auth().is_enabled() && !self.v2.auth().is_enabled() => {
+                self.v3_auth().check_root(&Caller::decode(user)).map_err(|_| not_permitted())
             }
-            Body::V2Auth(_) => self.judge_v2_root(Claim::decode(user).as_ref()),
-            Body::Membership(_) => self.judge_members(user),
-            Body::V3Auth(_) if !self.auth.is_enabled() => {
+            Guard::V2Users => self.judge_v2_root(Claim::decode(user).as_ref()),
+            Guard::Members => self.judge_members(user),
+            Guard::V3Users if !self.v3_auth().is_enabled() => {
                 self.judge_v2_root(Claim::decode(user).as_ref())
             }
-            body if self.auth.is_enabled() => {
-                self.judge_v3(body, &Caller::decode(user)).map_err(refused)
+            guard if self.v3_auth().is_enabled() => {
+                self.judge_v3(guard, &Caller::decode(user)).map_err(refused)
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether the caller may have this done, while v3's users count. Logins bring their own proof, and
-    /// what members do on their own behalf is theirs.
-    pub(crate) fn judge_v3(&self, body: &Body, caller: &Caller) -> Result<(), Refusal> {
-        match body {
-            Body::V3(write) => self.auth.check_write(caller, write, &self.v3),
-            Body::LeaseGrant { .. } => self.auth.check_known(caller),
-            Body::LeaseRevoke { lease, expired: None } => {
-                self.auth.check_lease(caller, (*lease, &self.v3), V3Access::Write)
-            }
-            Body::V3Auth(_) | Body::Alarm(_) | Body::Downgrade(_) | Body::Membership(_) => {
-                self.auth.check_root(caller)
-            }
-            _ => Ok(()),
+    /// Whether the caller passes a guard, while v3's users count.
+    pub(crate) fn judge_v3(&self, guard: Guard<'_>, caller: &Caller) -> Result<(), Refusal> {
+        let auth = self.v3_auth();
+        match guard {
+            Guard::V3Keys(write) => auth.check_write(caller, write, &self.v3),
+            Guard::Name => auth.check_known(caller),
+            Guard::Lease(lease) => auth.check_lease(caller, (lease, &self.v3), V3Access::Write),
+            Guard::Root | Guard::V3Users | Guard::Members => auth.check_root(caller),
+            Guard::Open | Guard::V2Keys(_) | Guard::V2Users => Ok(()),
         }
     }
 
@@ -69,8 +65,8 @@ impl State {
         if Caller::decode(user) == Caller::Member {
             return Ok(());
         }
-        if self.auth.is_enabled() {
-            let judged = self.auth.check_root(&Caller::decode(user));
+        if self.v3_auth().is_enabled() {
+            let judged = self.v3_auth().check_root(&Caller::decode(user));
             let is_v2s = !Caller::is_in(user);
             return judged
                 .map_err(|refusal| if is_v2s { not_permitted() } else { refused(refusal) });
@@ -88,15 +84,15 @@ impl State {
     /// have keys until then that it has not, and how long that takes differs from member to member.
     #[must_use]
     pub fn has_to_wait(&self, payload: &Bytes) -> bool {
-        if !self.auth.is_enabled() || !self.v3.has_removals() {
+        if !self.v3_auth().is_enabled() || !self.v3.has_removals() {
             return false;
         }
         let Ok(command) = Command::decode(payload.clone()) else { return false };
         let is_users = matches!(Caller::decode(&command.user), Caller::User { .. });
         is_users
-            && match &command.body {
-                Body::V3(write) => attaches(write),
-                Body::LeaseRevoke { expired: None, .. } => true,
+            && match command.body.guard() {
+                Guard::V3Keys(write) => attaches(write),
+                Guard::Lease(_) => true,
                 _ => false,
             }
     }

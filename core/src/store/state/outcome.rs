@@ -32,10 +32,8 @@ pub enum Outcome {
     V3Auth(v3::auth::Information),
     /// Of a v3 write that an alarm forbids.
     Alarmed(alarm::Kind),
-    /// Of a change of the alarms: which one was changed.
-    Alarms(Vec<Alarm>),
-    /// Of a change of the way back to the release before.
-    Downgrade(Result<(), downgrade::DowngradeError>),
+    /// Of what operators change of the cluster as a whole.
+    Maintenance(Maintenance),
     /// A lease was granted.
     LeaseGranted {
         /// Its name.
@@ -51,7 +49,26 @@ pub enum Outcome {
     Later(WorkId),
 }
 
+/// What operators are told of the cluster as a whole. The replica hands it on as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Maintenance {
+    /// The alarms that were asked for, or the one that was changed.
+    Alarms(Vec<Alarm>),
+    /// Whether the way back to the release before was changed, or could be taken.
+    Downgrade(Result<(), downgrade::DowngradeError>),
+}
+
 impl Outcome {
+    /// As etcd counts it.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        match self {
+            Self::V3(Err(error)) => *error == v3::Error::Compacted,
+            Self::Alarmed(_) | Self::Members(Err(_)) => false,
+            Self::Maintenance(Maintenance::Downgrade(outcome)) => outcome.is_ok(),
+            _ => true,
+        }
+    }
+
     /// How much of the store its answer quotes, in bytes: few bytes may change a large value, and are told what
     /// it was.
     #[must_use]

@@ -3,7 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::ClusterId;
 use quorra_core::limits;
-use quorra_core::replica::{Header, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{Header, Read, Reply, Request as Question, Response as Content};
+use quorra_core::store::command;
 use quorra_core::store::v2::{Action, Event, Listing, Path};
 use quorra_core::time::{Instant, WallTime};
 
@@ -45,7 +46,7 @@ pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
 /// How the request is counted.
 fn counted_as(method: &Method, question: &Question) -> KeysMethod {
     match method {
-        Method::Get if matches!(question, Question::V2Get { quorum: true, .. }) => {
+        Method::Get if matches!(question, Question::Read(Read::V2Get { quorum: true, .. })) => {
             KeysMethod::QuorumGet
         }
         Method::Put => KeysMethod::Put,
@@ -64,13 +65,15 @@ fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), Refusal> {
         return Err(Refusal::early(Code::INVALID_FORM, "key has too many components"));
     }
     Ok(match ask {
-        Ask::Write { write, brief } => (Question::V2Write(write), Kind::Answer { brief }),
+        Ask::Write { write, brief } => {
+            (Question::Write(command::Body::V2(write)), Kind::Answer { brief })
+        }
         Ask::Get { get, quorum } => {
-            (Question::V2Get { get, quorum }, Kind::Answer { brief: false })
+            (Question::Read(Read::V2Get { get, quorum }), Kind::Answer { brief: false })
         }
         Ask::Watch(watch) => {
             let stream = watch.stream;
-            (Question::V2Watch(watch), Kind::Watch { stream })
+            (Question::Read(Read::V2Watch(watch)), Kind::Watch { stream })
         }
     })
 }

@@ -6,6 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Failure, Reply, Request as Question, Response as Content};
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member, MembershipError};
 
 use super::auth::not_permitted;
@@ -32,7 +33,7 @@ pub(super) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
     };
     match begun {
         Ok(exchange) => {
-            let question = Question::ChangeMembership(exchange.0.clone());
+            let question = Question::Write(Body::Membership(exchange.0.clone()));
             (Outcome::Ask(Box::new(question)), Some(Box::new(exchange)))
         }
         Err(response) => respond(of_cluster(response, view)),

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorra_core::replica::{Password, Request as Question};
+use quorra_core::replica::{Password, Read, Request as Question};
 use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::store::v3::auth::{self, Access, Change, Information, Query, Refusal};
 
@@ -72,7 +72,7 @@ pub(super) fn question(
     view: View<'_>,
 ) -> Result<Question, Status> {
     let plain = |change| Question::V3Auth { change, password: None };
-    let query = Question::V3AuthQuery;
+    let query = |query| Question::Read(Read::V3AuthQuery(query));
     Ok(match verb {
         Verb::Enable => empty(format, body, plain(Change::Enable))?,
         Verb::Disable => empty(format, body, plain(Change::Disable))?,

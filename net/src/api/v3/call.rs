@@ -4,7 +4,9 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{self, Credential, Failure, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Failure, Read, Reply, Response as Content};
+use quorra_core::store::Maintenance;
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::Change;
 use quorra_core::store::v3::{self, Write};
 use quorra_core::time::{Duration, Instant};
@@ -98,7 +100,7 @@ pub(in crate::api) fn begin_as(
     match begun {
         Ok((Begin::Ask(mut question, then), deadline)) => {
             let adds = match &question {
-                replica::Request::ChangeMembership(Change::Add(member)) => Some(member.id),
+                replica::Request::Write(Body::Membership(Change::Add(member))) => Some(member.id),
                 _ => None,
             };
             let credential = credential();
@@ -150,7 +152,7 @@ fn begin(format: Format, method: Method, body: &Bytes, view: View<'_>) -> Result
     let question = match method {
         Method::Range => {
             let (range, serializable) = parse::range(format.read(body)?)?;
-            replica::Request::V3Range { range, serializable }
+            replica::Request::Read(Read::V3Range { range, serializable })
         }
         Method::Put => {
             let request: proto::PutRequest = format.read(body)?;
@@ -166,7 +168,7 @@ fn begin(format: Format, method: Method, body: &Bytes, view: View<'_>) -> Result
         Method::Txn => transaction(format, body, view)?,
         Method::Compact => {
             let proto::CompactionRequest { revision, physical } = format.read(body)?;
-            replica::Request::V3Write(Write::Compact { revision, physical })
+            replica::Request::Write(Body::V3(Write::Compact { revision, physical }))
         }
         Method::MemberList => return cluster::list(format, body, view),
         Method::MemberAdd => change(cluster::add(format, body, view)?),
@@ -214,7 +216,7 @@ fn transaction(format: Format, body: &Bytes, view: View<'_>) -> Result<replica::
     let read_only = parse::read_only(&request);
     let txn = parse::transaction(request, view.options.v3.txn_ops_max)?;
     match read_only {
-        Some(serializable) => Ok(replica::Request::V3ReadTxn { txn, serializable }),
+        Some(serializable) => Ok(replica::Request::Read(Read::V3ReadTxn { txn, serializable })),
         None => write(Write::Txn(txn), bytes, view),
     }
 }
@@ -226,11 +228,11 @@ fn write(change: Write, message_bytes: usize, view: View<'_>) -> Result<replica:
     if message_bytes + ENVELOPE_BYTES > view.options.request_bytes_max {
         return Err(Nonsense::TooLarge.into());
     }
-    Ok(replica::Request::V3Write(change))
+    Ok(replica::Request::Write(Body::V3(change)))
 }
 
 fn change(change: Change) -> replica::Request {
-    replica::Request::ChangeMembership(change)
+    replica::Request::Write(Body::Membership(change))
 }
 
 fn missing(name: &str) -> Status {
@@ -274,8 +276,12 @@ impl Exchange for Call {
             Ok(Content::V3(Ok(v3::Answer::Hash { hashed, .. }))) => {
                 Ok(maintenance::hashed(self.format, hashed, self.method, view))
             }
-            Ok(Content::Alarms(alarms)) => Ok(maintenance::alarms(self.format, &alarms, view)),
-            Ok(Content::Downgrade(outcome)) => downgrade::answer(self.format, outcome, view),
+            Ok(Content::Maintenance(Maintenance::Alarms(alarms))) => {
+                Ok(maintenance::alarms(self.format, &alarms, view))
+            }
+            Ok(Content::Maintenance(Maintenance::Downgrade(outcome))) => {
+                downgrade::answer(self.format, outcome, view)
+            }
             Ok(Content::Done) => Ok(maintenance::empty(self.format)),
             Ok(Content::V3(Ok(answer))) if self.method.is_contest() => {
                 contest::answer(self.format, self.method, &reply.header, answer, view)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{self, Failure};
+use quorra_core::replica::{self, Failure, Read};
 use quorra_core::store::membership::{self, Change, MembershipError};
 
 use super::begin::Begin;
@@ -23,7 +23,7 @@ pub(super) fn list(format: Format, body: &Bytes, view: View<'_>) -> Result<Begin
         let members = view.replica.membership().members.values();
         return Ok(Begin::Answer(answer(format, view, None, members)));
     }
-    Ok(Begin::Ask(replica::Request::Members { linearizable: true }, None))
+    Ok(Begin::Ask(replica::Request::Read(Read::Members { linearizable: true }), None))
 }
 
 /// `MemberAdd`: the new member's id is hashed over the time of this moment.

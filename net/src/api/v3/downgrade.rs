@@ -1,7 +1,8 @@
 //! `Maintenance/Downgrade`: the way back to the release before.
 
 use bytes::Bytes;
-use quorra_core::replica::Request as Question;
+use quorra_core::replica::{Read, Request as Question};
+use quorra_core::store::command;
 use quorra_core::store::downgrade::{Change, DowngradeError};
 
 use super::format::{Format, framed, message, of_member};
@@ -20,9 +21,11 @@ const CANCEL: i32 = 2;
 pub(super) fn question(format: Format, body: &Bytes) -> Result<Question, Status> {
     let request: proto::DowngradeRequest = format.read(body)?;
     Ok(match request.action {
-        VALIDATE => Question::CheckDowngrade(target(&request.version)?),
-        ENABLE => Question::ChangeDowngrade(Change::Begin(target(&request.version)?)),
-        CANCEL => Question::ChangeDowngrade(Change::Cancel),
+        VALIDATE => Question::Read(Read::CheckDowngrade(target(&request.version)?)),
+        ENABLE => {
+            Question::Write(command::Body::Downgrade(Change::Begin(target(&request.version)?)))
+        }
+        CANCEL => Question::Write(command::Body::Downgrade(Change::Cancel)),
         _ => return Err(Status::new(Code::Unknown, "etcdserver: unknown method")),
     })
 }

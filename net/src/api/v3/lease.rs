@@ -1,7 +1,8 @@
 //! The calls of `Lease`, but for the stream (module `keep_alive`).
 
 use bytes::Bytes;
-use quorra_core::replica::{self, LeaseTime, Response as Content};
+use quorra_core::replica::{self, LeaseTime, Read, Response as Content};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Answer, Error, LeaseId};
 use quorra_core::time::Duration;
 
@@ -45,9 +46,10 @@ pub(super) fn grant(format: Format, body: &Bytes) -> Result<Begin, Status> {
 pub(super) fn revoke(format: Format, body: &Bytes) -> Result<Begin, Status> {
     match format.read(body)? {
         proto::LeaseRequest { id: 0 } => Err(errors::of_store(Error::LeaseNotFound)),
-        proto::LeaseRequest { id } => {
-            Ok(Begin::Ask(replica::Request::LeaseRevoke(LeaseId(id)), Some(Box::new(Asked::Once))))
-        }
+        proto::LeaseRequest { id } => Ok(Begin::Ask(
+            replica::Request::Write(Body::LeaseRevoke { lease: LeaseId(id), expired: None }),
+            Some(Box::new(Asked::Once)),
+        )),
     }
 }
 
@@ -61,7 +63,7 @@ pub(super) fn time_to_live(format: Format, body: &Bytes) -> Result<Begin, Status
 /// `LeaseLeases`
 pub(super) fn list(format: Format, body: &Bytes) -> Result<Begin, Status> {
     let proto::LeaseLeasesRequest {} = format.read(body)?;
-    Ok(Begin::Ask(replica::Request::Leases, Some(Box::new(Asked::Once))))
+    Ok(Begin::Ask(replica::Request::Read(Read::Leases), Some(Box::new(Asked::Once))))
 }
 
 impl Then for Asked {
@@ -74,7 +76,7 @@ impl Then for Asked {
         let answer = |lease| Ok(Begin::Answer(format.lease(&of_member(view), lease)));
         match (*self, said) {
             (Self::Time { keys: true, .. }, Content::Lease(Some(time))) => {
-                let question = replica::Request::LeaseKeys(time.lease);
+                let question = replica::Request::Read(Read::LeaseKeys(time.lease));
                 Ok(Begin::Ask(question, Some(Box::new(Self::Keys(time)))))
             }
             (Self::Time { .. }, Content::Lease(Some(time))) => answer(told(time)),

@@ -5,7 +5,7 @@
 //! in the key index.
 
 use bytes::BytesMut;
-use quorra_core::replica::{self, Reply, Response as Content};
+use quorra_core::replica::{self, Read, Reply, Response as Content};
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{
     self, Answer, Error, Range, RangeAnswer, Record, Records, Scan, SortTarget,
@@ -62,7 +62,7 @@ pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun 
     // The keys are copied, or they would keep the whole request for as long as its client likes.
     range.interval = range.interval.detached();
     let count = Range { count_only: true, limit: 0, ..range.clone() };
-    let mut question = replica::Request::V3Range { range: count, serializable };
+    let mut question = replica::Request::Read(Read::V3Range { range: count, serializable });
     if !rights::are_open(view) {
         question = rights::by_client(&rights::credential(format, &request.headers, view), question);
     }

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::Request as Question;
+use quorra_core::replica::{Read, Request as Question};
 use quorra_core::store::alarm::{Alarm, Change, Kind};
+use quorra_core::store::command;
 use quorra_core::store::v3::Hashed;
 
 use super::Method;
@@ -88,10 +89,14 @@ pub(super) fn alarm(format: Format, body: &Bytes, view: View<'_>) -> Result<Begi
     };
     let member = MemberId(request.member_id);
     Ok(match (request.action, kind.map(|kind| Alarm { kind, member })) {
-        (ACTIVATE, Some(alarm)) => Begin::Ask(Question::ChangeAlarm(Change::Raise(alarm)), None),
-        (DEACTIVATE, Some(alarm)) => Begin::Ask(Question::ChangeAlarm(Change::Disarm(alarm)), None),
+        (ACTIVATE, Some(alarm)) => {
+            Begin::Ask(Question::Write(command::Body::Alarm(Change::Raise(alarm))), None)
+        }
+        (DEACTIVATE, Some(alarm)) => {
+            Begin::Ask(Question::Write(command::Body::Alarm(Change::Disarm(alarm))), None)
+        }
         (ACTIVATE | DEACTIVATE, None) => Begin::Answer(alarms(format, &[], view)),
-        _ => Begin::Ask(Question::Alarms(kind), None),
+        _ => Begin::Ask(Question::Read(Read::Alarms(kind)), None),
     })
 }
 
@@ -113,13 +118,13 @@ pub(super) fn alarms(format: Format, alarms: &[Alarm], view: View<'_>) -> Respon
 /// the history. Both can only be compared among members.
 pub(super) fn hash(format: Format, body: &Bytes) -> Result<Question, Status> {
     let proto::Empty {} = format.read(body)?;
-    Ok(Question::V3Hash { revision: 0 })
+    Ok(Question::Read(Read::V3Hash { revision: 0 }))
 }
 
 /// `HashKV`
 pub(super) fn hash_kv(format: Format, body: &Bytes) -> Result<Question, Status> {
     let request: proto::HashKvRequest = format.read(body)?;
-    Ok(Question::V3Hash { revision: request.revision })
+    Ok(Question::Read(Read::V3Hash { revision: request.revision }))
 }
 
 /// The answer to either.

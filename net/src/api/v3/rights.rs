@@ -18,7 +18,10 @@
 //! goes out on his behalf, and is judged again where it stands in the log.
 
 use bytes::Bytes;
-use quorra_core::replica::{Credential, Failure, Need, Request as Question, Response as Content};
+use quorra_core::replica::{
+    Credential, Failure, Need, Read, Request as Question, Response as Content,
+};
+use quorra_core::store::command::Body;
 use quorra_core::store::v2::auth::{Caller, Claim};
 use quorra_core::store::v3::auth::Refusal;
 
@@ -112,7 +115,8 @@ pub(super) fn check(
     headers: &Headers,
     view: View<'_>,
 ) -> Result<Next, Status> {
-    let is_shared = matches!(question, Question::ChangeMembership(_) | Question::V3Auth { .. });
+    let is_shared =
+        matches!(question, Question::Write(Body::Membership(_)) | Question::V3Auth { .. });
     let is_login = matches!(question, Question::V3LogIn { .. });
     let is_open = are_open(view) && (!is_shared || v2::is_open(view));
     if is_login || (is_open && !is_signed(credential, &question)) {
@@ -125,7 +129,7 @@ pub(super) fn check(
     if !view.replica.has_caught_up() {
         let (headers, credential) = (headers.clone(), credential.clone());
         let held = Held::CatchingUp { headers, credential, question };
-        return Ok((Question::CaughtUp, Some(held)));
+        return Ok((Question::Read(Read::CaughtUp), Some(held)));
     }
     match v2::said(headers, view) {
         Said::Known(caller) => on_behalf(caller, question, view),
@@ -141,7 +145,10 @@ pub(super) fn check(
 /// Whether it will be asked who has changed this: a certificate tells it also while nobody has to say.
 fn is_signed(credential: &Credential, question: &Question) -> bool {
     matches!(credential, Credential::Certificate(name) if !name.is_empty())
-        && matches!(question, Question::V3Write(_) | Question::LeaseRevoke(_))
+        && matches!(
+            question,
+            Question::Write(Body::V3(_)) | Question::Write(Body::LeaseRevoke { .. })
+        )
 }
 
 fn on_behalf(caller: Caller, request: Box<Question>, view: View<'_>) -> Result<Next, Status> {

@@ -6,7 +6,7 @@
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::raft::Position;
-use quorra_core::replica::{self, Failure, Reply, Response as Content};
+use quorra_core::replica::{self, Failure, Read, Reply, Response as Content};
 use quorra_core::store::export::Export;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::time::{Duration, Instant};
@@ -69,7 +69,7 @@ pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun 
         next_look: view.now.monotonic + TRY_INTERVAL,
     };
     // What clients have seen before a restart is part of it.
-    let mut question = replica::Request::CaughtUp;
+    let mut question = replica::Request::Read(Read::CaughtUp);
     if !rights::are_open(view) {
         question = rights::by_client(&rights::credential(format, &request.headers, view), question);
     }

@@ -17,7 +17,7 @@
 //! A member that has just started may not have heard yet whether authentication is on; it asks
 //! the replica to be told first.
 
-use quorra_core::replica::{self, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{self, Read, Reply, Request as Question, Response as Content};
 use quorra_core::store::v2::auth::{Auth, Caller, ChangeError, Claim};
 
 use super::{basic, failed, not_permitted, of_cluster};
@@ -132,7 +132,7 @@ fn claim(request: &Request, key: &[u8], caller: Caller) -> Claim {
 /// checked while the gate stands open.
 fn owned(request: &Request, key: &[u8], begun: Begun, view: View<'_>) -> Begun {
     let asked = if let Outcome::Ask(question) = &begun.0 { Some(&**question) } else { None };
-    if !matches!(asked, Some(Question::V2Watch(_))) {
+    if !matches!(asked, Some(Question::Read(Read::V2Watch(_)))) {
         return begun;
     }
     let caller = match said(&request.headers, view) {
@@ -171,7 +171,7 @@ pub(in crate::api::v2) fn guard_administration(
 
 fn catch_up(request: &Request, path: &[u8], behind: Behind) -> Begun {
     let stage = Stage::CatchingUp { request: request.clone(), path: path.to_vec() };
-    (Outcome::Ask(Box::new(Question::CaughtUp)), Some(Box::new(Gate { behind, stage })))
+    (Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))), Some(Box::new(Gate { behind, stage })))
 }
 
 fn authenticate(

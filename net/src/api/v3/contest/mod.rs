@@ -16,7 +16,10 @@ mod queue;
 mod single;
 
 use bytes::Bytes;
-use quorra_core::replica::{self, Credential, Failure, LeaseTime, Reply, Response as Content};
+use quorra_core::replica::{
+    self, Credential, Failure, LeaseTime, Read, Reply, Response as Content,
+};
+use quorra_core::store::command;
 use quorra_core::store::v3::auth::Caller;
 use quorra_core::store::v3::{Answer, Interval, LeaseId, RangeAnswer, Reached, Txn, Write};
 use quorra_core::time::Instant;
@@ -183,7 +186,10 @@ impl Exchange for Contender {
         let Some(tries) = tries.checked_sub(1) else { return Left::Nothing };
         self.stage = Stage::Leaving(tries);
         let question = match self.has_own_lease {
-            true => replica::Request::LeaseRevoke(LeaseId(self.lease)),
+            true => replica::Request::Write(command::Body::LeaseRevoke {
+                lease: LeaseId(self.lease),
+                expired: None,
+            }),
             false => write(queue::leave(&self.key, self.created)),
         };
         // Whatever became of the caller: it only takes back what this call has put.
@@ -273,7 +279,7 @@ impl Contender {
                         let range = queue::range(Interval::Key(self.key.clone()));
                         ask(
                             &self.credential,
-                            replica::Request::V3Range { range, serializable: false },
+                            replica::Request::Read(Read::V3Range { range, serializable: false }),
                             view,
                         )
                     }
@@ -293,11 +299,16 @@ impl Contender {
     fn look(&mut self, view: View<'_>) -> Outcome {
         self.stage = Stage::Looking;
         let range = queue::before(&self.name, self.created);
-        ask(&self.credential, replica::Request::V3Range { range, serializable: true }, view)
+        ask(
+            &self.credential,
+            replica::Request::Read(Read::V3Range { range, serializable: true }),
+            view,
+        )
     }
 
     fn watch(&mut self, interval: Interval, from: i64, view: View<'_>) -> Outcome {
-        let question = replica::Request::V3Watch { number: WATCH, interval: interval.clone() };
+        let question =
+            replica::Request::Read(Read::V3Watch { number: WATCH, interval: interval.clone() });
         self.stage = Stage::Waiting(interval, from);
         match std::mem::replace(&mut self.is_known, true) {
             true => Outcome::Add(Box::new(by(&self.credential, question, view))),
@@ -374,7 +385,7 @@ fn elected(format: Format, header: &Header, leader: LeaderKey) -> Response {
 }
 
 fn write(txn: Txn) -> replica::Request {
-    replica::Request::V3Write(Write::Txn(txn))
+    replica::Request::Write(command::Body::V3(Write::Txn(txn)))
 }
 
 fn ask(credential: &Credential, question: replica::Request, view: View<'_>) -> Outcome {

@@ -5,7 +5,7 @@
 //! compaction has taken; nothing old is told behind something new.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorra_core::replica::{self, Credential, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Read, Reply, Response as Content};
 use quorra_core::store::v3::{Answer, Interval, RangeAnswer, Reached, Record};
 use quorra_core::time::Instant;
 
@@ -54,7 +54,8 @@ pub(in crate::api::v3) fn begin(format: Format, request: &Request, view: View<'_
         Ok(request) => request,
         Err(status) => return (stream.end(Err(status), view), None),
     };
-    let question = replica::Request::V3Watch { number: WATCH, interval: queue::all(&name) };
+    let question =
+        replica::Request::Read(Read::V3Watch { number: WATCH, interval: queue::all(&name) });
     let observer = Observer { stream, name, stage: Stage::Asking, is_stale: false, credential };
     (ask(&observer.credential, question, view), Some(Box::new(observer)))
 }
@@ -154,7 +155,7 @@ impl Observer {
     fn look(&mut self, serializable: bool, view: View<'_>) -> Outcome {
         (self.stage, self.is_stale) = (Stage::Asking, false);
         let range = queue::first(&self.name);
-        ask(&self.credential, replica::Request::V3Range { range, serializable }, view)
+        ask(&self.credential, replica::Request::Read(Read::V3Range { range, serializable }), view)
     }
 
     fn next(&mut self, view: View<'_>) -> Next {

@@ -1,7 +1,8 @@
 //! The calls of `Lock` and `Election` that ask one thing.
 
 use bytes::{Bytes, BytesMut};
-use quorra_core::replica::{self, Request as Question};
+use quorra_core::replica::{self, Read, Request as Question};
+use quorra_core::store::command;
 use quorra_core::store::v3::{Answer, DeleteRange, Interval, RangeAnswer, Record, Write};
 
 use super::{queue, write};
@@ -18,7 +19,10 @@ use crate::proto::{self, Header, LeaderKey};
 pub(in crate::api::v3) fn unlock(format: Format, body: &Bytes) -> Result<Question, Status> {
     let request: proto::UnlockRequest = format.read(body)?;
     let interval = Interval::Key(given(request.key)?);
-    Ok(Question::V3Write(Write::DeleteRange(DeleteRange { interval, previous: false })))
+    Ok(Question::Write(command::Body::V3(Write::DeleteRange(DeleteRange {
+        interval,
+        previous: false,
+    }))))
 }
 
 /// `Proclaim`
@@ -38,7 +42,7 @@ pub(in crate::api::v3) fn resign(format: Format, body: &Bytes) -> Result<Questio
 /// `Leader`
 pub(in crate::api::v3) fn leader(format: Format, body: &Bytes) -> Result<Question, Status> {
     let request: proto::LeaderRequest = format.read(body)?;
-    Ok(Question::V3Range { range: queue::first(&request.name), serializable: false })
+    Ok(Question::Read(Read::V3Range { range: queue::first(&request.name), serializable: false }))
 }
 
 fn leader_of(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {

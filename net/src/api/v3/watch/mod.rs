@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorra_core::replica::{self, Credential, Failure, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Failure, Read, Reply, Response as Content};
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{Hit, Interval};
 use quorra_core::time::{Duration, Instant};
@@ -311,7 +311,7 @@ impl Watches {
         self.cursors.insert(id, cursor);
         self.late.insert(id);
         self.opening = Some(id);
-        let question = replica::Request::V3Watch { number: id, interval };
+        let question = replica::Request::Read(Read::V3Watch { number: id, interval });
         // Who watches counts also when users are switched on later.
         let question = Box::new(rights::by_client(&self.credential, question));
         if self.is_known { Outcome::Add(question) } else { Outcome::Ask(question) }

@@ -1,0 +1,183 @@
+//! What is replicated beside the stores: small, and written whole into a checkpoint's header.
+//!
+//! A new part of it is named here alone: its field, its share of the hash, its bytes, and its view.
+
+use alloc::collections::BTreeMap;
+use alloc::rc::Rc;
+use alloc::string::String;
+
+use super::State;
+use crate::codec::{DecodeError, Reader, Write};
+use crate::identity::{ClusterId, Incarnation, MemberId};
+use crate::peer_key::PeerKey;
+use crate::raft::Configuration;
+use crate::store::alarm::Alarms;
+use crate::store::downgrade::Downgrade;
+use crate::store::membership::Membership;
+use crate::store::v3::Authors;
+use crate::store::v3::auth::Auth;
+use crate::store::{command, hash};
+use crate::time::WallTime;
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::store) struct Particulars {
+    pub(in crate::store) membership: Membership,
+    pub(in crate::store) cluster_version: Option<String>,
+    /// Of the newest command. Leaders keep time going: whoever leads goes on from the last one's.
+    pub(in crate::store) stamp: WallTime,
+    pub(in crate::store) cluster_key: Option<PeerKey>,
+    /// The start in which each member published itself last. No part of the hash: checkpoints of
+    /// earlier builds lack it.
+    pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
+    pub(in crate::store) alarms: Alarms,
+    pub(in crate::store) auth: Rc<Auth>,
+    /// No part of the hash.
+    pub(in crate::store) authors: Rc<Authors>,
+    pub(in crate::store) downgrade: Downgrade,
+}
+
+impl State {
+    /// The members.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        &self.particulars.membership
+    }
+
+    /// The alarms that were raised and not disarmed.
+    #[must_use]
+    pub fn alarms(&self) -> &Alarms {
+        &self.particulars.alarms
+    }
+
+    /// The way back to the release before, if the cluster is on it.
+    #[must_use]
+    pub fn downgrade(&self) -> &Downgrade {
+        &self.particulars.downgrade
+    }
+
+    /// Who votes and who learns, by the membership.
+    #[must_use]
+    pub fn configuration(&self) -> Configuration {
+        self.particulars.membership.configuration()
+    }
+
+    /// The start in which a member last told the cluster where clients reach it, if it did.
+    #[must_use]
+    pub fn published_in(&self, member: MemberId) -> Option<Incarnation> {
+        self.particulars.published_in.get(&member).copied()
+    }
+
+    /// The replicated cluster version, once decided.
+    #[must_use]
+    pub fn cluster_version(&self) -> Option<&str> {
+        self.particulars.cluster_version.as_deref()
+    }
+
+    /// By which members know each other, once a leader has drawn it.
+    #[must_use]
+    pub fn cluster_key(&self) -> Option<&PeerKey> {
+        self.particulars.cluster_key.as_ref()
+    }
+
+    /// v3's users and roles.
+    #[must_use]
+    pub fn v3_auth(&self) -> &Auth {
+        &self.particulars.auth
+    }
+
+    /// Everybody who has ever changed something in the v3 store.
+    #[must_use]
+    pub fn authors(&self) -> &Authors {
+        &self.particulars.authors
+    }
+
+    /// The stamp of the newest command.
+    #[must_use]
+    pub fn stamp(&self) -> WallTime {
+        self.particulars.stamp
+    }
+}
+
+impl Particulars {
+    /// Their share of the state's hash.
+    pub(super) fn hash(&self) -> u64 {
+        let version = self.cluster_version.as_deref().unwrap_or_default();
+        let parts = [
+            hash::of_block(version.as_bytes()),
+            self.membership.hash(),
+            self.alarms.hash(),
+            self.auth.hash(),
+            self.downgrade.hash(),
+        ];
+        parts.into_iter().fold(0, u64::wrapping_add)
+    }
+
+    /// Their own layout, in checkpoints.
+    pub(in crate::store) fn write(&self, out: &mut impl Write) {
+        out.put_u64(self.membership.cluster.0);
+        out.put_count(self.membership.members.len());
+        self.membership.members.values().for_each(|member| command::put_member(out, member));
+        out.put_count(self.membership.removed.len());
+        self.membership.removed.iter().for_each(|id| out.put_u64(id.0));
+        out.put_flag(self.cluster_version.is_some());
+        if let Some(version) = &self.cluster_version {
+            out.put_block(version.as_bytes());
+        }
+        out.put_i64(self.stamp.0);
+        out.put_count(self.published_in.len());
+        for (member, incarnation) in &self.published_in {
+            out.put_u64(member.0);
+            out.put_u64(incarnation.0);
+        }
+        out.put_count(self.alarms.iter().count());
+        self.alarms.iter().for_each(|alarm| command::put_alarm(out, &alarm));
+        out.put_block(self.downgrade.target().unwrap_or_default().as_bytes());
+        if let Some(key) = &self.cluster_key {
+            out.put_bytes(key.as_bytes());
+        }
+    }
+
+    /// The counterpart of [`Self::write`]. A checkpoint of version 1 ends with the stamp, one of
+    /// version 2 has no alarms, and one of version 3 no way back; what is left in the reader at the
+    /// end is the key, if there is one.
+    /// v3's users, and who has changed something, have chunks of their own.
+    pub(in crate::store) fn read(reader: &mut Reader, version: u8) -> Result<Self, DecodeError> {
+        let mut membership =
+            Membership { cluster: ClusterId(reader.u64()?), ..Membership::default() };
+        for _ in 0..reader.count()? {
+            let member = command::read_member(reader)?;
+            membership.members.insert(member.id, member);
+        }
+        for _ in 0..reader.count()? {
+            membership.removed.insert(MemberId(reader.u64()?));
+        }
+        let cluster_version = if reader.flag()? { Some(reader.text()?) } else { None };
+        let stamp = WallTime(reader.i64()?);
+        let mut published_in = BTreeMap::new();
+        let starts = if reader.remaining() > 0 { reader.count()? } else { 0 };
+        for _ in 0..starts {
+            published_in.insert(MemberId(reader.u64()?), Incarnation(reader.u64()?));
+        }
+        let mut alarms = Alarms::default();
+        for _ in 0..if version > 2 { reader.count()? } else { 0 } {
+            alarms.0.insert(command::read_alarm(reader)?);
+        }
+        let target = if version > 3 { reader.text()? } else { String::new() };
+        let downgrade = Downgrade { target: Some(target).filter(|target| !target.is_empty()) };
+        let has_key = reader.remaining() > 0;
+        let cluster_key = has_key.then(|| command::read_key(reader)).transpose()?;
+        let (auth, authors) = (Rc::default(), Rc::default());
+        Ok(Self {
+            membership,
+            cluster_version,
+            stamp,
+            cluster_key,
+            published_in,
+            alarms,
+            downgrade,
+            auth,
+            authors,
+        })
+    }
+}
