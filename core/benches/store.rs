@@ -55,15 +55,10 @@ fn key(number: u64) -> Bytes {
 
 fn all(order: SortOrder, count_only: bool) -> Range {
     Range {
-        interval: Interval::From(Bytes::from_static(&[0])),
-        limit: 0,
-        revision: 0,
         order,
         target: if order == SortOrder::None { SortTarget::Key } else { SortTarget::Value },
-        keys_only: false,
         count_only,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
+        ..Range::of(Interval::From(Bytes::from_static(&[0])))
     }
 }
 

@@ -196,16 +196,6 @@ fn put(key: Bytes) -> Request {
 }
 
 fn range(what: u8, key: Bytes) -> Request {
-    let range = v3::Range {
-        interval: v3::Interval::From(key),
-        limit: 0,
-        revision: 0,
-        order: v3::SortOrder::None,
-        target: v3::SortTarget::Key,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
-    };
+    let range = v3::Range::of(v3::Interval::From(key));
     Request::Read(Read::V3Range { range, serializable: what & 0x40 != 0 })
 }

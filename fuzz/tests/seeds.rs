@@ -91,15 +91,11 @@ fn bodies() -> BTreeMap<&'static str, Body> {
     let delete =
         v3::DeleteRange { interval: v3::Interval::Between(text("a"), text("c")), previous: true };
     let range = v3::Range {
-        interval: v3::Interval::From(text("a")),
         limit: 2,
-        revision: 0,
         order: v3::SortOrder::Descend,
         target: v3::SortTarget::Value,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
         create_revisions: (0, 9),
+        ..v3::Range::of(v3::Interval::From(text("a")))
     };
     let inner = v3::Txn { failure: vec![v3::Op::Put(put("d", "4"))], ..v3::Txn::default() };
     let txn = v3::Txn {

@@ -19,7 +19,7 @@ use quorra_core::replica::{
     Response, StopReason,
 };
 use quorra_core::store::command::Body;
-use quorra_core::store::v3::{self, Answer, Interval, Put, Range, Write};
+use quorra_core::store::v3::{Answer, Interval, Put, Range, Write};
 use quorra_core::store::{State, v2};
 
 fn put(key: &str, value: &[u8]) -> Request {
@@ -32,17 +32,7 @@ fn put(key: &str, value: &[u8]) -> Request {
 }
 
 fn range(key: &str, serializable: bool) -> Request {
-    let range = Range {
-        interval: Interval::Key(Bytes::copy_from_slice(key.as_bytes())),
-        limit: 0,
-        revision: 0,
-        order: v3::SortOrder::None,
-        target: v3::SortTarget::Key,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
-    };
+    let range = Range::of(Interval::Key(Bytes::copy_from_slice(key.as_bytes())));
     Request::Read(Read::V3Range { range, serializable })
 }
 

@@ -58,9 +58,7 @@ fn is_done(compaction: &Operation) -> bool {
 mod tests {
     use super::*;
     use quorra_core::replica::Header;
-    use quorra_core::store::v3::{
-        Answer, Finished, Interval, Range, RangeAnswer, SortOrder, SortTarget,
-    };
+    use quorra_core::store::v3::{Answer, Finished, Interval, Range, RangeAnswer};
 
     fn judged(serializable: bool, revision: i64, finished: Finished) -> bool {
         let mut history = History::default();
@@ -69,17 +67,7 @@ mod tests {
         let compact = Request::Write(Body::V3(Write::Compact { revision: 5, physical: false }));
         let compaction = history.begin(0, 1, compact);
         history.end(compaction, 2, answer(Ok(Answer::Compact { revision: 9 })));
-        let range = Range {
-            interval: Interval::Key("a".into()),
-            limit: 0,
-            revision,
-            order: SortOrder::None,
-            target: SortTarget::Key,
-            keys_only: false,
-            count_only: false,
-            mod_revisions: (0, 0),
-            create_revisions: (0, 0),
-        };
+        let range = Range { revision, ..Range::of(Interval::Key("a".into())) };
         let read = history.begin(0, 3, Request::Read(Read::V3Range { range, serializable }));
         history.end(read, 4, answer(finished));
         check(&history).is_ok()

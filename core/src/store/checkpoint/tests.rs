@@ -152,15 +152,8 @@ pub(in crate::store) fn settle(state: &mut State) {
 pub(in crate::store) fn answers(state: &mut State) -> Vec<super::super::Outcome> {
     settle(state);
     let all = |revision| v3::Range {
-        interval: v3::Interval::From(Bytes::from_static(&[0])),
-        limit: 0,
         revision,
-        order: v3::SortOrder::None,
-        target: v3::SortTarget::Key,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
+        ..v3::Range::of(v3::Interval::From(Bytes::from_static(&[0])))
     };
     let mut answers = Vec::new();
     for revision in 1..=state.revision() {

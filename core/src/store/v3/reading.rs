@@ -80,17 +80,8 @@ impl Reading {
 
     /// A read of the keys that a lease has, without their values.
     pub(super) fn of_lease(lease: LeaseId, at: Revision, revision: i64) -> Self {
-        let range = Range {
-            interval: Interval::From(Bytes::from_static(&[0])),
-            limit: 0,
-            revision: 0,
-            order: SortOrder::None,
-            target: SortTarget::Key,
-            keys_only: true,
-            count_only: false,
-            mod_revisions: (0, 0),
-            create_revisions: (0, 0),
-        };
+        let range =
+            Range { keys_only: true, ..Range::of(Interval::From(Bytes::from_static(&[0]))) };
         Self {
             walk: Walk::of_lease(lease),
             fetch_max: None,

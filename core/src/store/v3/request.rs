@@ -263,6 +263,22 @@ impl Op {
 }
 
 impl Range {
+    /// A plain read: all of the interval, whole, as it is now, in the order of its keys.
+    #[must_use]
+    pub fn of(interval: Interval) -> Self {
+        Self {
+            interval,
+            limit: 0,
+            revision: 0,
+            order: SortOrder::None,
+            target: SortTarget::Key,
+            keys_only: false,
+            count_only: false,
+            mod_revisions: (0, 0),
+            create_revisions: (0, 0),
+        }
+    }
+
     /// What its answer tells of the records. Keys alone are read from the index, which knows no leases, unless
     /// their values were needed to sort them (etcd 3.7).
     #[must_use]

@@ -27,17 +27,7 @@ fn everything() -> Interval {
 }
 
 fn range(interval: Interval) -> Range {
-    Range {
-        interval,
-        limit: 0,
-        revision: 0,
-        order: SortOrder::None,
-        target: SortTarget::Key,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
-    }
+    Range::of(interval)
 }
 
 fn delete(interval: Interval) -> DeleteRange {

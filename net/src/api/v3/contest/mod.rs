@@ -21,7 +21,7 @@ use quorra_core::replica::{
 };
 use quorra_core::store::command;
 use quorra_core::store::v3::auth::Caller;
-use quorra_core::store::v3::{Answer, Interval, LeaseId, RangeAnswer, Reached, Txn, Write};
+use quorra_core::store::v3::{Answer, Interval, LeaseId, Range, RangeAnswer, Reached, Txn, Write};
 use quorra_core::time::Instant;
 
 use super::Method;
@@ -276,7 +276,7 @@ impl Contender {
                     None if self.method == Method::Campaign => self.win(self.header, view),
                     None => {
                         self.stage = Stage::Confirming;
-                        let range = queue::range(Interval::Key(self.key.clone()));
+                        let range = Range::of(Interval::Key(self.key.clone()));
                         ask(
                             &self.credential,
                             replica::Request::Read(Read::V3Range { range, serializable: false }),

@@ -21,7 +21,7 @@ pub(super) fn all(name: &[u8]) -> Interval {
 
 /// Who has won.
 pub(super) fn first(name: &[u8]) -> Range {
-    Range { limit: 1, order: SortOrder::Ascend, target: SortTarget::Create, ..range(all(name)) }
+    Range { limit: 1, order: SortOrder::Ascend, target: SortTarget::Create, ..Range::of(all(name)) }
 }
 
 /// Who is directly in front of the contender whose key that revision has created.
@@ -30,28 +30,13 @@ pub(super) fn before(name: &[u8], created: i64) -> Range {
     Range { order: SortOrder::Descend, create_revisions: (0, created - 1), ..first(name) }
 }
 
-/// An interval as it is now.
-pub(super) fn range(interval: Interval) -> Range {
-    Range {
-        interval,
-        limit: 0,
-        revision: 0,
-        order: SortOrder::None,
-        target: SortTarget::Key,
-        keys_only: false,
-        count_only: false,
-        mod_revisions: (0, 0),
-        create_revisions: (0, 0),
-    }
-}
-
 /// Puts a contender's key unless it is there, which is told first then; and tells who has won.
 pub(super) fn enter(name: &[u8], key: &Bytes, value: &Bytes, lease: i64) -> Txn {
     let first = || Op::Range(first(name));
     Txn {
         compares: vec![created(key, 0)],
         success: vec![put(key, value, Some(lease)), first()],
-        failure: vec![Op::Range(range(Interval::Key(key.clone()))), first()],
+        failure: vec![Op::Range(Range::of(Interval::Key(key.clone()))), first()],
     }
 }
 
