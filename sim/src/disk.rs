@@ -67,7 +67,7 @@ pub enum Crash {
 
 /// What a lane says of its oldest unanswered work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Answer {
+pub struct Completion {
     /// The newest ticket that is durable, or the one that failed.
     pub ticket: u64,
     /// Whether it is durable.
@@ -172,7 +172,7 @@ impl Disk {
     }
 
     /// The running work is over.
-    pub fn finish(&mut self, lane: Lane) -> Answer {
+    pub fn finish(&mut self, lane: Lane) -> Completion {
         let batches = std::mem::take(&mut self.queue(lane).running);
         let (first, newest) = match (batches.first(), batches.last()) {
             (Some(first), Some(last)) => (first.0.0, last.0.0),
@@ -180,19 +180,19 @@ impl Disk {
         };
         if std::mem::take(&mut self.condition.failing) {
             self.fail(&batches);
-            return Answer { ticket: first, failure: Some(Failure::Io) };
+            return Completion { ticket: first, failure: Some(Failure::Io) };
         }
         let mut touched = Vec::new();
         for (ticket, ops) in batches {
             for op in ops {
                 if self.condition.full && self.grows(&op) || !self.is_possible(&op) {
-                    return Answer { ticket: ticket.0, failure: Some(Failure::Full) };
+                    return Completion { ticket: ticket.0, failure: Some(Failure::Full) };
                 }
                 touched.extend(self.perform(op));
             }
         }
         touched.into_iter().for_each(|file| self.sync(file));
-        Answer { ticket: newest, failure: None }
+        Completion { ticket: newest, failure: None }
     }
 
     fn grows(&mut self, op: &DiskOp) -> bool {
@@ -444,7 +444,7 @@ mod tests {
         DiskOp::Write { file: FILE, offset, bytes: Bytes::from_static(bytes) }
     }
 
-    fn run(disk: &mut Disk, ticket: u64, ops: Vec<DiskOp>) -> Answer {
+    fn run(disk: &mut Disk, ticket: u64, ops: Vec<DiskOp>) -> Completion {
         disk.submit(Lane::Log, Ticket(ticket), ops);
         disk.begin(Lane::Log).expect("the lane was idle");
         disk.finish(Lane::Log)
@@ -459,7 +459,7 @@ mod tests {
         for seed in 0..200 {
             let mut disk = disk(seed);
             let ops = vec![DiskOp::Create(FILE), write(0, b"old"), DiskOp::Publish(FILE)];
-            assert_eq!(run(&mut disk, 1, ops), Answer { ticket: 1, failure: None });
+            assert_eq!(run(&mut disk, 1, ops), Completion { ticket: 1, failure: None });
             assert_eq!(run(&mut disk, 2, vec![write(3, b"new")]).failure, None);
             disk.crash(Crash::Power);
             assert_eq!(content(&disk), "oldnew");

@@ -28,7 +28,7 @@ use crate::history::{History, Operation, Outcome, is_definite};
 use crate::model;
 
 /// Both stores and the membership, as the log makes them.
-struct State {
+struct Models {
     v3: model::v3::Model,
     v2: model::v2::Model,
     members: model::members::Model,
@@ -47,7 +47,7 @@ enum Made {
     Auth(Option<Claim>, Change, Result<Changed, ChangeError>),
 }
 
-impl State {
+impl Models {
     fn new(bootstrap: &[Member]) -> Self {
         let mut v2 = model::v2::Model::default();
         bootstrap.iter().for_each(|_| v2.touch());
@@ -238,7 +238,7 @@ impl<'a> Claims<'a> {
     }
 
     /// Judges what was shown at the state's revision, which `made` has just brought about.
-    fn judge_v3(&mut self, state: &mut State, made: Option<&Made>) -> Verdict {
+    fn judge_v3(&mut self, state: &mut Models, made: Option<&Made>) -> Verdict {
         let revision = state.v3.revision();
         let mut unclaimed = made;
         for (operation, answer) in self.v3.remove(&revision).unwrap_or_default() {
@@ -268,13 +268,13 @@ impl<'a> Claims<'a> {
     }
 
     /// Whoever was denied is so in some state: users and roles have just changed to this one.
-    fn judge_denied(&mut self, state: &State) {
+    fn judge_denied(&mut self, state: &Models) {
         let is_permitted = |permitted: Vec<bool>| permitted.into_iter().all(|it| it);
         self.denied.retain(|operation| state.readings(operation).is_none_or(is_permitted));
     }
 
     /// Each node that expires is a change of its own, which readers may see one by one.
-    fn judge_expiry(&mut self, state: &mut State, at: Index, times: Times<'_>) -> Verdict {
+    fn judge_expiry(&mut self, state: &mut Models, at: Index, times: Times<'_>) -> Verdict {
         while let Some(event) = state.v2.expire(state.clock) {
             self.lifetimes.ended(times, at, &event)?;
             self.judge_v2(state, None)?;
@@ -283,7 +283,7 @@ impl<'a> Claims<'a> {
     }
 
     /// The same for the v2 store.
-    fn judge_v2(&mut self, state: &mut State, made: Option<&Made>) -> Verdict {
+    fn judge_v2(&mut self, state: &mut Models, made: Option<&Made>) -> Verdict {
         let index = state.v2.index();
         let mut unclaimed = made;
         for (operation, answer) in self.v2.remove(&index).unwrap_or_default() {
@@ -351,7 +351,7 @@ fn shown_v2(made: &v2::Event, answer: &v2::Event) -> v2::Event {
 /// # Errors
 /// When an entry cannot be understood.
 pub fn v2_events(ledger: &[&Entry]) -> Result<Vec<v2::Event>, Violation> {
-    let mut state = State::new(&[]);
+    let mut state = Models::new(&[]);
     let mut events = Vec::new();
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
@@ -370,7 +370,7 @@ pub fn v2_events(ledger: &[&Entry]) -> Result<Vec<v2::Event>, Violation> {
 /// # Errors
 /// When an entry is no command.
 pub fn v3_past(ledger: &[&Entry]) -> Result<(Vec<model::v3::Change>, Vec<i64>), Violation> {
-    let mut state = State::new(&[]);
+    let mut state = Models::new(&[]);
     let (mut changes, mut compactions) = (Vec::new(), Vec::new());
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
@@ -391,7 +391,7 @@ pub fn v3_past(ledger: &[&Entry]) -> Result<(Vec<model::v3::Change>, Vec<i64>), 
 /// # Errors
 /// When an entry is no command.
 pub fn v2_rules(ledger: &[&Entry]) -> Result<Vec<(u64, model::auth::Model)>, Violation> {
-    let mut state = State::new(&[]);
+    let mut state = Models::new(&[]);
     let mut rules = vec![(0, state.auth.clone())];
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
@@ -474,7 +474,7 @@ pub fn check(
     history: &History,
     times: Times<'_>,
 ) -> Verdict {
-    let mut state = State::new(bootstrap);
+    let mut state = Models::new(bootstrap);
     let mut claims = Claims::of(history)?;
     let (refused, promises) = (refused_writes(history), Promises::of(history));
     let mut identities = BTreeSet::new();

@@ -169,21 +169,21 @@ fn without_flags(member: MemberId) -> Bootstrap {
 
 /// Why a member does not start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum StartError {
     /// What it wrote could not be synced.
     Disk,
     /// What the disk holds, or gives, cannot be gone on with.
     Content(RecoveryError),
 }
 
-impl Refusal {
+impl StartError {
     /// Whether another start may find the disk better.
     pub(crate) fn passes(self, disk: &Disk) -> bool {
         disk.condition.unreadable || matches!(self, Self::Disk)
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disk => f.write_str("its disk takes nothing"),
@@ -202,7 +202,7 @@ pub(crate) fn recover(
     options: Options,
     bootstrap: Option<Bootstrap>,
     now: Now,
-) -> Result<Box<Replica>, Refusal> {
+) -> Result<Box<Replica>, StartError> {
     let found = disk.open();
     let bootstrap = if is_first(&found) { bootstrap } else { Some(without_flags(options.raft.id)) };
     let mut recovery = Recovery::start(options, found, bootstrap, now);
@@ -211,12 +211,12 @@ pub(crate) fn recover(
         match recovery.next(bytes.take()) {
             RecoveryStep::Read(read) => bytes = disk.read(read).ok(),
             RecoveryStep::Write(ops) if disk.write_again(ops.clone()) => {}
-            RecoveryStep::Write(_) => return Err(Refusal::Disk),
+            RecoveryStep::Write(_) => return Err(StartError::Disk),
             RecoveryStep::Ready(replica) => {
                 assert!(!disk.lacks_log(), "a member has started although its log was deleted");
                 return Ok(replica);
             }
-            RecoveryStep::Failed(error) => return Err(Refusal::Content(error)),
+            RecoveryStep::Failed(error) => return Err(StartError::Content(error)),
         }
     }
 }

@@ -11,7 +11,7 @@ use quorra_core::store::membership::{Change, Member as Identity, Membership};
 use quorra_core::store::v3::auth::Caller;
 
 use super::event::Event;
-use super::member::{Refusal, Standing};
+use super::member::{Standing, StartError};
 use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::check::{Verdict, require};
@@ -122,7 +122,7 @@ impl CoreWorld {
     }
 
     /// A member does not start from what its disk holds. That is right if the disk is to blame.
-    pub(super) fn on_refusal(&mut self, seat: usize, refusal: Refusal) -> Verdict {
+    pub(super) fn on_refusal(&mut self, seat: usize, refusal: StartError) -> Verdict {
         self.trace.record(self.now, &Step::Refused { seat, refusal });
         let member = &mut self.members[seat];
         if refusal.passes(&member.disk) {

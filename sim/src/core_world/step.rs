@@ -6,8 +6,8 @@ use quorra_core::disk::Lane;
 use quorra_core::raft;
 use quorra_core::replica::{Message, StopReason};
 
-use super::member::Refusal;
-use crate::disk::{Answer, Crash};
+use super::member::StartError;
+use crate::disk::{Completion, Crash};
 use crate::faults::Fault;
 use crate::network::Partition;
 
@@ -100,7 +100,7 @@ pub(super) enum Step<'a> {
     Sent { from: usize, to: usize, message: Summary, copies: usize },
     Arrived { from: usize, to: usize, message: Summary },
     Submitted { seat: usize, lane: Lane, ticket: u64, operations: usize },
-    Disk { seat: usize, lane: Lane, answer: Answer },
+    Disk { seat: usize, lane: Lane, answer: Completion },
     Read { seat: usize, bytes: u64 },
     Asked { seat: usize, operation: usize, request: &'a dyn fmt::Debug },
     Told { seat: usize, operation: usize, reply: &'a dyn fmt::Debug },
@@ -110,7 +110,7 @@ pub(super) enum Step<'a> {
     Crashed { seat: usize, how: Crash },
     Stopped { seat: usize, reason: StopReason },
     Connected { a: usize, b: usize, up: bool },
-    Refused { seat: usize, refusal: Refusal },
+    Refused { seat: usize, refusal: StartError },
     Wiped { seat: usize },
     Renewed { seat: usize },
     Struck(Fault),

@@ -8,7 +8,7 @@ use super::talk::{Call, Fields, Heard, Token, field};
 use crate::check::{Verdict, Violation, require};
 
 #[derive(Debug, Default)]
-enum State {
+enum Expecting {
     #[default]
     Head,
     Length(u64),
@@ -25,7 +25,7 @@ enum State {
 pub(super) struct Talk {
     pub(super) output: BytesMut,
     input: BytesMut,
-    state: State,
+    state: Expecting,
     /// What is not answered, and whether its answer has a body.
     open: VecDeque<Token>,
 }
@@ -62,7 +62,7 @@ impl Talk {
     /// Takes the next part out of the input; false if it is not there yet.
     fn step(&mut self, heard: &mut Vec<Heard>) -> Result<bool, Violation> {
         match self.state {
-            State::Head => {
+            Expecting::Head => {
                 if self.input.is_empty() {
                     return Ok(false);
                 }
@@ -71,11 +71,11 @@ impl Talk {
                 let status = status(&line)?;
                 self.state = body(&fields)?;
                 heard.push(Heard::Head(token, status, fields));
-                if matches!(self.state, State::Length(0)) {
+                if matches!(self.state, Expecting::Length(0)) {
                     self.end(heard, Vec::new())?;
                 }
             }
-            State::Length(left) | State::Chunk(left) => {
+            Expecting::Length(left) | Expecting::Chunk(left) => {
                 if self.input.is_empty() {
                     return Ok(false);
                 }
@@ -83,30 +83,30 @@ impl Talk {
                 heard.push(Heard::Body(self.token()?, self.input.split_to(count).freeze()));
                 let left = left - count as u64;
                 match self.state {
-                    State::Chunk(_) if left == 0 => self.state = State::ChunkEnd,
-                    State::Chunk(_) => self.state = State::Chunk(left),
+                    Expecting::Chunk(_) if left == 0 => self.state = Expecting::ChunkEnd,
+                    Expecting::Chunk(_) => self.state = Expecting::Chunk(left),
                     _ if left == 0 => self.end(heard, Vec::new())?,
-                    _ => self.state = State::Length(left),
+                    _ => self.state = Expecting::Length(left),
                 }
             }
-            State::ChunkSize => {
+            Expecting::ChunkSize => {
                 let Some(line) = self.line() else { return Ok(false) };
                 let size = std::str::from_utf8(&line).ok();
                 let size = size.and_then(|text| u64::from_str_radix(text, 16).ok());
                 let size = size.ok_or_else(|| Violation(format!("a chunk of size {line:?}")))?;
-                self.state = if size == 0 { State::Trailers } else { State::Chunk(size) };
+                self.state = if size == 0 { Expecting::Trailers } else { Expecting::Chunk(size) };
             }
-            State::ChunkEnd => {
+            Expecting::ChunkEnd => {
                 let Some(line) = self.line() else { return Ok(false) };
                 require(line.is_empty(), || "a chunk is longer than its size".into())?;
-                self.state = State::ChunkSize;
+                self.state = Expecting::ChunkSize;
             }
-            State::Trailers => {
+            Expecting::Trailers => {
                 let Some(line) = self.line() else { return Ok(false) };
                 require(line.is_empty(), || "nobody asked for trailers".into())?;
                 self.end(heard, Vec::new())?;
             }
-            State::Close => {
+            Expecting::Close => {
                 if self.input.is_empty() {
                     return Ok(false);
                 }
@@ -119,7 +119,7 @@ impl Talk {
     fn end(&mut self, heard: &mut Vec<Heard>, trailers: Fields) -> Verdict {
         let token = self.token()?;
         self.open.pop_front();
-        self.state = State::Head;
+        self.state = Expecting::Head;
         heard.push(Heard::End(token, trailers));
         Ok(())
     }
@@ -157,13 +157,13 @@ fn status(line: &[u8]) -> Result<u16, Violation> {
     code.ok_or_else(|| Violation(format!("a status line {text:?}")))
 }
 
-fn body(fields: &Fields) -> Result<State, Violation> {
+fn body(fields: &Fields) -> Result<Expecting, Violation> {
     let length = field(fields, "content-length").map(str::parse::<u64>);
     let chunked = field(fields, "transfer-encoding") == Some("chunked");
     match (length, chunked) {
-        (Some(Ok(length)), false) => Ok(State::Length(length)),
-        (None, true) => Ok(State::ChunkSize),
-        (None, false) => Ok(State::Close),
+        (Some(Ok(length)), false) => Ok(Expecting::Length(length)),
+        (None, true) => Ok(Expecting::ChunkSize),
+        (None, false) => Ok(Expecting::Close),
         other => Err(Violation(format!("a body of unclear length: {other:?}"))),
     }
 }

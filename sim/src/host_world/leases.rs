@@ -23,7 +23,7 @@ struct Question {
 
 /// Any answer about one lease, without its header.
 #[derive(Clone, PartialEq, Message)]
-struct Answer {
+struct LeaseResponse {
     #[prost(int64, tag = "2")]
     id: i64,
     #[prost(int64, tag = "3")]
@@ -54,7 +54,7 @@ pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
 /// # Errors
 /// When no member may answer so.
 pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Violation> {
-    let answer = Answer::decode(message);
+    let answer = LeaseResponse::decode(message);
     let answer = answer.map_err(|error| Violation(format!("{request:?}: {error}")))?;
     let lease = LeaseId(answer.id);
     let seconds = |ttl: i64| u64::try_from(ttl).unwrap_or(0);

@@ -18,7 +18,7 @@ use super::{Guest, HostWorld, Member};
 use crate::callers;
 use crate::chance::nanos;
 use crate::check::{Verdict, require};
-use crate::core_world::member::{Refusal, Standing};
+use crate::core_world::member::{Standing, StartError};
 use crate::disk::{Condition, Crash, Damage, Disk};
 use crate::faults::Fault;
 use crate::options::Plant;
@@ -313,7 +313,7 @@ impl HostWorld {
     }
 
     /// A member does not start from what its disk holds. That is right if the disk is to blame.
-    pub(super) fn on_refusal(&mut self, seat: usize, refusal: Refusal) -> Verdict {
+    pub(super) fn on_refusal(&mut self, seat: usize, refusal: StartError) -> Verdict {
         self.trace.record(self.now, &Step::Refused { seat, refusal });
         let member = &mut self.members[seat];
         if refusal.passes(&member.disk) {

@@ -7,8 +7,8 @@ use quorra_core::raft;
 use quorra_core::replica::StopReason;
 
 use super::wires::WireId;
-use crate::core_world::member::Refusal;
-use crate::disk::{Answer, Crash};
+use crate::core_world::member::StartError;
+use crate::disk::{Completion, Crash};
 use crate::faults::Fault;
 use crate::network::Partition;
 
@@ -20,7 +20,7 @@ pub(super) enum Step<'a> {
     Wrote { seat: usize, wire: WireId, bytes: &'a [u8] },
     Dialed { seat: usize, wire: WireId, to: usize },
     Submitted { seat: usize, lane: Lane, ticket: u64, operations: usize },
-    Disk { seat: usize, lane: Lane, answer: Answer },
+    Disk { seat: usize, lane: Lane, answer: Completion },
     Shows { seat: usize, term: u64, leads: bool, commit: u64, applied: u64, hash: u64 },
     Notice { seat: usize, notice: raft::Notice },
     Logged { seat: usize, line: &'a str },
@@ -33,7 +33,7 @@ pub(super) enum Step<'a> {
     Leaves { client: usize, how: &'static str },
     Heard { client: usize, index: u64, key: &'a str },
     Wishes { seat: usize, what: &'a str },
-    Refused { seat: usize, refusal: Refusal },
+    Refused { seat: usize, refusal: StartError },
     Wiped { seat: usize },
     Joins { seat: usize },
     Struck(Fault),

@@ -28,7 +28,7 @@ pub struct Model {
 /// Nothing is set or created to expire before 2000-01-01: it never does.
 const NEVER_BEFORE: i64 = 946_684_800_000_000_000;
 
-type Answer = Result<Event, Error>;
+type EventOrError = Result<Event, Error>;
 
 fn parent(path: &[u8]) -> &[u8] {
     let slash = path.iter().rposition(|byte| *byte == b'/').expect("a key begins with a slash");
@@ -97,7 +97,7 @@ impl Model {
     ///
     /// # Errors
     /// When there is no such node.
-    pub fn get(&self, get: &Get) -> Answer {
+    pub fn get(&self, get: &Get) -> EventOrError {
         let node = self.find(&get.path)?;
         let mut view = self.view(get.path.as_bytes(), &node);
         self.list(&mut view, get.recursive, true);
@@ -124,7 +124,7 @@ impl Model {
     ///
     /// # Errors
     /// When it is refused; nothing has changed then.
-    pub fn apply(&mut self, write: &Write, now: WallTime) -> Answer {
+    pub fn apply(&mut self, write: &Write, now: WallTime) -> EventOrError {
         self.clock = now;
         let until = |ttl: &Option<u64>| expiration(now, *ttl);
         let begins = |ttl: &Option<u64>| until(ttl).filter(|until| until.0 >= NEVER_BEFORE);
@@ -167,7 +167,7 @@ impl Model {
         directory: bool,
         expiration: Option<WallTime>,
         refresh: bool,
-    ) -> Answer {
+    ) -> EventOrError {
         self.writable(path)?;
         let old = self.find(path);
         let value = match &old {
@@ -194,7 +194,7 @@ impl Model {
         directory: bool,
         expiration: Option<WallTime>,
         action: Action,
-    ) -> Answer {
+    ) -> EventOrError {
         self.writable(path)?;
         match self.find(path) {
             Ok(_) => return Err(self.error(ErrorKind::NodeExists, path.as_bytes())),
@@ -221,7 +221,7 @@ impl Model {
         value: &Bytes,
         expiration: Option<WallTime>,
         refresh: bool,
-    ) -> Answer {
+    ) -> EventOrError {
         self.writable(path)?;
         let old = self.find(path)?;
         if old.value.is_none() && !value.is_empty() && !refresh {
@@ -267,7 +267,7 @@ impl Model {
         expiration: Option<WallTime>,
         refresh: bool,
         condition: &Condition,
-    ) -> Answer {
+    ) -> EventOrError {
         self.writable(path)?;
         let old = self.compared(path, condition)?;
         self.index += 1;
@@ -279,7 +279,7 @@ impl Model {
         Ok(Event { refresh, ..self.event(Action::CompareAndSwap, view, Some(previous)) })
     }
 
-    fn delete(&mut self, path: &Path, directory: bool, recursive: bool) -> Answer {
+    fn delete(&mut self, path: &Path, directory: bool, recursive: bool) -> EventOrError {
         self.writable(path)?;
         let old = self.find(path)?;
         if old.value.is_none() {
@@ -294,7 +294,7 @@ impl Model {
         Ok(self.remove(path.as_bytes(), &old, Action::Delete))
     }
 
-    fn compare_and_delete(&mut self, path: &Path, condition: &Condition) -> Answer {
+    fn compare_and_delete(&mut self, path: &Path, condition: &Condition) -> EventOrError {
         if path.as_bytes() == b"/" {
             return Err(self.error(ErrorKind::NotFile, b""));
         }
@@ -343,7 +343,7 @@ mod tests {
         Write::Set { path, value, directory: false, ttl, refresh: false }
     }
 
-    fn get(model: &Model, path: &str) -> Answer {
+    fn get(model: &Model, path: &str) -> EventOrError {
         model.get(&Get { path: Path::clean(path.as_bytes()), recursive: true, sorted: true })
     }
 
