@@ -22,6 +22,7 @@ pub mod disk;
 pub mod identity;
 pub mod limits;
 pub mod peer_key;
+pub mod plant;
 pub mod raft;
 pub mod random;
 pub mod replica;

@@ -196,7 +196,7 @@ fn first_start(
     found: &[Found],
     tls: Option<&ClientTls>,
 ) -> Result<Option<Start>, String> {
-    if found.is_empty() || (config.force_new_cluster && replica::is_first(found)) {
+    if replica::needs_bootstrap(found, config.force_new_cluster) {
         return bootstrap::checked(config, tls).map(Some);
     }
     log::info!("found data: the initial flags are ignored");

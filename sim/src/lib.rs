@@ -26,6 +26,7 @@ pub mod leaseholders;
 pub mod model;
 pub mod network;
 pub mod options;
+pub mod plants;
 mod queue;
 pub mod runner;
 pub mod trace;

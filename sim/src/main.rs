@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use quorra_sim::options::Options;
+use quorra_sim::plants::Search;
 use quorra_sim::runner;
 use quorra_sim::trace::Struck;
 
@@ -10,6 +11,9 @@ fn main() -> ExitCode {
     if !cfg!(madsim) {
         eprintln!("the simulator needs --cfg madsim: RUSTFLAGS has replaced .cargo/config.toml's");
         return ExitCode::from(2);
+    }
+    if cfg!(feature = "plants") && std::env::args().skip(1).eq(["--all"]) {
+        return find_plants();
     }
     let options = match Options::parse(std::env::args().skip(1)) {
         Ok(options) => options,
@@ -42,4 +46,24 @@ fn main() -> ExitCode {
     println!("faults: {}", if struck.is_empty() { "none".into() } else { struck.join(", ") });
     println!("{passed} passed, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints which seed finds each bug, in the columns of `tests/seeds.txt`, and the rule that breaks.
+fn find_plants() -> ExitCode {
+    // The table tells what a panic said.
+    std::panic::set_hook(Box::new(|_| {}));
+    let (mut found, mut missed) = (0, 0);
+    println!("{:<26} world  seed budget", "");
+    for search in Search::all() {
+        let outcome = search.run();
+        *(if outcome.is_some() { &mut found } else { &mut missed }) += 1;
+        let (seed, rule) = match outcome {
+            Some((seed, violation)) => (seed.to_string(), violation.0),
+            None => ("-".into(), "NOT FOUND".into()),
+        };
+        let (name, world) = (search.plant.name(), format!("{:?}", search.world).to_lowercase());
+        println!("plant {name:<20} {world} {seed:>6} {:>6}  {rule:.100}", search.budget);
+    }
+    println!("{found} found, {missed} not found");
+    if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

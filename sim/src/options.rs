@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
+use quorra_core::plant::Bug;
+
 /// Which world is lived through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum World {
@@ -25,15 +27,40 @@ pub enum Plant {
     HastyClocks,
     /// Members forget v2 events one index too early.
     ShortHistory,
+    /// One in the members' own code. It takes the feature `plants`, and holds for the whole process.
+    Code(Bug),
 }
 
-const PLANTS: [(&str, Plant); 5] = [
-    ("ack-before-sync", Plant::AckBeforeSync),
-    ("vote-not-persisted", Plant::VoteNotPersisted),
-    ("wiped-returns", Plant::WipedReturns),
-    ("hasty-clocks", Plant::HastyClocks),
-    ("short-history", Plant::ShortHistory),
-];
+impl Plant {
+    /// All that there are, also those that this build cannot plant.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let around = [
+            Self::AckBeforeSync,
+            Self::VoteNotPersisted,
+            Self::WipedReturns,
+            Self::HastyClocks,
+            Self::ShortHistory,
+        ];
+        around.into_iter().chain(Bug::ALL.iter().copied().map(Self::Code))
+    }
+
+    /// What `--plant` calls it: `ack-before-sync`.
+    #[must_use]
+    pub fn name(self) -> String {
+        let variant = match self {
+            Self::Code(bug) => format!("{bug:?}"),
+            _ => format!("{self:?}"),
+        };
+        let mut name = String::new();
+        for letter in variant.chars() {
+            if letter.is_uppercase() && !name.is_empty() {
+                name.push('-');
+            }
+            name.push(letter.to_ascii_lowercase());
+        }
+        name
+    }
+}
 
 /// What is to be done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,13 +83,15 @@ pub struct Misuse(String);
 
 impl fmt::Display for Misuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n\n{USAGE}", self.0)
+        let bugs: Vec<String> = Plant::all().map(Plant::name).collect();
+        write!(f, "{}\n\n{USAGE}\nbugs:  {}", self.0, bugs.join(", "))
     }
 }
 
 const USAGE: &str = "usage: cargo sim --seeds A..B [--world core|host] [--twice] [--plant BUG]
        cargo sim --seed N [--trace] [--world core|host] [--plant BUG]
-bugs:  ack-before-sync, vote-not-persisted, wiped-returns, hasty-clocks, short-history";
+       cargo plants ..     the same, for bugs in the members' code
+       cargo plants --all  finds a seed for every bug";
 
 impl Options {
     /// Reads the arguments behind the program's name.
@@ -93,6 +122,9 @@ impl Options {
         if trace && seeds.end - seeds.start != 1 {
             return Err(Misuse("--trace tells one seed".into()));
         }
+        if matches!(plant, Some(Plant::Code(_))) && !cfg!(feature = "plants") {
+            return Err(Misuse("this bug takes `cargo plants`".into()));
+        }
         Ok(Self { seeds, world, trace, twice, plant })
     }
 
@@ -100,9 +132,9 @@ impl Options {
     #[must_use]
     pub fn replay(&self, seed: u64) -> String {
         let world = if self.world == World::Host { " --world host" } else { "" };
-        let plant = PLANTS.iter().find(|(_, plant)| Some(*plant) == self.plant);
-        let plant = plant.map_or(String::new(), |(name, _)| format!(" --plant {name}"));
-        format!("cargo sim --seed {seed} --trace{world}{plant}")
+        let alias = if matches!(self.plant, Some(Plant::Code(_))) { "plants" } else { "sim" };
+        let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));
+        format!("cargo {alias} --seed {seed} --trace{world}{plant}")
     }
 }
 
@@ -116,7 +148,7 @@ fn range(text: &str) -> Result<Range<u64>, Misuse> {
     if range.is_empty() { Err(Misuse(format!("{text} holds no seed"))) } else { Ok(range) }
 }
 
-fn world_of(name: &str) -> Result<World, Misuse> {
+pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
     match name {
         "core" => Ok(World::Core),
         "host" => Ok(World::Host),
@@ -124,8 +156,8 @@ fn world_of(name: &str) -> Result<World, Misuse> {
     }
 }
 
-fn plant_of(name: &str) -> Result<Plant, Misuse> {
-    let plant = PLANTS.iter().find(|(known, _)| *known == name).map(|(_, plant)| *plant);
+pub(crate) fn plant_of(name: &str) -> Result<Plant, Misuse> {
+    let plant = Plant::all().find(|plant| plant.name() == name);
     plant.ok_or_else(|| Misuse(format!("{name} is not a known bug")))
 }
 
@@ -144,14 +176,6 @@ mod tests {
         assert_eq!(options.replay(4), "cargo sim --seed 4 --trace --world host");
         let again = parse("--seed 4 --trace --world host").expect("it is a good line");
         assert_eq!(again.seeds, 4..5);
-    }
-
-    #[test]
-    fn every_bug_is_in_the_usage() {
-        for (name, plant) in PLANTS {
-            assert!(USAGE.contains(name), "{name}");
-            assert_eq!(plant_of(name), Ok(plant));
-        }
     }
 
     #[test]

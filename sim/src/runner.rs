@@ -63,6 +63,11 @@ pub fn run(options: &Options, mut each: impl FnMut(Report)) {
 /// Runs one seed, or the same one twice, on fresh threads.
 #[must_use]
 pub fn run_seed(seed: u64, options: &Options) -> Report {
+    #[cfg(feature = "plants")]
+    quorra_core::plant::choose(match options.plant {
+        Some(crate::options::Plant::Code(bug)) => Some(bug),
+        _ => None,
+    });
     let once = || {
         let options = options.clone();
         let run = thread::spawn(move || live(seed, &options));

@@ -1,6 +1,7 @@
 //! Seeds that every test run lives through, and that a seed fixes its world.
 
 use quorra_sim::options::{Options, Plant, World};
+use quorra_sim::plants::Search;
 use quorra_sim::runner::{self, Report};
 
 fn options(world: World, plant: Option<Plant>) -> Options {
@@ -15,7 +16,8 @@ fn passes(report: &Report, options: &Options) {
 
 /// Seeds that found a bug once: `world seed # what it found`.
 fn remembered() -> impl Iterator<Item = (World, u64)> {
-    include_str!("seeds.txt").lines().filter(|line| !line.starts_with('#')).map(|line| {
+    let is_seed = |line: &&str| !line.starts_with('#') && !line.starts_with("plant ");
+    include_str!("seeds.txt").lines().filter(is_seed).map(|line| {
         let mut words = line.split_whitespace();
         let world = match words.next() {
             Some("core") => World::Core,
@@ -64,19 +66,10 @@ fn a_seed_fixes_its_world() {
     }
 }
 
+/// Those in the members' code take another build: `cargo plants --all`.
 #[test]
-fn planted_bugs_are_found() {
-    let plants = [
-        (World::Core, Plant::AckBeforeSync, 0..100),
-        (World::Core, Plant::VoteNotPersisted, 0..1_000),
-        (World::Core, Plant::WipedReturns, 0..1_000),
-        (World::Core, Plant::HastyClocks, 0..1_000),
-        (World::Host, Plant::ShortHistory, 0..200),
-    ];
-    for (world, plant, seeds) in plants {
-        let options = Options { seeds, ..options(world, Some(plant)) };
-        let found =
-            options.seeds.clone().any(|seed| runner::run_seed(seed, &options).verdict.is_err());
-        assert!(found, "{plant:?} was not found");
+fn bugs_planted_around_the_members_are_found() {
+    for search in Search::all().filter(|search| !matches!(search.plant, Plant::Code(_))) {
+        assert!(search.run().is_some(), "{search:?} finds nothing");
     }
 }

@@ -4,6 +4,7 @@ use super::claims::Needs;
 use super::state::Common;
 use super::{HardState, Index, Message, Output, Position, Term};
 use crate::identity::MemberId;
+use crate::plant::Bug;
 
 /// A request for a vote.
 #[derive(Clone, Copy, Debug)]
@@ -60,5 +61,6 @@ fn is_granted(state: &Common, from: MemberId, request: Request, leader: Option<M
         vote == Some(from) || (vote.is_none() && leader.is_none())
     };
     // A member that may have lost what it acknowledged cannot judge how new a log must be.
-    is_free && state.mark.is_none() && request.last >= state.least_of_candidates()
+    let is_complete = state.mark.is_none() || Bug::IncompleteVoter.is_planted();
+    is_free && is_complete && request.last >= state.least_of_candidates()
 }

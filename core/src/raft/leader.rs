@@ -23,18 +23,9 @@ use super::{
     Entry, EntryKind, Index, Message, Output, Position, ReadContext, ReadReady, Refused, Term,
 };
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::time::Instant;
 use handover::{Handover, Leaving};
-
-/// Counts entries of earlier terms too, which is wrong: to show that the simulator finds it.
-const PLANTED_PRIOR_TERM_COMMIT: bool = cfg!(feature = "planted-prior-term-commit");
-
-/// Changes members before an entry of its own term is applied, which is wrong: for the same reason.
-const PLANTED_EARLY_CHANGE: bool = cfg!(feature = "planted-early-change");
-/// Commits past a change by the old majority, which is wrong: for the same reason.
-const PLANTED_COMMIT_PAST_CHANGE: bool = cfg!(feature = "planted-commit-past-change");
-/// Confirms reads without asking anybody, which is wrong: for the same reason.
-const PLANTED_READ_WITHOUT_QUORUM: bool = cfg!(feature = "planted-read-without-quorum");
 
 /// See the module.
 ///
@@ -144,7 +135,8 @@ impl Leader {
         if self.handover.is_some() || self.leaving.is_some() || state.fenced_at.is_some() {
             return Err(Refused::Transferring);
         }
-        let is_first_applied = state.applied_index >= self.first_index || PLANTED_EARLY_CHANGE;
+        let is_first_applied =
+            state.applied_index >= self.first_index || Bug::EarlyChange.is_planted();
         if kind == EntryKind::Configuration
             && !(is_first_applied && state.log.first_change().is_none())
         {
@@ -271,7 +263,8 @@ impl Leader {
     }
 
     fn confirm_reads(&mut self, state: &Common, out: &mut Output) {
-        let asked = if PLANTED_READ_WITHOUT_QUORUM { self.round } else { self.quorum_round(state) };
+        let asked =
+            if Bug::ReadWithoutQuorum.is_planted() { self.round } else { self.quorum_round(state) };
         for (Ask { from, contexts }, index) in self.reads.confirm(asked) {
             answer_reads(state, from, contexts, Some(index), out);
         }
@@ -342,13 +335,14 @@ impl Leader {
         });
         let Some(reached) = quorum::reached(held) else { return };
         let reached = reached.min(state.log.last().index);
-        let of_this_term = reached >= self.first_index || PLANTED_PRIOR_TERM_COMMIT;
+        let of_this_term = reached >= self.first_index || Bug::PriorTermCommit.is_planted();
         if !of_this_term || reached <= state.commit_index {
             return;
         }
-        let counted = state.log.term(reached) == Some(state.term()) || PLANTED_PRIOR_TERM_COMMIT;
+        let counted =
+            state.log.term(reached) == Some(state.term()) || Bug::PriorTermCommit.is_planted();
         assert!(counted, "only this term's are counted");
-        let change = state.log.first_change().filter(|_| !PLANTED_COMMIT_PAST_CHANGE);
+        let change = state.log.first_change().filter(|_| !Bug::CommitPastChange.is_planted());
         let capped = change.map_or(reached, |change| change.min(reached));
         let before = state.commit_index;
         state.commit(capped);

@@ -10,13 +10,9 @@ use super::{
     SnapshotId, Term,
 };
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::random::Random;
 use crate::time::{Duration, Instant};
-
-/// Applies what the local disk may still lose, which is wrong: to show that the simulator finds it.
-const PLANTED_EARLY_APPLY: bool = cfg!(feature = "planted-early-apply");
-/// Forgets at a start what leaders had replaced, which is wrong: for the same reason.
-const PLANTED_FORGOTTEN_ENTRIES: bool = cfg!(feature = "planted-forgotten-entries");
 
 /// See the module.
 ///
@@ -75,7 +71,7 @@ impl Common {
             configuration,
             verified: commit_index,
             mark: None,
-            newest: if PLANTED_FORGOTTEN_ENTRIES { last } else { newest.max(last) },
+            newest: if Bug::ForgottenEntries.is_planted() { last } else { newest.max(last) },
             fenced_at: None,
             leapt_at: None,
             is_removed: false,
@@ -164,7 +160,7 @@ impl Common {
         if self.fenced_at.is_some() {
             return self.applied_index;
         }
-        if PLANTED_EARLY_APPLY {
+        if Bug::EarlyApply.is_planted() {
             return self.commit_index;
         }
         let forgotten = |change: &Index| *change > self.writes.durable_commit();

@@ -52,7 +52,7 @@ pub use door::{
 };
 pub use life::compactor::AutoCompaction;
 pub use life::origin::Bootstrap;
-pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, is_first};
+pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
 pub use life::reports::Report;
 pub use machine::Operation;
 

@@ -23,6 +23,7 @@ use super::state::{Particulars, State};
 use super::{v2, v3};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
+use crate::plant::Bug;
 use crate::raft::{CASTAGNOLI, Index, Position, Term};
 
 /// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
@@ -198,8 +199,11 @@ impl Writer {
     }
 
     fn fill_v2(&mut self, state: &mut State) -> bool {
-        let limit = state.slice_keys();
-        state.v2_mut().next_items(limit, self.chunk_bytes, &mut self.chunk) == 0
+        let (limit, bytes_max) = match Bug::LongChunks.is_planted() {
+            true => (16, usize::MAX),
+            false => (state.slice_keys(), self.chunk_bytes),
+        };
+        state.v2_mut().next_items(limit, bytes_max, &mut self.chunk) == 0
     }
 
     /// What was written key by key is what the store took it for, where the store knew.

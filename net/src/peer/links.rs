@@ -24,6 +24,7 @@ use quorra_core::codec::DecodeError;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::peer_key::PeerKey;
+use quorra_core::plant::Bug;
 use quorra_core::raft::{self, Position};
 use quorra_core::random::Random;
 use quorra_core::replica::Message;
@@ -49,8 +50,6 @@ const OUTPUT_BYTES_MAX: usize = 2 * limits::INFLIGHT_BYTES_MAX;
 /// A forwarded command beyond this goes by the lane of entries. Smaller ones share a write with the
 /// acknowledgements of the same turn, and delay nobody.
 const FORWARD_CONTROL_BYTES_MAX: usize = 4 << 10;
-/// Sends entries where heartbeats go, which is wrong: to show that the simulator finds it.
-const PLANTED_SHARED_LANE: bool = cfg!(feature = "planted-shared-lane");
 
 /// All connections between this member and the others.
 #[derive(Debug)]
@@ -361,7 +360,7 @@ impl Links {
     pub fn send(&mut self, now: Instant, to: MemberId, message: Message) {
         let wanted = match &message {
             Message::Raft(raft::Message::Chunk { .. }) => Lane::Bulk,
-            _ if PLANTED_SHARED_LANE => Lane::Control,
+            _ if Bug::SharedLane.is_planted() => Lane::Control,
             Message::Raft(raft::Message::Append { .. }) => Lane::Entries,
             Message::Forward(command) if command.len() > FORWARD_CONTROL_BYTES_MAX => Lane::Entries,
             _ => Lane::Control,

@@ -7,15 +7,13 @@
 use std::collections::BTreeMap;
 
 use quorra_core::identity::MemberId;
+use quorra_core::plant::Bug;
 use quorra_core::raft::{Entry, Index, Message, Term};
 use quorra_core::store::membership::Membership as Shown;
 
 use super::membership::Membership;
 use super::view::View;
 use super::{Verdict, Violation, require};
-
-/// States may differ for a while, and must be equal in the end.
-const PLANTED_DIVERGENT_APPLY: bool = cfg!(feature = "planted-divergent-apply");
 
 /// Everybody has heard of the first leader by then, in nanoseconds.
 const START: u64 = 1_000_000_000;
@@ -222,7 +220,8 @@ impl Consensus {
     }
 
     fn agrees(&mut self, member: MemberId, (index, hash): (Index, u64)) -> Verdict {
-        if PLANTED_DIVERGENT_APPLY {
+        // Members are to find that by themselves: states must be equal in the end.
+        if Bug::DivergentApply.is_planted() {
             return Ok(());
         }
         let first = *self.hashes.entry(index).or_insert(hash);

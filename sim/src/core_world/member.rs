@@ -8,7 +8,7 @@ use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::raft::{self, Index};
 use quorra_core::replica::{
     AutoCompaction, Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica,
-    is_first,
+    needs_bootstrap,
 };
 use quorra_core::store::membership::Member as Identity;
 use quorra_core::time::{Duration, Now};
@@ -204,7 +204,11 @@ pub(crate) fn recover(
     now: Now,
 ) -> Result<Box<Replica>, StartError> {
     let found = disk.open();
-    let bootstrap = if is_first(&found) { bootstrap } else { Some(without_flags(options.raft.id)) };
+    let bootstrap = if needs_bootstrap(&found, false) {
+        bootstrap
+    } else {
+        Some(without_flags(options.raft.id))
+    };
     let mut recovery = Recovery::start(options, found, bootstrap, now);
     let mut bytes: Option<Bytes> = None;
     loop {

@@ -13,16 +13,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::LEASES_REVOKED_AT_ONCE;
+use crate::plant::Bug;
 use crate::raft::Term;
 use crate::store::v3::{self, LeaseId};
 use crate::time::{Duration, Instant};
-
-/// Does not give leases their full time under a new leader, which is wrong: to show that the simulator
-/// finds it.
-const PLANTED_SHORT_LEASES: bool = cfg!(feature = "planted-short-leases");
-
-/// Keeps a lease alive although its revocation may be in the log: for the same reason.
-const PLANTED_LATE_RENEWAL: bool = cfg!(feature = "planted-late-renewal");
 
 /// A leader looks at its clocks far more often.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -100,7 +94,7 @@ impl LeaseClock {
     }
 
     fn first_end(&self, ttl: u64) -> Instant {
-        let whole = if PLANTED_SHORT_LEASES { 0 } else { ttl };
+        let whole = if Bug::ShortLeases.is_planted() { 0 } else { ttl };
         Instant(0) + self.grace + Duration::from_secs(whole)
     }
 
@@ -125,7 +119,7 @@ impl LeaseClock {
 
     /// A lease is kept alive. False if its time is up.
     pub(crate) fn renew(&mut self, id: LeaseId, ttl: u64) -> bool {
-        let is_alive = self.end(id, ttl) > self.time || PLANTED_LATE_RENEWAL;
+        let is_alive = self.end(id, ttl) > self.time || Bug::LateRenewal.is_planted();
         if is_alive {
             self.granted(id, ttl);
         }

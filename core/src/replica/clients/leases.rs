@@ -14,14 +14,12 @@ use super::lease_clock::LeaseClock;
 use super::reads::{AskedBy, Pending, Purpose};
 use crate::identity::{Incarnation, MemberId};
 use crate::limits;
+use crate::plant::Bug;
 use crate::raft::RoleName;
 use crate::replica::{Effect, Effects, Failure, LeaseTime, Message, Options, Replica, Response};
 use crate::store::command::Body;
 use crate::store::v3::LeaseId;
 use crate::time::Instant;
-
-/// Goes on with an old clock when it leads again, which is wrong: to show that the simulator finds it.
-const PLANTED_OLD_LEASE_CLOCK: bool = cfg!(feature = "planted-old-lease-clock");
 
 /// What a member knows of leases beside the replicated state.
 pub(crate) struct Leases {
@@ -244,11 +242,15 @@ impl Replica {
         let changed = self.machine.take_changed_leases();
         let (now, term) = (self.now.monotonic, self.raft.term());
         let leads = self.raft.role() == RoleName::Leader;
+        if !leads && Bug::StaleRevocation.is_planted() {
+            return self.revoke_although_deposed(effects);
+        }
         if !leads || self.machine.applied().term != term {
-            self.leases.clock.take_if(|_| !PLANTED_OLD_LEASE_CLOCK);
+            self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted());
             return;
         }
-        let is_of_term = |clock: &LeaseClock| clock.term() == term || PLANTED_OLD_LEASE_CLOCK;
+        let is_of_term =
+            |clock: &LeaseClock| clock.term() == term || Bug::OldLeaseClock.is_planted();
         let mut clock = match self.leases.clock.take().filter(is_of_term) {
             Some(clock) => clock,
             None => LeaseClock::new(now, term, self.options.raft.election_timeout),
@@ -270,6 +272,19 @@ impl Replica {
                 clock.not_revoked(lease);
             } else {
                 self.leases.kept.expired += 1;
+            }
+        }
+        self.leases.clock = Some(clock);
+    }
+
+    /// The mistake of [`Bug::StaleRevocation`]: revocations are forwarded like any other command.
+    fn revoke_although_deposed(&mut self, effects: &mut Effects) {
+        let Some(mut clock) = self.leases.clock.take() else { return };
+        clock.pass(self.now.monotonic);
+        while let Some(lease) = clock.next_expired() {
+            clock.forget(lease);
+            if let Some(at) = self.state().v3().lease(lease).map(|lease| lease.granted_at) {
+                self.write_own(Body::LeaseRevoke { lease, expired: Some(at) }, effects);
             }
         }
         self.leases.clock = Some(clock);

@@ -21,6 +21,7 @@
 
 use core::mem;
 
+use crate::plant::Bug;
 use crate::raft::{Entry, Position, Term};
 use crate::store::command;
 use crate::time::{Duration, Instant, Now, WallTime};
@@ -115,6 +116,7 @@ impl ClusterClock {
         if passed > Duration::ZERO {
             let (counted, drift) = (self.counted(now.monotonic), passed / DRIFT);
             self.time = match is_free() {
+                _ if Bug::LatestWallClock.is_planted() => self.time.max(now.wall),
                 true => now.wall,
                 false => now.wall.clamp(counted - drift, counted + drift),
             };

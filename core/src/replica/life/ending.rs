@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::RoleName;
 use crate::replica::{Effect, Effects, Failure, Options, Replica, Response, StopReason};
 use crate::time::{Duration, Instant};
@@ -13,9 +14,6 @@ pub(crate) const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// Election timeouts that a removed member stays when only a few say that it was: enough for the
 /// others to elect a leader with its help.
 const FAREWELL_TIMEOUTS: u32 = 5;
-
-/// Lets a removed member go once it knows, which is wrong: to show that the simulator finds it.
-const PLANTED_EARLY_FAREWELL: bool = cfg!(feature = "planted-early-farewell");
 
 /// Who says that this member was removed.
 ///
@@ -81,7 +79,7 @@ impl Replica {
 
     /// Goes once it is not needed any more.
     pub(crate) fn advance_removal(&mut self, effects: &mut Effects) {
-        if PLANTED_EARLY_FAREWELL
+        if Bug::EarlyFarewell.is_planted()
             && self.raft.role() != RoleName::Leader
             && self.machine.state().membership().removed.contains(&self.member)
         {

@@ -19,6 +19,7 @@ use super::origin::{self, Bootstrap, FIRST_TERM, Life, Origin};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::{self, HardState, Index, LogBatch, Position};
 use crate::replica::Replica;
 use crate::replica::snapshots::outbound::Published;
@@ -30,9 +31,6 @@ use crate::wal::{self, Found, Wal};
 
 /// How much of a checkpoint is read at a time.
 const READ_BYTES: u64 = 4 << 20;
-
-/// Believes any log, however short, which is wrong: to show that the simulator finds it.
-const PLANTED_UNNOTICED_LOSS: bool = cfg!(feature = "planted-unnoticed-loss");
 
 /// What a recovery wants next.
 pub enum RecoveryStep {
@@ -105,7 +103,9 @@ impl Recovery {
         now: Now,
     ) -> Self {
         let incarnation = options.incarnation;
-        let first = bootstrap.filter(|_| is_first(&found));
+        let overrides =
+            Bug::LaterFlags.is_planted() && found.iter().any(|it| it.file == File::Origin);
+        let first = bootstrap.filter(|_| is_first(&found) || overrides);
         let origin = first.map(|bootstrap| Origin { bootstrap, incarnation });
         let stage = Stage::Start;
         Self {
@@ -171,7 +171,10 @@ impl Recovery {
 
     fn on_origin(&mut self, bytes: Option<Bytes>) -> Result<RecoveryStep, RecoveryError> {
         let bytes = bytes.ok_or(RecoveryError::Unreadable(File::Origin))?;
-        let origin = Origin::decode(&bytes).map_err(|bad| RecoveryError::Origin(bad.rule))?;
+        let mut origin = Origin::decode(&bytes).map_err(|bad| RecoveryError::Origin(bad.rule))?;
+        if let Some(flags) = self.origin.take_if(|_| Bug::LaterFlags.is_planted()) {
+            origin.bootstrap.members = flags.bootstrap.members;
+        }
         self.origin = Some(origin);
         self.remember()
     }
@@ -185,7 +188,7 @@ impl Recovery {
     }
 
     fn on_mark(&mut self, bytes: Option<Bytes>) -> Result<RecoveryStep, RecoveryError> {
-        if PLANTED_UNNOTICED_LOSS {
+        if Bug::UnnoticedLoss.is_planted() {
             return self.choose(self.checkpoints());
         }
         let bytes = match bytes {
@@ -332,6 +335,9 @@ impl Recovery {
                 wal::Step::Done(mut recovered) => {
                     self.dropped = recovered.dropped;
                     self.check_end(recovered.wal.mark())?;
+                    if Bug::TrustedCache.is_planted() {
+                        recovered.unproven.clear();
+                    }
                     let unproven = mem::take(&mut recovered.unproven);
                     self.stage = Stage::Proving(Box::new(replaying.replayed), recovered);
                     return Ok(RecoveryStep::Write(unproven));
@@ -422,6 +428,9 @@ impl Recovery {
         let mut uncommitted = recovered.uncommitted;
         let identity = wal.identity();
         state.found_cluster(identity.cluster);
+        if Bug::FallenRevision.is_planted() {
+            state.v3_mut().forget_compacted_revision();
+        }
         let founding = self.origin.as_ref().filter(|_| last == Position::default());
         let mut first = founding.and_then(Origin::first_batch);
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
@@ -483,10 +492,15 @@ impl Recovery {
     }
 }
 
+/// Whether a start on these files goes by its initial flags, and needs a [`Bootstrap`].
+#[must_use]
+pub fn needs_bootstrap(found: &[Found], is_forced: bool) -> bool {
+    found.is_empty() || is_forced && is_first(found)
+}
+
 /// Whether a data directory holds nothing that a member could go on with. A mark alone says that it
 /// did: that is no start as new, unless it is forced.
-#[must_use]
-pub fn is_first(found: &[Found]) -> bool {
+fn is_first(found: &[Found]) -> bool {
     found.iter().all(|found| found.file == File::Mark)
 }
 

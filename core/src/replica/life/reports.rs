@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::{Index, Notice, Position, RoleName, Term};
 use crate::replica::{Effect, Effects, Message, Replica};
 use crate::store::command::Body;
@@ -29,9 +30,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const DISTANCES: [u64; 4] = [1 << 9, 1 << 12, 1 << 15, 1 << 19];
 /// Hashes of one report: those, and the present one.
 const HASHES_MAX: usize = DISTANCES.len() + 1;
-
-/// Now and then a member's state goes wrong: to show that members find that and heal.
-const PLANTED_DIVERGENT_APPLY: bool = cfg!(feature = "planted-divergent-apply");
 
 /// The hash of a state, and the index of the entry that made it so.
 type StateHash = (Index, u64);
@@ -188,7 +186,7 @@ impl Replica {
             return;
         }
         self.reports.due = now + INTERVAL;
-        if PLANTED_DIVERGENT_APPLY {
+        if Bug::DivergentApply.is_planted() {
             self.spoil_state();
         }
         self.review_state(effects);

@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 use super::outbound::Published;
 use crate::disk::{DiskOp, File};
 use crate::identity::{ClusterId, MemberId};
+use crate::plant::Bug;
 use crate::raft::{CASTAGNOLI, Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::Effects;
 use crate::replica::storage::bulk_lane::{Attempt, BulkLane, Purpose};
@@ -25,9 +26,6 @@ use crate::time::{Duration, Instant};
 
 /// After this much silence a snapshot is given up: its sender has done so long before.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
-
-/// Takes parts from whoever sends them, which is wrong: to show that the simulator finds it.
-const PLANTED_MIXED_SNAPSHOTS: bool = cfg!(feature = "planted-mixed-snapshots");
 
 /// What a snapshot is received for.
 #[derive(Clone, Copy)]
@@ -129,7 +127,7 @@ impl Inbound {
     /// who else sends the same state.
     pub(crate) fn owns(&self, from: MemberId, chunk: &SnapshotChunk) -> bool {
         let is_same_file =
-            (self.from, self.total) == (from, chunk.total) || PLANTED_MIXED_SNAPSHOTS;
+            (self.from, self.total) == (from, chunk.total) || Bug::MixedSnapshots.is_planted();
         self.snapshot == chunk.snapshot && (is_same_file || self.is_complete())
     }
 
@@ -146,7 +144,7 @@ impl Inbound {
         committed: Index,
     ) -> bool {
         let is_deposed =
-            leader.is_some_and(|leader| leader != self.from) && !PLANTED_MIXED_SNAPSHOTS;
+            leader.is_some_and(|leader| leader != self.from) && !Bug::MixedSnapshots.is_planted();
         let is_passed = self.snapshot.index <= committed;
         !self.is_complete() && (is_passed || is_deposed || now >= self.gives_up_at())
     }

@@ -6,16 +6,13 @@ use super::inbound::{Destination, Inbound, Installed, Taken};
 use super::outbound::{Outbound, Published};
 use crate::disk::DiskFailure;
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::{self, Index, Position, Raft, SnapshotChunk, SnapshotId, Term};
 use crate::replica::storage::bulk_lane::{Attempt, BulkLane};
 use crate::replica::storage::checkpoints::{Checkpoints, Load};
 use crate::replica::{Effect, Effects, Message, ReadId};
 use crate::store::State;
 use crate::time::Instant;
-
-/// Keeps what is half received, and takes no checkpoint meanwhile, which is wrong: to show that the
-/// simulator finds it.
-const PLANTED_STALE_SNAPSHOT: bool = cfg!(feature = "planted-stale-snapshot");
 
 /// # Invariants
 /// - A file that is being sent is not removed.
@@ -201,7 +198,7 @@ impl Transfers {
         effects: &mut Effects,
     ) {
         let is_useless = |it: &Inbound| it.is_useless(now, leader, committed);
-        if self.inbound.as_ref().is_some_and(is_useless) && !PLANTED_STALE_SNAPSHOT {
+        if self.inbound.as_ref().is_some_and(is_useless) && !Bug::StaleSnapshot.is_planted() {
             self.drop_inbound(bulk, effects);
         }
     }
@@ -217,7 +214,7 @@ impl Transfers {
         bulk: &mut BulkLane,
         effects: &mut Effects,
     ) {
-        let comes_first = |it: &Inbound| it.is_complete() || PLANTED_STALE_SNAPSHOT;
+        let comes_first = |it: &Inbound| it.is_complete() || Bug::StaleSnapshot.is_planted();
         if !self.inbound.as_ref().is_some_and(comes_first) {
             self.checkpoints.begin_if_due(now, load, state, applied, bulk, effects);
         }
@@ -233,7 +230,7 @@ impl Transfers {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let ends = |it: &&Inbound| !it.is_complete() && !PLANTED_STALE_SNAPSHOT;
+        let ends = |it: &&Inbound| !it.is_complete() && !Bug::StaleSnapshot.is_planted();
         let inbound = self.inbound.as_ref().filter(ends);
         inbound.map(Inbound::gives_up_at).into_iter().chain(self.outbound.deadline()).min()
     }

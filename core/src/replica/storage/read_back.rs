@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::bulk_lane::Attempt;
 use crate::disk::{DiskFailure, DiskRead, File};
+use crate::plant::Bug;
 use crate::replica::snapshots::outbound::Published;
 use crate::replica::{Effect, Effects, ReadId};
 use crate::store::checkpoint::{Remains, Verifier};
@@ -69,6 +70,9 @@ impl Pass {
         bytes: Result<Bytes, DiskFailure>,
         remains: &mut Vec<Remains>,
     ) -> Option<Result<(), &'static str>> {
+        if Bug::UnreadCheckpoint.is_planted() {
+            return Some(Ok(()));
+        }
         let Some(bytes) = bytes.ok().filter(|bytes| !bytes.is_empty()) else {
             return Some(Err("it cannot be read to its end"));
         };

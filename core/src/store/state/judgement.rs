@@ -14,19 +14,17 @@
 use bytes::Bytes;
 
 use super::{Outcome, State, refused};
+use crate::plant::Bug;
 use crate::store::command::{Body, Command, Guard};
 use crate::store::v2::auth::{Access, Caller as V2Caller, ChangeError, Claim};
 use crate::store::v3::auth::{Access as V3Access, Caller, Refusal};
 use crate::store::v3::{self, Op, Put, Write};
 
-/// Applies writes whoever asked for them, which is wrong: to show that the simulator finds it.
-const PLANTED_UNJUDGED_WRITE: bool = cfg!(feature = "planted-unjudged-write");
-
 impl State {
     /// Refuses a command that whoever asks may not have carried out.
     pub(super) fn judge(&self, body: &Body, user: &Bytes) -> Result<(), Outcome> {
         match body.guard() {
-            Guard::V2Keys(write) if !PLANTED_UNJUDGED_WRITE => {
+            Guard::V2Keys(write) if !Bug::UnjudgedWrite.is_planted() => {
                 // Whoever was not asked for a name counts as a guest, if that matters by now.
                 let claim = Claim::decode(user);
                 let judged = self.v2.authorize(claim.as_ref(), write.path(), Access::Write);

@@ -19,10 +19,8 @@ use super::history::History;
 use super::key_index::{KeyIndex, Versions};
 use super::statistics::Statistics;
 use super::{Answer, Record, Revision};
+use crate::plant::Bug;
 use crate::store::WorkId;
-
-/// Takes what a compaction has to leave, which is wrong: to show that the simulator finds it.
-const PLANTED_LOST_REMOVAL: bool = cfg!(feature = "planted-lost-removal");
 
 /// How far the store is swept.
 ///
@@ -161,7 +159,7 @@ fn first_kept(versions: &Versions, history: &History, to: i64) -> Option<Revisio
     }
     let before = Some(Revision::end_of(to - 1));
     match versions.behind(before).next().filter(|place| place.main == to) {
-        Some(first) if history.is_removal(first) && PLANTED_LOST_REMOVAL => {
+        Some(first) if history.is_removal(first) && Bug::LostRemoval.is_planted() => {
             versions.behind(Some(first)).next()
         }
         Some(first) if history.is_removal(first) => versions.before(first),

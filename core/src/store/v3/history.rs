@@ -106,6 +106,11 @@ impl History {
         self.bytes
     }
 
+    /// Counts one revision less, which only a planted bug does.
+    pub(super) fn forget_revision(&mut self) {
+        self.revision -= 1;
+    }
+
     /// Opens the next main revision.
     pub(super) fn begin(&mut self) {
         self.revision += 1;

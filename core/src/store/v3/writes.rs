@@ -68,6 +68,13 @@ impl Store {
         self.begin_write(Blocked { work, evaluation, is_cancelled: false })
     }
 
+    /// The mistake of [`crate::plant::Bug::FallenRevision`].
+    pub(crate) fn forget_compacted_revision(&mut self) {
+        if self.compact_revision() == self.revision() {
+            self.content.history.forget_revision();
+        }
+    }
+
     fn apply_put(&mut self, put: &Put) -> Finished {
         let mut operations = Operations::default();
         let checked = evaluation::check_put(put, &self.content, &mut operations);

@@ -1,6 +1,7 @@
 //! One watch.
 
 use quorra_core::limits;
+use quorra_core::plant::Bug;
 use quorra_core::store::v3::Interval;
 
 use super::options::Options;
@@ -8,13 +9,6 @@ use super::page::Page;
 use super::reading::Wanted;
 use crate::api::View;
 use crate::proto::{Header, WatchAnswer};
-
-/// Forgets what there was no room for, which is wrong: to show that the simulator finds it.
-const PLANTED_LOST_EVENTS: bool = cfg!(feature = "planted-lost-events");
-/// Tells again what was told: for the same reason.
-const PLANTED_DOUBLED_EVENTS: bool = cfg!(feature = "planted-doubled-events");
-/// Does not wait for the revision that was asked for: for the same reason.
-const PLANTED_EARLY_WATCH: bool = cfg!(feature = "planted-early-watch");
 
 /// How a watch stands to the present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +62,7 @@ impl Cursor {
     /// The replica knows of it, when `newest` is the newest revision. Whether there is something to
     /// read.
     pub(super) fn open(&mut self, newest: i64) -> bool {
-        if self.next == 0 || (PLANTED_EARLY_WATCH && self.next > newest) {
+        if self.next == 0 || (Bug::EarlyWatch.is_planted() && self.next > newest) {
             self.next = newest + 1;
         }
         self.start = (self.next <= newest).then_some(self.next);
@@ -81,7 +75,7 @@ impl Cursor {
     pub(super) fn hit(&mut self, revision: i64) -> bool {
         let wakes = self.stage == Stage::Live && self.start.is_none();
         if wakes {
-            let told_before = if PLANTED_DOUBLED_EVENTS { 0 } else { self.next };
+            let told_before = if Bug::DoubledEvents.is_planted() { 0 } else { self.next };
             self.start = Some(revision.max(told_before));
         }
         wakes
@@ -136,7 +130,7 @@ impl Cursor {
     /// Everything before `next` was read, while `shown` is the newest revision that can be.
     fn read_up_to(&mut self, next: i64, shown: i64) {
         self.next = next;
-        self.start = (next <= shown && !PLANTED_LOST_EVENTS).then_some(next);
+        self.start = (next <= shown && !Bug::LostEvents.is_planted()).then_some(next);
         self.stage = match self.start {
             None => Stage::Live,
             Some(start) if shown - start > LAG_MAX => Stage::Behind,

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorra_core::plant::Bug;
 use quorra_core::replica::{self, Credential, Failure, Read, Reply, Response as Content};
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{Hit, Interval};
@@ -33,10 +34,6 @@ use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Request;
 use crate::proto::{self, Header, WatchAnswer, WatchRequestKind};
-
-/// Tells how far watches have come before they have, which is wrong: to show that the simulator finds
-/// it.
-const PLANTED_EARLY_PROGRESS: bool = cfg!(feature = "planted-early-progress");
 
 /// Answers that may wait before no further request is taken.
 const ANSWERS_MAX: usize = 64;
@@ -220,7 +217,7 @@ impl Exchange for Watches {
             }
         }
         let has_said_all = self.answers.is_empty() && self.awake.is_empty();
-        let may_tell = has_said_all || PLANTED_EARLY_PROGRESS;
+        let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
             page.put(&WatchAnswer { header, watch_id: NO_WATCH, ..WatchAnswer::default() }, &[]);
         }
@@ -386,7 +383,7 @@ impl Watches {
     /// Whether all watches hear of each revision as it comes. Looks at few of them: who asks this
     /// again and again may have a hundred thousand.
     fn are_live(&mut self, shown: i64) -> bool {
-        while let Some(id) = self.late.first().filter(|_| !PLANTED_EARLY_PROGRESS) {
+        while let Some(id) = self.late.first().filter(|_| !Bug::EarlyProgress.is_planted()) {
             if self.cursors.get(id).is_some_and(|cursor| !cursor.is_live(shown)) {
                 return false;
             }

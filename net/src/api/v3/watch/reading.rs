@@ -1,6 +1,7 @@
 //! Events, read from the store and encoded once for all watches of a stream that hear the same.
 
 use bytes::BytesMut;
+use quorra_core::plant::Bug;
 use quorra_core::store::v3::{Interval, Reached, Store};
 
 use super::options::Options;
@@ -13,13 +14,7 @@ const REVISIONS_MAX: usize = 1_000;
 /// What of one revision is told at once. The removal of a million keys goes in several answers,
 /// marked as fragments whether or not they were wanted: all at once would take the memory, and the
 /// time, that others need.
-const PART_BYTES: usize = match () {
-    () if PLANTED_SPLIT_REVISIONS => 1,
-    () if cfg!(test) => 8 << 10,
-    () => 8 << 20,
-};
-/// Tells each change by itself, which is wrong: to show that the simulator finds it.
-const PLANTED_SPLIT_REVISIONS: bool = cfg!(feature = "planted-split-revisions");
+const PART_BYTES: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
 
 /// What a watch wants to hear next.
 #[derive(Clone, Copy)]
@@ -126,7 +121,8 @@ impl EncodedEvents {
             };
             put(&mut self.events, change, previous.as_ref());
             self.ends.push(self.events.len());
-            is_cut = self.events.len() - start >= PART_BYTES;
+            is_cut = self.events.len() - start
+                >= if Bug::SplitRevisions.is_planted() { 1 } else { PART_BYTES };
         }
         if self.ends.len() > before {
             self.revisions.push((revision, self.ends.len()));

@@ -1,0 +1,110 @@
+//! Bugs that can be planted, to show that the simulator finds them.
+//!
+//! Where a rule is kept, the code asks whether the bug that breaks it is planted. With the feature
+//! `plants` the simulator chooses one at run time, so that a single build tries them all.
+//!
+//! The invariant: without that feature, which no crate turns on by default, the answer is a
+//! constant `false`, and there is nothing that could change it.
+
+#[cfg(feature = "plants")]
+use core::sync::atomic::{AtomicU8, Ordering};
+
+/// Lists each bug once, for the type and for [`Bug::ALL`].
+macro_rules! bugs {
+    ($($(#[$doc:meta])* $bug:ident,)*) => {
+        /// A mistake that this code, or another of its kind, once had.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Bug {
+            $($(#[$doc])* $bug,)*
+        }
+
+        impl Bug {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$bug),*];
+        }
+    };
+}
+
+bugs! {
+    /// Leaders commit entries of earlier terms by counting (Raft paper, figure 8).
+    PriorTermCommit,
+    /// Leaders change members before an entry of their own term is applied (raft-dev, July 2015).
+    EarlyChange,
+    /// Leaders commit what is behind a change of the members by the majority before it.
+    CommitPastChange,
+    /// Leaders answer linearizable reads without asking a majority whether they still lead.
+    ReadWithoutQuorum,
+    /// Members apply and show what their own disk may still lose.
+    EarlyApply,
+    /// One member's state goes wrong now and then.
+    DivergentApply,
+    /// The right to a v2 write is not checked where the write stands in the log.
+    UnjudgedWrite,
+    /// A checkpoint's chunk takes 16 items before its size is looked at.
+    LongChunks,
+    /// A checkpoint takes the place of the log without having been read back.
+    UnreadCheckpoint,
+    /// A member whose log is empty takes its first members from the flags of a later start.
+    LaterFlags,
+    /// A start believes the end of the log that a failed sync has left in the page cache.
+    TrustedCache,
+    /// The cluster's time is the latest that a leader's wall clock ever showed.
+    LatestWallClock,
+    /// A half-received snapshot stays, and keeps its member from taking checkpoints.
+    StaleSnapshot,
+    /// A removed member goes as soon as it knows, whoever may still need its vote.
+    EarlyFarewell,
+    /// Heartbeats and votes wait behind entries.
+    SharedLane,
+    /// A restart forgets which entries leaders had replaced: they are taken for lost.
+    ForgottenEntries,
+    /// Parts of two members' snapshots of one entry are taken for parts of one.
+    MixedSnapshots,
+    /// A start does not ask how far its log had come.
+    UnnoticedLoss,
+    /// A member votes although others remember more of its log than it holds.
+    IncompleteVoter,
+    /// A new leader does not give leases their full time.
+    ShortLeases,
+    /// A member that leads again goes on with the times that it had for leases.
+    OldLeaseClock,
+    /// A deposed leader revokes leases by its own times (etcd-io/etcd#15247).
+    StaleRevocation,
+    /// A lease is kept alive although its revocation is in the log.
+    LateRenewal,
+    /// A compaction takes the removal of a key that happened in its very revision.
+    LostRemoval,
+    /// A start does not count the newest revision if the store was compacted up to it.
+    FallenRevision,
+    /// A v3 watch with more to tell than there is room for forgets the rest.
+    LostEvents,
+    /// A v3 watch that is woken is told again what it has heard.
+    DoubledEvents,
+    /// The changes of a revision come one by one.
+    SplitRevisions,
+    /// A v3 watch is told how far it has come while events are on their way.
+    EarlyProgress,
+    /// A v3 watch from a coming revision on begins at once.
+    EarlyWatch,
+}
+
+impl Bug {
+    /// Whether the code is to make this mistake.
+    #[inline(always)]
+    #[must_use]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "plants")]
+        return PLANTED.load(Ordering::Relaxed) == self as u8;
+        #[cfg(not(feature = "plants"))]
+        false
+    }
+}
+
+/// From now on every member in this process has that bug, and no other.
+#[cfg(feature = "plants")]
+pub fn choose(bug: Option<Bug>) {
+    PLANTED.store(bug.map_or(u8::MAX, |bug| bug as u8), Ordering::Relaxed);
+}
+
+#[cfg(feature = "plants")]
+static PLANTED: AtomicU8 = AtomicU8::new(u8::MAX);
