@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
+use quorra_core::replica::Replica;
 use quorra_core::store::membership::Change;
 
-use super::member::{Member, Standing, view};
+use super::member::{Member, Standing};
 use super::membership::by_operator;
 use super::step::Step;
 use super::{CoreWorld, Waiting};
@@ -241,7 +242,7 @@ impl CoreWorld {
     fn unsettled(&self) -> String {
         let Some(leader) = self.leader() else { return "nobody leads".into() };
         let Some(replica) = self.members[leader].replica() else { return "nobody leads".into() };
-        let lead = view(replica, None);
+        let lead = replica.status();
         if !replica.membership().members.contains_key(&self.members[leader].id()) {
             return "who leads was removed".into();
         }
@@ -264,7 +265,7 @@ impl CoreWorld {
                 }
                 return format!("{} does not run", member.id());
             };
-            let shown = view(follower, None);
+            let shown = follower.status();
             let follows = follower.raft().leader() == Some(self.members[leader].id());
             if !follows || shown.applied_index != lead.applied_index {
                 let Index(applied) = shown.applied_index;
@@ -274,10 +275,25 @@ impl CoreWorld {
                     lead.commit_index
                 );
             }
-            // Where too few can be compared, nobody can say which state is right.
-            let voters = replica.membership().configuration().voters.len();
-            let can_tell = voters > 2 && !self.members.iter().any(|member| member.held_down);
-            if can_tell && shown.state_hash != lead.state_hash {
+        }
+        if let Some((lease, _)) = replica.state().v3().leases(None).next() {
+            return format!("nobody keeps {lease:?} alive, and it is still there");
+        }
+        let time = replica.time(self.members[leader].clock.read(self.now));
+        let overdue = overdue(replica.state().v2(), time);
+        if overdue.is_empty() { self.untidy(replica) } else { overdue }
+    }
+
+    /// Who holds another state than this leader, or more than he needs. It is costly, and asked last.
+    fn untidy(&self, leader: &Replica) -> String {
+        // Where too few can be compared, nobody can say which state is right.
+        let voters = leader.membership().configuration().voters.len();
+        let can_tell = voters > 2 && !self.members.iter().any(|member| member.held_down);
+        let state_hash = leader.state_hash();
+        for member in &self.members {
+            let is_member = leader.membership().members.contains_key(&member.id());
+            let Some(follower) = member.replica().filter(|_| is_member) else { continue };
+            if can_tell && follower.state_hash() != state_hash {
                 return format!("{} holds another state than its leader", member.id());
             }
             let history = (self.consensus.ledger(), member.incarnation);
@@ -286,10 +302,6 @@ impl CoreWorld {
                 return format!("{}: {overgrown}", member.id());
             }
         }
-        if let Some((lease, _)) = replica.state().v3().leases(None).next() {
-            return format!("nobody keeps {lease:?} alive, and it is still there");
-        }
-        let time = replica.time(self.members[leader].clock.read(self.now));
-        overdue(replica.state().v2(), time)
+        String::new()
     }
 }

@@ -232,6 +232,9 @@ impl HostWorld {
         if self.is_replacing() && !self.members.iter().any(|member| member.held_down) {
             return "a member that lost its disk is not replaced".into();
         }
+        if let Some((lease, _)) = replica.state().v3().leases(None).next() {
+            return format!("nobody keeps {lease:?} alive, and it is still there");
+        }
         for (seat, member) in self.members.iter().enumerate() {
             if !replica.membership().members.contains_key(&member.identity.id) {
                 continue;
@@ -257,9 +260,6 @@ impl HostWorld {
             if !overgrown.is_empty() {
                 return format!("m{seat}: {overgrown}");
             }
-        }
-        if let Some((lease, _)) = replica.state().v3().leases(None).next() {
-            return format!("nobody keeps {lease:?} alive, and it is still there");
         }
         let time = replica.time(self.members[leader].clock.read(self.now));
         overdue(replica.state().v2(), time)
