@@ -257,6 +257,7 @@ fn replica_options(incarnation: u64) -> replica::Options {
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
+        learners: Default::default(),
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: "3.7.4".to_owned(),

@@ -270,6 +270,7 @@ fn replica_options(
         request_bytes_max: config.request_bytes_max,
         quota_bytes: config.quota_bytes,
         auto_compaction: config.auto_compaction,
+        learners: config.learners,
         strict_reconfig_check: config.strict_reconfig_check,
         token_ttl: match config.auth_token {
             AuthToken::Simple => Some(config.auth_token_ttl),

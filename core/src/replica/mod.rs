@@ -51,6 +51,7 @@ pub use door::{
     StopReason,
 };
 pub use life::compactor::AutoCompaction;
+pub use life::learners::LearnerPolicy;
 pub use life::origin::Bootstrap;
 pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
 pub use life::reports::Report;
@@ -68,6 +69,7 @@ use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
 use life::duties::Duties;
 use life::ending::Farewells;
+use life::learners::Promoter;
 use life::origin::Life;
 use life::peers::Peers;
 use life::reports::Reports;
@@ -81,6 +83,7 @@ use crate::limits;
 use crate::raft::{self, LogBatch, Position, Raft, RoleName};
 use crate::random::Random;
 use crate::store::command::Body;
+use crate::store::membership::Change;
 use crate::store::{Session, v3};
 use crate::time::{Instant, Now};
 
@@ -103,6 +106,7 @@ pub struct Replica {
     sessions: Sessions,
     peers: Peers,
     duties: Duties,
+    promoter: Promoter,
     compactor: Compactor,
     /// None once the log holds a command that was made in it.
     life: Option<Life>,
@@ -157,6 +161,7 @@ impl Replica {
             sessions: Sessions::new(options.token_ttl),
             peers: Peers::default(),
             duties: Duties::default(),
+            promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
             clock,
@@ -261,10 +266,22 @@ impl Replica {
             if let Some(body) = due {
                 self.write_own(body, effects);
             }
+            if self.options.learners.auto_promote {
+                self.promote_learner(effects);
+            }
         }
         self.advance_reports(effects);
         self.advance_removal(effects);
         self.advance_stop(effects);
+    }
+
+    /// Gives a learner its vote, if one has kept up for long enough.
+    fn promote_learner(&mut self, effects: &mut Effects) {
+        let (now, interval) = (self.now.monotonic, self.options.raft.election_timeout);
+        let members = self.machine.state().membership();
+        if let Some(learner) = self.promoter.due(now, interval, &self.raft, members) {
+            self.write_own(Body::Membership(Change::Promote(learner)), effects);
+        }
     }
 
     /// Tells clients whose time is up.

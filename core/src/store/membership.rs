@@ -39,6 +39,22 @@ pub enum Change {
     Update(MemberId, Vec<String>),
     /// A learner becomes a voter.
     Promote(MemberId),
+    /// A new learner, unless there are so many already. The limit is part of the entry, so that members
+    /// whose flags differ, or have changed since, still apply it alike.
+    AddLearner(Member, u64),
+}
+
+impl Change {
+    /// The same change, asked of a member that allows so many learners.
+    #[must_use]
+    pub fn with_learners_max(self, learners_max: u64) -> Self {
+        match self {
+            Self::Add(member) if member.is_learner && learners_max != LEARNERS_DEFAULT => {
+                Self::AddLearner(member, learners_max)
+            }
+            other => other,
+        }
+    }
 }
 
 /// Why a change is refused.
@@ -75,8 +91,8 @@ pub struct Membership {
     pub removed: BTreeSet<MemberId>,
 }
 
-/// Learners that a cluster may have at a time (etcd: `--max-learners`).
-const LEARNERS_MAX: usize = 1;
+/// Learners that a cluster may have at a time, unless a change names another limit (etcd).
+pub const LEARNERS_DEFAULT: u64 = 1;
 
 impl Membership {
     /// Carries out a change, or refuses it and changes nothing.
@@ -85,14 +101,15 @@ impl Membership {
     /// See [`MembershipError`].
     pub fn change(&mut self, change: Change) -> Result<(), MembershipError> {
         match change {
-            Change::Add(member) => self.add(member),
+            Change::Add(member) => self.add(member, LEARNERS_DEFAULT),
+            Change::AddLearner(member, learners_max) => self.add(member, learners_max),
             Change::Remove(id) => self.remove(id),
             Change::Update(id, peer_urls) => self.update(id, peer_urls),
             Change::Promote(id) => self.promote(id),
         }
     }
 
-    fn add(&mut self, member: Member) -> Result<(), MembershipError> {
+    fn add(&mut self, member: Member, learners_max: u64) -> Result<(), MembershipError> {
         if self.members.contains_key(&member.id) || self.removed.contains(&member.id) {
             return Err(MembershipError::IdExists);
         }
@@ -100,7 +117,7 @@ impl Membership {
             return Err(MembershipError::PeerUrlExists);
         }
         let learners = self.members.values().filter(|member| member.is_learner).count();
-        if member.is_learner && learners >= LEARNERS_MAX {
+        if member.is_learner && learners as u64 >= learners_max {
             return Err(MembershipError::TooManyLearners);
         }
         self.members.insert(member.id, member);

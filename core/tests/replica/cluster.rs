@@ -8,8 +8,8 @@ use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::raft;
 use quorra_core::replica::{
-    AutoCompaction, Bootstrap, Effect, Effects, Input, Message, Options, Recovery, RecoveryError,
-    RecoveryStep, Replica, Reply, Request, RequestId, StopReason,
+    AutoCompaction, Bootstrap, Effect, Effects, Input, LearnerPolicy, Message, Options, Recovery,
+    RecoveryError, RecoveryStep, Replica, Reply, Request, RequestId, StopReason,
 };
 use quorra_core::store::membership::Member;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
@@ -42,6 +42,8 @@ pub(crate) struct Cluster {
     pub(crate) alone: bool,
     /// `--strict-reconfig-check`, for the members started from now on.
     pub(crate) is_strict: bool,
+    /// For the members started from now on.
+    pub(crate) learners: LearnerPolicy,
     /// Parts of snapshots are lost on their way.
     pub(crate) loses_snapshots: bool,
     /// What operators were told.
@@ -79,6 +81,7 @@ impl Cluster {
             checkpoint_log_bytes: 128 << 10,
             alone: false,
             is_strict: true,
+            learners: LearnerPolicy::default(),
             loses_snapshots: false,
             notices: Vec::new(),
             members,
@@ -127,6 +130,7 @@ impl Cluster {
             request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
             quota_bytes: None,
             auto_compaction: AutoCompaction::Off,
+            learners: self.learners,
             strict_reconfig_check: self.is_strict,
             token_ttl: Some(Duration::from_secs(300)),
             version: "3.7.4".to_string(),

@@ -29,6 +29,18 @@ fn newcomer(is_learner: bool) -> Change {
     Change::Add(Member { id, name, peer_urls, client_urls, is_learner })
 }
 
+fn enable_users(cluster: &mut Cluster, through: MemberId) {
+    let root = || "root".to_string();
+    for change in [
+        Rule::AddUser { name: root(), hash: None },
+        Rule::GrantRole { user: root(), role: root() },
+        Rule::Enable,
+    ] {
+        let reply = cluster.call(through, Request::V3Auth { change, password: None });
+        assert!(matches!(reply.outcome, Ok(Response::V3Auth(_))), "{reply:?}");
+    }
+}
+
 pub(crate) fn pass(cluster: &mut Cluster, time: Duration) {
     let end = cluster.now.monotonic + time;
     cluster.wait(|cluster| cluster.now.monotonic >= end);
@@ -118,6 +130,73 @@ fn a_learner_is_promoted_when_it_has_nearly_the_whole_log() {
     assert_eq!(replica.state().configuration().voters.len(), 4);
 }
 
+#[test]
+fn the_member_that_is_asked_decides_how_many_learners_there_may_be() {
+    let mut cluster = Cluster::started(3);
+    let (usual, generous) = (MemberId(1), MemberId(2));
+    let restart = |cluster: &mut Cluster, count_max| {
+        cluster.kill(generous);
+        cluster.learners.count_max = count_max;
+        cluster.start(generous);
+        pass(cluster, Duration::from_secs(6));
+    };
+    let learner = |id| {
+        let (name, peer_urls) = (String::new(), vec![format!("http://m{id}:2380")]);
+        let (id, client_urls) = (MemberId(id), Vec::new());
+        Change::Add(Member { id, name, peer_urls, client_urls, is_learner: true })
+    };
+    restart(&mut cluster, 2);
+    assert_eq!(change(&mut cluster, usual, learner(6)), Ok(4));
+    assert_eq!(change(&mut cluster, usual, learner(7)), refused(MembershipError::TooManyLearners));
+    assert_eq!(change(&mut cluster, generous, learner(8)), Ok(5));
+    assert_eq!(
+        change(&mut cluster, generous, learner(9)),
+        refused(MembershipError::TooManyLearners)
+    );
+    // What was refused stays so when the log is replayed under another flag.
+    restart(&mut cluster, 5);
+    for node in cluster.nodes.values() {
+        let learners = node.replica.as_ref().expect("it runs").state().configuration().learners;
+        assert_eq!(Vec::from_iter(learners), [MemberId(6), MemberId(8)]);
+    }
+}
+
+#[test]
+fn only_a_learner_that_keeps_up_is_promoted_unasked() {
+    for auto_promote in [false, true] {
+        let mut cluster = Cluster::new(3);
+        (cluster.learners.auto_promote, cluster.is_strict) = (auto_promote, false);
+        cluster.start_all();
+        let leader = cluster.leader().expect("it was started");
+        let Change::Add(learner) = newcomer(true) else { unreachable!("it is added") };
+        let started = Change::Add(Member { name: "m9".into(), ..learner });
+        assert_eq!(change(&mut cluster, leader, started), Ok(4));
+        // So many that one entry less would do for an operator's promotion.
+        (0..20).for_each(|_| drop(cluster.call(leader, put("k", b"v"))));
+        // A leader needs no rights for it.
+        enable_users(&mut cluster, leader);
+        // Whether it votes after so many seconds at such a lag; none is silence.
+        let mut votes_after = |seconds: u32, lag: Option<u64>| {
+            for _ in 0..seconds * 2 {
+                let raft = cluster.nodes[&leader].replica.as_ref().expect("it runs").raft();
+                if let Some(lag) = lag {
+                    let match_index = Index(raft.last().index.0 - lag);
+                    let told = raft::Message::Appended { term: raft.term(), match_index };
+                    cluster.input(leader, Input::Peer(MemberId(9), Message::Raft(told)));
+                }
+                pass(&mut cluster, Duration::from_millis(500));
+            }
+            let replica = cluster.nodes[&leader].replica.as_ref().expect("it runs");
+            replica.state().configuration().voters.len() == 4
+        };
+        assert!(!votes_after(14, Some(1)), "it answers, and is stuck");
+        assert!(!votes_after(6, Some(0)), "it is too early");
+        assert!(!votes_after(8, None), "it has the whole log, and is down");
+        assert!(!votes_after(6, Some(0)), "its time begins anew");
+        assert_eq!(votes_after(7, Some(0)), auto_promote);
+    }
+}
+
 /// A follower may apply a change before its leader does. Whoever asked it for the next one at once was
 /// told that the cluster is not healthy.
 #[test]
@@ -163,15 +242,7 @@ fn the_last_of_a_lost_cluster_keeps_what_was_committed_and_nothing_else() {
 fn a_forced_start_asks_no_user() {
     let mut cluster = Cluster::started(3);
     let last = cluster.leader().expect("it was started");
-    let root = || "root".to_string();
-    for change in [
-        Rule::AddUser { name: root(), hash: None },
-        Rule::GrantRole { user: root(), role: root() },
-        Rule::Enable,
-    ] {
-        let reply = cluster.call(last, Request::V3Auth { change, password: None });
-        assert!(matches!(reply.outcome, Ok(Response::V3Auth(_))), "{reply:?}");
-    }
+    enable_users(&mut cluster, last);
     (1..=3).for_each(|id| cluster.kill(MemberId(id)));
     cluster.alone = true;
     cluster.start(last);

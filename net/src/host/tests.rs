@@ -69,6 +69,7 @@ fn replica() -> Replica {
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
+        learners: Default::default(),
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: crate::api::VERSION.to_owned(),

@@ -330,6 +330,7 @@ fn replica_options() -> Options {
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
+        learners: Default::default(),
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: quorra_net::api::VERSION.to_owned(),

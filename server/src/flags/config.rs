@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use log::LevelFilter;
 use quorra_core::limits;
-use quorra_core::replica::AutoCompaction;
+use quorra_core::replica::{AutoCompaction, LearnerPolicy};
 use quorra_net::host::{Ui, V3Options};
 use quorra_net::http::Pings;
 
@@ -123,6 +123,8 @@ pub struct Config {
     pub pre_vote: bool,
     /// `--auto-compaction-mode` and `-retention`
     pub auto_compaction: AutoCompaction,
+    /// `--max-learners` and `--auto-promote`
+    pub learners: LearnerPolicy,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
     /// `--force-new-cluster`
@@ -231,6 +233,10 @@ impl Config {
             auto_compaction: auto_compaction(&values)?,
             memory_bytes_max: u64::try_from(values.number("memory-limit")).ok(),
             pre_vote: values.boolean("pre-vote"),
+            learners: LearnerPolicy {
+                count_max: values.size("max-learners")?,
+                auto_promote: values.boolean("auto-promote"),
+            },
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             force_new_cluster: values.boolean("force-new-cluster"),
             v2: values.boolean("enable-v2"),

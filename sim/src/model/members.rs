@@ -64,11 +64,12 @@ impl Model {
 
     fn takes_effect(&mut self, change: &Change) -> bool {
         match change {
-            Change::Add(member) => {
+            Change::Add(member) | Change::AddLearner(member, _) => {
+                let learners_max = if let Change::AddLearner(_, max) = change { *max } else { 1 };
                 let used = self.contains(member.id) || self.removed.contains(&member.id);
                 let refused = used
                     || self.is_taken(&member.peer_urls, member.id)
-                    || member.is_learner && !self.learners.is_empty();
+                    || member.is_learner && self.learners.len() as u64 >= learners_max;
                 if !refused {
                     self.add(member);
                 }

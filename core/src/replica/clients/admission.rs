@@ -252,7 +252,9 @@ fn refuse_strictly(
     change: &Change,
 ) -> Option<MembershipError> {
     match change {
-        Change::Add(member) => refuse_addition(reach, membership, member.is_learner),
+        Change::Add(member) | Change::AddLearner(member, _) => {
+            refuse_addition(reach, membership, member.is_learner)
+        }
         Change::Remove(id) => {
             let target = membership.members.get(id).filter(|target| !target.is_learner)?;
             refuse_removal(reach, membership, target.id)

@@ -103,6 +103,12 @@ impl Proposals {
         if let Some(failure) = way.shortage.refuse(&body) {
             return request.map(|request| (request, failure));
         }
+        let body = match body {
+            Body::Membership(change) => {
+                Body::Membership(change.with_learners_max(way.options.learners.count_max))
+            }
+            other => other,
+        };
         let limit = admission::bytes_max(way.options, &body);
         let deadline = deadline(way.now, way.options);
         let identity = self.writes.open(request, way.now.monotonic, deadline);

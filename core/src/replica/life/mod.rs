@@ -1,10 +1,11 @@
 //! A member's life: how it begins (`recovery`, `origin`), what it does of itself while it
-//! runs (`duties`, `reports`, `compactor`), and how it ends (`ending`).
+//! runs (`duties`, `reports`, `compactor`, `learners`), and how it ends (`ending`).
 
 pub(super) mod cluster_clock;
 pub(super) mod compactor;
 pub(super) mod duties;
 pub(super) mod ending;
+pub(super) mod learners;
 pub(super) mod origin;
 pub(super) mod peers;
 pub(super) mod recovery;

@@ -275,6 +275,7 @@ mod tag {
     pub(super) const V3_AUTH: u8 = 19;
     pub(super) const V3_LOGIN: u8 = 20;
     pub(super) const DOWNGRADE: u8 = 32;
+    pub(super) const LEARNER_ADD: u8 = 33;
 }
 
 impl Body {
@@ -440,6 +441,9 @@ impl Body {
                 Self::LeaseRevoke { lease, expired }
             }
             tag::MEMBER_ADD => Self::Membership(Change::Add(read_member(reader)?)),
+            tag::LEARNER_ADD => {
+                Self::Membership(Change::AddLearner(read_member(reader)?, reader.varint()?))
+            }
             tag::MEMBER_REMOVE => Self::Membership(Change::Remove(MemberId(reader.u64()?))),
             tag::MEMBER_UPDATE => {
                 Self::Membership(Change::Update(MemberId(reader.u64()?), read_texts(reader)?))
@@ -455,6 +459,11 @@ fn put_change(out: &mut impl Write, change: &Change) {
         Change::Add(member) => {
             out.put_byte(tag::MEMBER_ADD);
             put_member(out, member);
+        }
+        Change::AddLearner(member, learners_max) => {
+            out.put_byte(tag::LEARNER_ADD);
+            put_member(out, member);
+            out.put_varint(*learners_max);
         }
         Change::Remove(id) => {
             out.put_byte(tag::MEMBER_REMOVE);

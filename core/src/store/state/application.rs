@@ -183,7 +183,7 @@ impl State {
     /// but two for a removal, which also leaves a node that remembers it.
     fn change_members(&mut self, change: Change) -> Result<Vec<Member>, MembershipError> {
         let actions: &[_] = match &change {
-            Change::Add(_) => &[v2::Action::Create],
+            Change::Add(_) | Change::AddLearner(..) => &[v2::Action::Create],
             Change::Update(..) | Change::Promote(_) => &[v2::Action::Update],
             Change::Remove(_) => &[v2::Action::Delete, v2::Action::Create],
         };

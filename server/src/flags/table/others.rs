@@ -16,7 +16,6 @@ pub(super) const REFUSED: &[(&str, Kind, &str, &str)] = &[
     ("enable-distributed-tracing", Bool, "false", TRACING),
     ("experimental-enable-distributed-tracing", Bool, "false", TRACING),
     ("experimental-enable-v2v3", Text, "", V2_ON_V3),
-    ("max-learners", Number, "1", "a cluster has one learner at a time"),
     ("socket-reuse-port", Bool, "false", "two members must not share an address"),
     ("wal-dir", Text, "", "the log is DATA-DIR/wal, which may be a link or a mounted disk"),
 ];

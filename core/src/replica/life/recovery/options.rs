@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use crate::identity::Incarnation;
 use crate::raft;
-use crate::replica::AutoCompaction;
+use crate::replica::{AutoCompaction, LearnerPolicy};
 use crate::time::Duration;
 
 /// What a member's flags decide, as far as the replica is concerned.
@@ -38,6 +38,8 @@ pub struct Options {
     pub quota_bytes: Option<u64>,
     /// `--auto-compaction-mode` and `-retention`
     pub auto_compaction: AutoCompaction,
+    /// `--max-learners` and `--auto-promote`
+    pub learners: LearnerPolicy,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
     /// `--auth-token-ttl`: how long a token counts after it was used last. None if tokens are signed, and
