@@ -5,9 +5,8 @@ use quorra_core::codec::Reader;
 use quorra_core::raft::Position;
 use quorra_core::store::bolt::{self, Bolt, Damage, PAGE_BYTES};
 use quorra_core::store::checkpoint::Loader;
-use quorra_core::store::import::{import, survey};
+use quorra_core::store::import::{import, import_v2, survey};
 use quorra_core::store::membership::Membership;
-use quorra_core::store::v2;
 
 /// The bytes as a file, and as the pages of one, the last of which is the root. Either they are
 /// refused, or the state keeps its rules, and a member can start from it.
@@ -31,7 +30,8 @@ fn file(blocks: Bytes) -> Bytes {
 fn check(file: &Bytes) -> Result<(), Damage> {
     let bolt = Bolt::open(file)?;
     let _damaged = survey(&bolt);
-    let (mut state, _) = import(&bolt, Membership::default(), v2::Store::new(), -1, 3)?;
+    let v2 = import_v2(&bolt)?.unwrap_or_default();
+    let (mut state, _) = import(&bolt, Membership::default(), v2, -1, 3)?;
     state.check();
     let mut writer = state.begin_checkpoint(Position::default()).expect("nothing was begun");
     let mut loader = Loader::new(3);

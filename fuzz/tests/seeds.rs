@@ -15,7 +15,7 @@ use quorra_core::raft::{self, Entry, EntryKind, HardState, Index, LogBatch, Posi
 use quorra_core::replica::{Failure, LeaseTime, Message};
 use quorra_core::store::bolt::PAGE_BYTES;
 use quorra_core::store::command::{self, Body, Command, Identity};
-use quorra_core::store::export::Export;
+use quorra_core::store::export::{Export, Scope};
 use quorra_core::store::membership::{Change, Member, Membership};
 use quorra_core::store::v2::auth;
 use quorra_core::store::{State, v2, v3};
@@ -194,10 +194,10 @@ const AT: Position = Position { term: Term(1), index: Index(9) };
 /// The pages of etcd's file, without what is empty at their ends.
 fn pages(commands: usize) -> Vec<u8> {
     let state = state(commands, ClusterId(7));
-    let mut export = Export::of(&state, AT).expect("nothing is under way");
+    let mut export = Export::of(&state, AT, Scope::Both).expect("nothing is under way");
     let mut file = Vec::new();
     while export.left() != Some(0) {
-        file.extend_from_slice(&export.take(state.v3(), PAGE_BYTES));
+        file.extend_from_slice(&export.take(&state, PAGE_BYTES));
     }
     let filled = |page: &[u8]| page.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let pages = file.chunks(PAGE_BYTES).skip(2);

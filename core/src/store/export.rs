@@ -1,4 +1,4 @@
-//! The v3 store as etcd's file, made while the store goes on changing.
+//! The state as etcd's file, made while the store goes on changing.
 //!
 //! What is in it is that of one moment: the history is pinned, and leases, alarms and marks were
 //! copied. The file is made as it is taken, twice: first its pages are only counted, for its first
@@ -10,6 +10,8 @@
 //! ```
 //!
 //! These are etcd's buckets. Of the old cluster nothing is told: a restored one has other members.
+//! Behind them stands one of our own, `quorra_v2`, which etcd carries along unread: v2's keys, users and
+//! roles as one stream of bytes, in numbered pieces of a page each. It is empty if they are left out.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -20,13 +22,19 @@ use sha2::{Digest, Sha256};
 use super::State;
 use super::alarm;
 use super::bolt::{self, PAGE_BYTES, Pages, Tree};
+use super::v2::Dump;
 use super::v3::auth::{Access, Auth, Permission, User};
 use super::v3::{self, Journal, Pin};
 use crate::codec::Write;
 use crate::raft::Position;
 
-/// All buckets of etcd 3.5 to 3.7, by their names.
-const BUCKETS: [&str; 10] = [
+/// The bucket of the v2 store.
+pub(super) const V2_BUCKET: &str = "quorra_v2";
+/// What a page has room for beside its header, an element, and the piece's number.
+const V2_PIECE_BYTES: usize = PAGE_BYTES - 16 - 16 - 8;
+
+/// All buckets of etcd 3.5 to 3.7 and our own, by their names.
+const BUCKETS: [&str; 11] = [
     "alarm",
     "auth",
     "authRoles",
@@ -37,6 +45,7 @@ const BUCKETS: [&str; 10] = [
     "members",
     "members_removed",
     "meta",
+    V2_BUCKET,
 ];
 
 /// Records that are looked at each time.
@@ -48,10 +57,20 @@ pub const CHECKSUM_BYTES: usize = 32;
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
+/// Whose keys and users a file holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Those of v3 alone, as etcd's do.
+    V3,
+    /// Those of both APIs.
+    Both,
+}
+
 /// The file of one moment, taken from its start to its end.
 #[derive(Debug)]
 pub struct Export {
     pin: Pin,
+    v2: Option<Dump>,
     leases: Vec<(v3::LeaseId, u64)>,
     /// What is small beside keys and leases: buckets by their names.
     others: Vec<(&'static str, Pairs)>,
@@ -76,21 +95,36 @@ struct Pass {
     journal: Journal,
     /// How many leases were written.
     leases: usize,
+    /// How many pieces of the v2 store were written, and what there is of the next.
+    pieces: u64,
+    piece: Vec<u8>,
 }
 
 impl Pass {
     fn new(pin: &Pin, pages: Pages) -> Self {
         let (roots, tree) = (Vec::new(), Tree::default());
-        Self { pages, roots, tree, journal: Journal::of(pin), leases: 0 }
+        Self {
+            pages,
+            roots,
+            tree,
+            journal: Journal::of(pin),
+            leases: 0,
+            pieces: 0,
+            piece: Vec::new(),
+        }
     }
 }
 
 impl Export {
     /// Of a state as it is now, which is that after the entry at `at`. None for the moment, while
-    /// the store is being tidied: see [`v3::Store::pin`].
+    /// a store is being tidied: see [`v3::Store::pin`].
     #[must_use]
-    pub fn of(state: &State, at: Position) -> Option<Self> {
+    pub fn of(state: &State, at: Position, scope: Scope) -> Option<Self> {
         let pin = state.v3().pin()?;
+        let v2 = match scope {
+            Scope::V3 => None,
+            Scope::Both => Some(Dump::of(state.v2())?),
+        };
         let mut leases: Vec<_> =
             state.v3().leases(None).map(|(id, lease)| (id, lease.ttl)).collect();
         // As their names are ordered in the file: negative ones come last.
@@ -105,13 +139,20 @@ impl Export {
         ]);
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
-        Some(Self { pin, leases, others, pass, pages: None, ahead, left: 0, digest })
+        Some(Self { pin, v2, leases, others, pass, pages: None, ahead, left: 0, digest })
     }
 
     /// Whether it is of this store. Another one may have taken its place; then it cannot go on.
     #[must_use]
     pub fn is_of(&self, store: &v3::Store) -> bool {
         store.is_held_by(&self.pin)
+    }
+
+    /// Whether so much of the v2 store has changed since that its moment is not known any more; then it
+    /// cannot go on.
+    #[must_use]
+    pub fn is_overtaken(&self, state: &State) -> bool {
+        self.v2.as_ref().is_some_and(|dump| !dump.is_of(state.v2()))
     }
 
     /// How many bytes of the file are not taken; none while they are being counted.
@@ -123,21 +164,23 @@ impl Export {
     /// What it takes in memory beside what the store holds anyway, at most.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
-        self.leases.len() * size_of::<(v3::LeaseId, u64)>() + 2 * AHEAD_BYTES
+        let v2 = self.v2.as_ref().map_or(0, Dump::held_bytes);
+        self.leases.len() * size_of::<(v3::LeaseId, u64)>() + v2 + 2 * AHEAD_BYTES
     }
 
     /// Takes the next bytes of the file, at most so many; none of them mean that it needs more time,
     /// or that nothing is left.
-    pub fn take(&mut self, store: &v3::Store, bytes_max: usize) -> Bytes {
+    pub fn take(&mut self, state: &State, bytes_max: usize) -> Bytes {
+        assert!(!self.is_overtaken(state), "a file is made of a moment that is known");
         let mut visits = VISITS_MAX;
         while self.pages.is_none() && visits > 0 {
-            if self.advance(store, &mut visits) {
+            if self.advance(state, &mut visits) {
                 self.begin_writing();
             }
         }
         while self.pages.is_some() && self.ahead.len() < bytes_max && visits > 0 {
             let is_complete = self.pass.roots.len() == BUCKETS.len();
-            if is_complete || self.advance(store, &mut visits) {
+            if is_complete || self.advance(state, &mut visits) {
                 visits = 0;
             }
             let written = self.pass.pages.take();
@@ -170,17 +213,21 @@ impl Export {
         self.pages = Some(pages);
         self.left = pages * PAGE_BYTES as u64;
         self.pass = Pass::new(&self.pin, Pages::written());
+        self.v2.iter_mut().for_each(Dump::rewind);
         let root = pages - 1;
         self.ahead = [bolt::meta(0, root, pages), bolt::meta(1, root, pages)].concat().into();
     }
 
     /// Goes on with the buckets, as far as `visits` go, or until enough was written. True when all
     /// are complete, and the root behind them.
-    fn advance(&mut self, store: &v3::Store, visits: &mut usize) -> bool {
+    fn advance(&mut self, state: &State, visits: &mut usize) -> bool {
         while self.pass.pages.waiting() < AHEAD_BYTES {
             let Some(bucket) = BUCKETS.get(self.pass.roots.len()) else { return true };
             let is_complete = match *bucket {
-                "key" => self.pass.put_history(store, visits),
+                "key" => self.pass.put_history(state.v3(), visits),
+                V2_BUCKET => {
+                    self.v2.as_mut().is_none_or(|dump| self.pass.put_v2(dump, state, visits))
+                }
                 "lease" => self.pass.put_leases(&self.leases, visits),
                 name => {
                     let pairs = self.others.iter().find(|(other, _)| *other == name);
@@ -229,6 +276,24 @@ impl Pass {
             self.leases += 1;
         }
         true
+    }
+
+    fn put_v2(&mut self, dump: &mut Dump, state: &State, visits: &mut usize) -> bool {
+        let Self { pages, tree, pieces, piece, .. } = self;
+        while *visits > 0 && pages.waiting() < AHEAD_BYTES {
+            let is_complete = dump.read(state.v2(), visits, V2_PIECE_BYTES, piece);
+            // Where a slice ends differs between the passes, and must not show in the pages.
+            if is_complete || piece.len() == V2_PIECE_BYTES {
+                tree.push(pages, &pieces.to_be_bytes(), piece.len(), |out| out.put_bytes(piece));
+                piece.clear();
+                *pieces += 1;
+                *visits = visits.saturating_sub(1);
+            }
+            if is_complete {
+                return true;
+            }
+        }
+        false
     }
 
     fn put_pairs(&mut self, pairs: &[(Vec<u8>, Vec<u8>)]) -> bool {

@@ -9,7 +9,7 @@ use std::path::Path;
 use quorra_core::limits;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::bolt::Bolt;
-use quorra_core::store::import::{import, leaves_as_it_is, particulars};
+use quorra_core::store::import::{import, import_v2, leaves_as_it_is, particulars};
 use quorra_core::store::membership::Membership;
 
 use super::log::Log;
@@ -63,7 +63,11 @@ pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
     let bootstrap = Bootstrap { cluster: log.cluster, member: log.member, members };
     let members = bootstrap.members.iter().map(|member| (member.id, member.clone())).collect();
     let membership = Membership { cluster: log.cluster, members, removed: [].into() };
-    let v2 = v2::store(saved, &log, end)?;
+    // etcdutl keeps the bucket of a snapshot of ours, and makes an empty v2 store beside it.
+    let v2 = match import_v2(&bolt).map_err(|error| named(&error))? {
+        Some(ours) if is_restored => ours,
+        _ => v2::store(saved, &log, end)?,
+    };
     let (mut state, orphans) =
         import(&bolt, membership, v2, -1, limits::SLICE_KEYS).map_err(|error| named(&error))?;
     // Up to 3.4 a write that changes nothing does not move the mark.

@@ -14,4 +14,4 @@ mod v2;
 pub use file::{FileError, Snapshot};
 pub use founding::found;
 pub use member::take_over;
-pub use restore::{Restore, restore};
+pub use restore::{Restore, Restored, restore};

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use quorra_core::limits;
 use quorra_core::store::bolt::Bolt;
-use quorra_core::store::import::{import, survey};
+use quorra_core::store::import::{import, import_v2, survey};
 use quorra_core::store::membership::Membership;
-use quorra_core::store::v2;
 
 use super::{Snapshot, found};
 use crate::bootstrap;
@@ -34,11 +33,20 @@ pub struct Restore {
     pub bump_revision: u64,
 }
 
-/// Makes the directory. How many keys had a lease that is no more: they have none.
+/// What an operator should know of a directory that was restored.
+#[derive(Clone, Copy, Debug)]
+pub struct Restored {
+    /// How many keys had a lease that is no more: they have none.
+    pub orphans: u64,
+    /// Whether v2's keys and users were in the snapshot.
+    pub has_v2: bool,
+}
+
+/// Makes the directory.
 ///
 /// # Errors
 /// In etcd's words, where it has some; then there is no such directory.
-pub fn restore(asked: &Restore) -> Result<u64, String> {
+pub fn restore(asked: &Restore) -> Result<Restored, String> {
     let (members, token) = (&asked.initial_cluster, &asked.token);
     let bootstrap = bootstrap::founder(&asked.name, members, token, &asked.peer_urls)?;
     if !is_free(&asked.data_dir) {
@@ -61,11 +69,13 @@ pub fn restore(asked: &Restore) -> Result<u64, String> {
     };
     let members = bootstrap.members.iter().map(|member| (member.id, member.clone())).collect();
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
+    let v2 = import_v2(&bolt).map_err(|error| named(&error))?;
+    let has_v2 = v2.is_some();
     let (state, orphans) =
-        import(&bolt, membership, v2::Store::new(), compact_revision, limits::SLICE_KEYS)
+        import(&bolt, membership, v2.unwrap_or_default(), compact_revision, limits::SLICE_KEYS)
             .map_err(|error| named(&error))?;
     found(&asked.data_dir, &bootstrap, state).map_err(|error| error.to_string())?;
-    Ok(orphans)
+    Ok(Restored { orphans, has_v2 })
 }
 
 /// Whether nothing is there.

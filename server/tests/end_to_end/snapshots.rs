@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{self, Request};
+use quorra::client::{self, Client, Limits, Request};
 use serde_json::{Value, json};
 
 use crate::api::Api;
@@ -67,6 +67,11 @@ fn lease_keys(client: &quorra::urls::Url) -> String {
 /// Takes a snapshot through the gateway.
 fn save(client: &quorra::urls::Url, path: &Path) {
     let told = wait_for("a snapshot", || ask(client, "maintenance/snapshot", &json!({})));
+    write_parts(&told, path);
+}
+
+/// Makes a file of the lines in which the gateway tells a snapshot.
+fn write_parts(told: &str, path: &Path) {
     let mut file = Vec::new();
     for line in told.lines() {
         let part: Value = serde_json::from_str(line).expect("each line is a document");
@@ -81,7 +86,7 @@ fn quorractl(arguments: &[&str]) -> Result<String, String> {
     let output = output.expect("the binary under test starts");
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     match output.status.success() {
-        true => Ok(text(&output.stdout)),
+        true => Ok(text(&output.stdout) + &text(&output.stderr)),
         false => Err(text(&output.stderr)),
     }
 }
@@ -150,6 +155,49 @@ fn a_snapshot_of_one_cluster_is_the_beginning_of_another() {
     assert!(!third.members[0].data_dir.exists());
 }
 
+#[test]
+fn v2_comes_along_but_not_for_those_whom_its_users_keep_out() {
+    let mut first = Cluster::new("snapshot-v2", 1).with(&["--bcrypt-cost", "4"]);
+    let snapshot = first.path().join("snapshot.db");
+    let source = &mut first.members[0];
+    source.start();
+    source.wait_until_healthy();
+    Api::V2.put(source, "dir/key", "classified").expect("a healthy member writes");
+    let call = |member: &Member, login: &str, method, path: &str, body: &str| {
+        let mut client = Client::new(REQUEST_TIMEOUT);
+        if !login.is_empty() {
+            client.authorize(format!("Basic {}", STANDARD.encode(login)));
+        }
+        let request =
+            Request { method, path, content_type: "application/json", body: body.as_bytes() };
+        let limits = Limits::within(REQUEST_TIMEOUT);
+        client.exchange(&member.client, &request, limits).expect("a healthy member answers")
+    };
+    for user in ["root", "ann"] {
+        let body = json!({"user": user, "password": "pw"}).to_string();
+        assert_eq!(call(source, "", "PUT", &format!("/v2/auth/users/{user}"), &body).status, 201);
+    }
+    assert_eq!(call(source, "", "PUT", "/v2/auth/enable", "").status, 200);
+    let take = |login| call(source, login, "POST", "/v3/maintenance/snapshot", "{}");
+    assert_eq!(take("root:guessed").status, 400);
+    for (login, has_v2) in [("", false), ("ann:pw", false), ("root:pw", true)] {
+        write_parts(&take(login).text(), &snapshot);
+        let file = fs::read(&snapshot).expect("it was written");
+        assert_eq!(String::from_utf8_lossy(&file).contains("classified"), has_v2, "{login}");
+        let mut second = Cluster::new("snapshot-v2-to", 1);
+        let said = restore(&snapshot, &second.members[0], &second).expect("it is whole");
+        assert_eq!(said.contains("v2's keys and users are not in"), !has_v2, "{login}: {said}");
+        if has_v2 {
+            let member = &mut second.members[0];
+            member.start();
+            member.wait_until_healthy();
+            assert_eq!(member.json("/v2/keys/dir"), source.json("/v2/keys/dir"));
+            let status = |login| call(member, login, "GET", "/v2/auth/users", "").status;
+            assert_eq!(["", "root:pw"].map(status), [401, 200]);
+        }
+    }
+}
+
 /// An etcd in a member's place, on its data and its ports.
 pub(crate) struct Etcd(std::process::Child);
 
@@ -213,6 +261,7 @@ fn data_goes_to_etcd_and_comes_back() {
     let first = Cluster::start("snapshot-ours", 1);
     let source = &first.members[0].client;
     fill(source);
+    Api::V2.put(&first.members[0], "v2/ours", "value").expect("a healthy member writes");
     let expected = facts_by_etcdctl(source);
     let snapshot = first.path().join("snapshot.db").display().to_string();
     etcdctl("3", &source.address, &["snapshot", "save", &snapshot], "");
@@ -222,9 +271,16 @@ fn data_goes_to_etcd_and_comes_back() {
     let member = &mut second.members[0];
     let (peer, data_dir) = (member.peer.to_string(), member.data_dir.display().to_string());
     let members = format!("{}={peer}", member.name);
-    let restore =
-        ["snapshot", "restore", &snapshot, "--name", &member.name, "--data-dir", &data_dir];
+    let name = member.name.clone();
+    let restore = ["snapshot", "restore", &snapshot, "--name", &name, "--data-dir", &data_dir];
     let cluster = ["--initial-cluster", &members, "--initial-advertise-peer-urls", &peer];
+    etcdctl("3", &source.address, &[&restore[..], &cluster[..]].concat(), "");
+    // What its tool has made still holds our v2 store.
+    member.start();
+    member.wait_until_healthy();
+    assert_eq!(Api::V2.local_pairs(member, "v2/"), Api::V2.local_pairs(&first.members[0], "v2/"));
+    member.kill();
+    fs::remove_dir_all(&member.data_dir).expect("it was made");
     etcdctl("3", &source.address, &[&restore[..], &cluster[..]].concat(), "");
     let etcd = Etcd::start(member);
     assert_eq!(facts_by_etcdctl(&member.client), expected);
@@ -232,6 +288,11 @@ fn data_goes_to_etcd_and_comes_back() {
     let _not_in_later_releases = Api::V2.put(member, "v2/key", "value");
     let v2 = Api::V2.local_pairs(member, "v2/").unwrap_or_default();
     let expected = facts_by_etcdctl(&member.client);
+    // Once etcd has run, that store is one of the past.
+    etcdctl("3", &member.client.address, &["snapshot", "save", &snapshot], "");
+    let third = Cluster::new("snapshot-stale", 1);
+    let said = self::restore(Path::new(&snapshot), &third.members[0], &third).expect("it is whole");
+    assert!(said.contains("v2's keys and users are not in"), "{said}");
     etcd.stop();
     let untouched = files(&member.data_dir.join("member"));
     member.start();

@@ -7,7 +7,7 @@ use crate::raft::{Index, Term};
 use crate::store::bolt::{Bolt, Damage};
 use crate::store::checkpoint::tests::{answers, any_body, apply, load, settle, write};
 use crate::store::command::Body;
-use crate::store::import::{import, particulars, survey};
+use crate::store::import::{import, import_v2, particulars, survey};
 use crate::store::membership::Membership;
 use crate::store::v2;
 
@@ -16,7 +16,7 @@ const AT: Position = Position { term: Term(3), index: Index(9) };
 /// The file of the present state, in parts, while `later` is applied.
 fn exported(state: &mut State, later: &mut impl Iterator<Item = Body>) -> Bytes {
     let export = core::iter::repeat_with(|| {
-        let export = Export::of(state, AT);
+        let export = Export::of(state, AT, Scope::Both);
         if export.is_none() {
             state.work();
         }
@@ -25,7 +25,7 @@ fn exported(state: &mut State, later: &mut impl Iterator<Item = Body>) -> Bytes 
     let mut export = export.flatten().next().expect("nothing moves for ever");
     let (mut file, mut patience) = (Vec::new(), 1_000_000);
     while export.left() != Some(0) {
-        let part = export.take(state.v3(), 700);
+        let part = export.take(state, 700);
         file.extend_from_slice(&part);
         assert!(export.left().is_none_or(|left| part.len() == 700 || left == 0 || part.is_empty()));
         if let Some(body) = later.next() {
@@ -40,12 +40,12 @@ fn exported(state: &mut State, later: &mut impl Iterator<Item = Body>) -> Bytes 
 }
 
 fn imported(file: &Bytes) -> Result<State, Damage> {
-    import(&Bolt::open(file)?, Membership::default(), v2::Store::new(), -1, 2).map(
-        |(state, orphans)| {
-            assert_eq!(orphans, 0, "a lease that has keys is written");
-            state
-        },
-    )
+    let bolt = Bolt::open(file)?;
+    let v2 = import_v2(&bolt)?.expect("it was not left out");
+    import(&bolt, Membership::default(), v2, -1, 2).map(|(state, orphans)| {
+        assert_eq!(orphans, 0, "a lease that has keys is written");
+        state
+    })
 }
 
 /// The file of an empty store, as the figures of etcd's tools describe it.
@@ -67,16 +67,16 @@ fn while_a_file_is_made_nothing_goes_that_it_needs() {
     let put = |value| Body::V3(v3::Write::Put(crate::store::checkpoint::tests::put(b'a', value)));
     (0..9).for_each(|value| apply(&mut state, put(value)));
     settle(&mut state);
-    let export = Export::of(&state, AT).expect("nothing is moving");
+    let export = Export::of(&state, AT, Scope::Both).expect("nothing is moving");
     assert!(!state.v3().is_kept_up());
     apply(&mut state, Body::V3(v3::Write::Compact { revision: 8, physical: false }));
     settle(&mut state);
     assert!(state.v3().is_kept_up() && state.v3().is_compacting());
-    assert!(Export::of(&state, AT).is_none());
+    assert!(Export::of(&state, AT, Scope::Both).is_none());
     drop(export);
     settle(&mut state);
     assert!(!state.v3().is_compacting());
-    assert!(Export::of(&state, AT).is_some());
+    assert!(Export::of(&state, AT, Scope::Both).is_some());
 }
 
 /// Whom nobody let in before is not let in afterwards.
@@ -119,6 +119,57 @@ fn users_and_roles_come_along() {
     assert!(changes.map(|change| compare(Some(change))).ends_with(&[true]), "the last one counts");
 }
 
+fn v2_set(path: &str, value: &Bytes) -> Body {
+    let (path, value) = (v2::Path::clean(path.as_bytes()), value.clone());
+    Body::V2(v2::Write::Set { path, value, directory: false, ttl: Some(60), refresh: false })
+}
+
+fn v2_remove(path: &str) -> Body {
+    let path = v2::Path::clean(path.as_bytes());
+    Body::V2(v2::Write::Delete { path, directory: true, recursive: true })
+}
+
+#[test]
+fn the_v2_store_is_that_of_one_moment_however_many_slices_it_takes() {
+    let mut state = State::new(50);
+    let (old, new) = (Bytes::from("old"), Bytes::from("a longer value"));
+    let path = |n: usize| alloc::format!("/{}/_hidden/{n}", n % 7);
+    (0..3 * VISITS_MAX).for_each(|n| apply(&mut state, v2_set(&path(n), &old)));
+    apply(&mut state, v2_set("/large", &Bytes::from(alloc::vec![7; 3 * AHEAD_BYTES])));
+    apply(&mut state, v2_remove("/6"));
+    let expected = state.v2().hash();
+    let changes = (0..).map(|n| v2_set(&path(n * 13), &new));
+    let mut later = [v2_remove("/5"), v2_remove("/large")].into_iter().chain(changes);
+    let file = exported(&mut state, &mut later);
+    let found = imported(&file).expect("what was written is read");
+    found.v2().check();
+    assert_eq!(found.v2().hash(), expected);
+    assert!(state.v2().has_work(), "what was kept for the file can go");
+    settle(&mut state);
+    state.v2().check();
+
+    let mut damaged = file.to_vec();
+    let value = damaged.windows(3).rposition(|bytes| bytes == b"old").expect("it is in the file");
+    damaged[value] ^= 1;
+    let refused = imported(&damaged.into()).expect_err("it is another store");
+    assert_eq!(refused.rule, "a v2 store that does not have its hash");
+}
+
+#[test]
+fn a_file_is_given_up_when_too_much_of_v2_has_to_be_kept_for_it() {
+    let mut state = State::new(50);
+    let large = Bytes::from(alloc::vec![7; crate::limits::V2_PREIMAGES_BYTES_MAX / 8]);
+    let paths = ["/a", "/b", "/c", "/d", "/e", "/f", "/g", "/h"];
+    paths.iter().for_each(|path| apply(&mut state, v2_set(path, &large)));
+    let export = Export::of(&state, AT, Scope::Both).expect("nothing is moving");
+    for path in paths {
+        assert!(!export.is_overtaken(&state));
+        apply(&mut state, v2_remove(path));
+    }
+    assert!(export.is_overtaken(&state));
+    state.v2().check();
+}
+
 proptest! {
     /// A compaction may be in force and not carried out.
     #[test]
@@ -138,9 +189,11 @@ proptest! {
         let mut state = State::new(2);
         before.into_iter().for_each(|body| apply(&mut state, body));
         let expected = answers(&mut state);
+        let v2_hash = state.v2().hash();
         let file = exported(&mut state, &mut later.into_iter());
         let mut found = imported(&file).expect("what was written is read");
         prop_assert_eq!(answers(&mut found), expected);
+        prop_assert_eq!(found.v2().hash(), v2_hash);
         // It goes on as a checkpoint, and as a file.
         let checkpoint = write(&mut found, &mut core::iter::empty());
         let (_, mut loaded) = load(&checkpoint, 999).expect("what was written is read");

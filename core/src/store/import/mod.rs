@@ -24,6 +24,7 @@ pub use survey::{Survey, survey};
 use super::State;
 use super::alarm::{Alarm, Alarms, Kind};
 use super::bolt::{Bolt, Damage, File, Items};
+use super::export::V2_BUCKET;
 use super::membership::Membership;
 use super::state::WorkId;
 use super::{state, v2, v3};
@@ -69,6 +70,36 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
         })?;
     }
     Ok(found)
+}
+
+/// The v2 store that a snapshot of Quorra's holds. None if the file has none, or if an etcd has run on it
+/// since: that carries the bucket along unchanged, with keys and passwords of long ago.
+///
+/// # Errors
+/// When the file is damaged, or cannot be read.
+pub fn import_v2<F: File>(bolt: &Bolt<'_, F>) -> Result<Option<v2::Store>, F::Error> {
+    let mut buckets: BTreeMap<Bytes, Items<'_, F>> = bolt.buckets()?.into_iter().collect();
+    // etcd notes the cluster's version there as soon as it has a leader.
+    if let Some(mut cluster) = buckets.remove(&b"cluster"[..])
+        && cluster.next_pair()?.is_some()
+    {
+        return Ok(None);
+    }
+    let Some(mut pieces) = buckets.remove(V2_BUCKET.as_bytes()) else { return Ok(None) };
+    // For each piece: where it begins in the dump, and where it lies in the file.
+    let (mut dump, mut offsets) = (Vec::new(), BTreeMap::new());
+    while let Some((_, piece)) = pieces.next_pair()? {
+        offsets.insert(dump.len(), pieces.offset());
+        dump.extend_from_slice(&piece);
+    }
+    if offsets.is_empty() {
+        return Ok(None);
+    }
+    let store = v2::Dump::load(dump.into()).map_err(|error| {
+        let piece = offsets.range(..=error.offset).next_back();
+        Damage { rule: error.rule, offset: piece.map_or(0, |(_, offset)| *offset) }
+    })?;
+    Ok(Some(store))
 }
 
 /// Makes a state of a file, with these members and what v2 has; and tells how many keys had a lease that is no more:

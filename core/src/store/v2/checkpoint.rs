@@ -67,7 +67,7 @@ impl Cursor {
 
     /// Writes the header once, then users and roles, then the slots of the history: one of them.
     /// False when there are no more.
-    fn next_item(&mut self, out: &mut impl Write) -> bool {
+    pub(super) fn next_item(&mut self, out: &mut impl Write) -> bool {
         if !self.begun {
             self.begun = true;
             out.put_byte(ITEM_HEADER);
@@ -92,6 +92,14 @@ impl Cursor {
 
 /// Writes the node at a place.
 pub(super) fn put_node(key: &[u8], node: &Node, out: &mut impl Write) {
+    put_node_head(key, node, out);
+    if let Some(value) = node.value() {
+        out.put_bytes(value);
+    }
+}
+
+/// The same up to the bytes of a file's value, which have to follow.
+pub(super) fn put_node_head(key: &[u8], node: &Node, out: &mut impl Write) {
     out.put_byte(ITEM_NODE);
     out.put_block(key);
     put_time(node.expiration, out);
@@ -100,7 +108,7 @@ pub(super) fn put_node(key: &[u8], node: &Node, out: &mut impl Write) {
     match &node.content {
         Content::File(value) => {
             out.put_flag(false);
-            out.put_block(value);
+            out.put_count(value.len());
         }
         Content::Directory(id) => {
             out.put_flag(true);

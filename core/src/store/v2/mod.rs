@@ -29,6 +29,7 @@
 pub mod auth;
 mod change;
 mod checkpoint;
+mod dump;
 mod history;
 mod import;
 mod path;
@@ -44,6 +45,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 pub use checkpoint::Loader;
+pub(super) use dump::Dump;
 pub use import::Entry;
 pub use path::Path;
 pub(super) use reading::Read;

@@ -1,19 +1,24 @@
-//! `Snapshot`: the v3 store as etcd's file, told as its reader takes it.
+//! `Snapshot`: the state as etcd's file, told as its reader takes it.
 //!
 //! The file is that of one moment, and it is made while it is taken ([`Export`]). Until it is
 //! complete, no compaction can let go of what it needs. So whoever takes it too slowly is given up
 //! as soon as somebody else waits for that.
+//!
+//! While only v2's users count, anybody may take a snapshot: then v2's keys and users are in it only for
+//! v2's `root`.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::raft::Position;
-use quorra_core::replica::{self, Failure, Read, Reply, Response as Content};
-use quorra_core::store::export::Export;
+use quorra_core::replica::{self, Credential, Failure, Read, Reply, Response as Content};
+use quorra_core::store::export::{Export, Scope};
+use quorra_core::store::v2::auth::Caller;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::time::{Duration, Instant};
 
 use super::format::{Format, put_framed};
 use super::stream::Stream;
 use super::{Method, errors, rights};
+use crate::api::v2::{self, Said};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::Request;
@@ -38,6 +43,8 @@ struct Snapshot {
     rules: Option<u64>,
     /// He may have it.
     is_permitted: bool,
+    /// Who he is to v2, if that matters, with the hash of the users and roles that say so.
+    v2_caller: Option<(Caller, u64)>,
     /// Once it has begun.
     export: Option<Export>,
     /// The whole file was told; its checksum was not.
@@ -58,10 +65,11 @@ pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun 
     if let Err(status) = format.read::<proto::Empty>(&request.body) {
         return (stream.end(Err(status), view), None);
     }
-    let snapshot = Snapshot {
+    let mut snapshot = Snapshot {
         stream,
         rules: None,
         is_permitted: false,
+        v2_caller: None,
         export: None,
         is_told: false,
         store_bytes: view.replica.state().v3().bytes(),
@@ -73,13 +81,39 @@ pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun 
     if !rights::are_open(view) {
         question = rights::by_client(&rights::credential(format, &request.headers, view), question);
     }
+    if is_guarded_by_v2(view) {
+        let caller = match v2::said(&request.headers, view) {
+            Said::Known(caller) => caller,
+            Said::Claimed(user, password) => {
+                let caller = Caller::User(user.clone());
+                question = replica::Request::Authenticate { user, password, asker: view.asker };
+                caller
+            }
+            Said::Nonsense => Caller::Guest,
+        };
+        snapshot.v2_caller = Some((caller, view.replica.state().v2().auth().hash()));
+    }
     (Outcome::Ask(Box::new(question)), Some(Box::new(snapshot)))
+}
+
+/// Whether v2's users count, and v3's do not.
+fn is_guarded_by_v2(view: View<'_>) -> bool {
+    let state = view.replica.state();
+    state.v2().auth().is_enabled() && !state.v3_auth().is_enabled()
 }
 
 impl Exchange for Snapshot {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         match reply.outcome {
             Ok(Content::V3(Err(error))) => self.stream.end(Err(errors::of_store(error)), view),
+            Ok(Content::Authenticated(false)) => {
+                self.stream.end(Err(errors::Denial::WrongPassword.into()), view)
+            }
+            // v3's users may have been switched on while his password was checked.
+            Ok(Content::Authenticated(true)) => Outcome::Ask(Box::new(rights::by_client(
+                &Credential::None,
+                replica::Request::Read(Read::CaughtUp),
+            ))),
             Ok(_) => {
                 (self.rules, self.is_permitted) = (rights::rules(view), true);
                 self.stream.speak()
@@ -94,14 +128,17 @@ impl Exchange for Snapshot {
         if !is_of || view.replica.is_fenced() {
             return self.stream.end(Err(errors::of_replica(Failure::LeaderChanged)), view);
         }
+        if self.export.as_ref().is_some_and(|export| export.is_overtaken(state)) {
+            let text = "etcdserver: the snapshot is taken too slowly for how fast v2's keys change";
+            return self.stream.end(Err(Status::new(Code::ResourceExhausted, text)), view);
+        }
         let status = view.replica.status();
         let at = Position { term: status.term, index: status.applied_index };
         if self.export.is_none() {
-            // What it tells is of now, however long ago he asked.
-            if rights::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
+            let Some(scope) = self.scope(view) else {
                 return self.stream.end(Err(errors::of_auth(Refusal::OldRevision)), view);
-            }
-            self.export = Export::of(state, at);
+            };
+            self.export = Export::of(state, at, scope);
             if self.export.is_some() {
                 self.next_look = view.now.monotonic + LOOK_INTERVAL;
             }
@@ -115,7 +152,7 @@ impl Exchange for Snapshot {
         let mut out = BytesMut::new();
         let Some(export) = &mut self.export else { return Outcome::Wait };
         while out.len() < bytes && !self.is_told {
-            let blob = export.take(state.v3(), PART_BYTES);
+            let blob = export.take(state, PART_BYTES);
             if blob.is_empty() {
                 return Outcome::Data(out.freeze());
             }
@@ -156,6 +193,20 @@ impl Exchange for Snapshot {
 }
 
 impl Snapshot {
+    /// What the caller may have. That is of now, however long ago he asked: none if the users and roles
+    /// that he was judged by have changed.
+    fn scope(&self, view: View<'_>) -> Option<Scope> {
+        if rights::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
+            return None;
+        }
+        if !is_guarded_by_v2(view) {
+            return Some(Scope::Both);
+        }
+        let auth = view.replica.state().v2().auth();
+        let (caller, _) = self.v2_caller.as_ref().filter(|(_, hash)| *hash == auth.hash())?;
+        Some(if auth.permits_administration(caller) { Scope::Both } else { Scope::V3 })
+    }
+
     /// Whether it may go on although others wait for its end.
     fn look(&mut self, view: View<'_>) -> Result<(), Status> {
         if self.next_look > view.now.monotonic {

@@ -182,7 +182,8 @@ impl Auth {
     }
 
     /// A digest, equal on members that applied the same changes; zero before the first one.
-    pub(in crate::store) fn hash(&self) -> u64 {
+    #[must_use]
+    pub fn hash(&self) -> u64 {
         let switches = u64::from(self.prepared) + 2 * u64::from(self.enabled);
         let of_switches = if switches == 0 { 0 } else { hash::of_pair(switches, 2) };
         self.records_hash.wrapping_add(of_switches)

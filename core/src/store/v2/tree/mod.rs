@@ -39,8 +39,9 @@ pub(super) use builder::Builder;
 use image::Image;
 pub use listing::{Listing, Visitor};
 pub(super) use node::{Content, DirectoryId, Key, Node, Totals, key, split};
+pub(super) use past::Hold;
 pub use past::ListingId;
-use past::{Moment, Past};
+use past::{Moment, Past, Places};
 
 #[derive(Clone, Debug)]
 struct Directory {
@@ -288,6 +289,17 @@ impl Tree {
                 self.detached.push_back((id, since));
             }
         }
+    }
+
+    /// Holds all nodes as they are now. None while a removed directory is being swept: its nodes go
+    /// without preimages, so two walks would not meet the same.
+    pub(super) fn hold(&self) -> Option<Hold> {
+        (!self.has_detached()).then(|| self.past.hold())
+    }
+
+    /// The places behind one, with what was there when the hold was taken.
+    pub(super) fn held_behind(&self, hold: &Hold, place: &[u8]) -> Places<'_> {
+        self.past.places_behind(&self.nodes, hold, place)
     }
 
     /// What listings are told of.

@@ -13,10 +13,14 @@
 //!
 //! **No change ever waits for a reader.** Preimages and pins have a bound; when it is passed, the
 //! oldest listing loses its pin, and finds out when it is to go on.
+//!
+//! A snapshot does the same by a [`Hold`], which is taken of a store that is only read, and ends by
+//! being dropped.
 
 use alloc::collections::btree_map::{self, BTreeMap};
 use alloc::collections::vec_deque::VecDeque;
-use alloc::rc::Rc;
+use alloc::rc::{Rc, Weak};
+use core::cell::{Cell, RefCell};
 use core::iter::Peekable;
 use core::ops::Bound;
 
@@ -35,6 +39,10 @@ pub struct ListingId(pub u64);
 /// A point between two changes. Grows with each pin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store::v2) struct Moment(u64);
+
+/// Keeps a moment until it is dropped, or until too much has changed.
+#[derive(Debug)]
+pub(in crate::store::v2) struct Hold(Rc<Moment>);
 
 #[derive(Debug)]
 struct Preimage {
@@ -58,7 +66,9 @@ struct Entry {
 ///   bounded.
 #[derive(Debug, Default)]
 pub(in crate::store::v2) struct Past {
-    present: Moment,
+    present: Cell<Moment>,
+    /// Oldest first.
+    holds: RefCell<VecDeque<(Moment, Weak<Moment>)>>,
     pins: BTreeMap<ListingId, Moment>,
     pinned: BTreeMap<Moment, ListingId>,
     preimages: BTreeMap<Rc<[u8]>, VecDeque<Preimage>>,
@@ -70,18 +80,54 @@ pub(in crate::store::v2) struct Past {
 impl Past {
     /// The moment that shows what is there now, until the next change.
     pub(in crate::store::v2) fn present(&self) -> Moment {
-        self.present
+        self.present.get()
     }
 
     /// Holds the present moment. If too many do, the oldest listing is given up.
     pub(in crate::store::v2) fn pin(&mut self, id: ListingId) {
         if self.pins.len() >= LONG_READS_MAX {
-            self.give_up_oldest();
+            self.give_up_oldest_listing();
         }
-        let old = self.pins.insert(id, self.present);
+        let moment = self.end_moment();
+        let old = self.pins.insert(id, moment);
         assert!(old.is_none(), "ids of listings are never reused");
-        self.pinned.insert(self.present, id);
-        self.present = Moment(self.present.0 + 1);
+        self.pinned.insert(moment, id);
+    }
+
+    /// The present moment; whatever changes from now on comes after it.
+    fn end_moment(&self) -> Moment {
+        self.present.replace(Moment(self.present().0 + 1))
+    }
+
+    /// Holds the present moment for a snapshot.
+    pub(super) fn hold(&self) -> Hold {
+        let (moment, mut holds) = (Rc::new(self.end_moment()), self.holds.borrow_mut());
+        holds.retain(|(_, hold)| hold.strong_count() > 0);
+        holds.push_back((*moment, Rc::downgrade(&moment)));
+        Hold(moment)
+    }
+
+    /// Whether a hold is of this tree, and was not given up.
+    pub(in crate::store::v2) fn is_held_by(&self, hold: &Hold) -> bool {
+        self.holds.borrow().iter().any(|(_, known)| known.as_ptr() == Rc::as_ptr(&hold.0))
+    }
+
+    /// Whether the oldest hold was dropped.
+    fn has_dropped_hold(&self) -> bool {
+        self.holds.borrow().front().is_some_and(|(_, hold)| hold.strong_count() == 0)
+    }
+
+    fn release_dropped_holds(&mut self) {
+        while self.has_dropped_hold() {
+            self.holds.get_mut().pop_front();
+        }
+        self.find_unwanted();
+    }
+
+    /// The earliest moment that a listing or a snapshot shows.
+    fn oldest(&self) -> Option<Moment> {
+        let held = self.holds.borrow().front().map(|(moment, _)| *moment);
+        self.pinned.keys().next().copied().into_iter().chain(held).min()
     }
 
     /// The moment that a listing holds; none if it had to let go.
@@ -104,15 +150,18 @@ impl Past {
 
     /// Whether somebody holds an earlier moment than this.
     pub(super) fn is_held_before(&self, moment: Moment) -> bool {
-        self.pinned.first_key_value().is_some_and(|(oldest, _)| *oldest < moment)
+        self.oldest().is_some_and(|oldest| oldest < moment)
     }
 
     /// A place is about to change, or just did: keeps what was there if somebody may want it.
     pub(super) fn keep(&mut self, place: &[u8], node: Option<&Node>) {
-        if self.pins.is_empty() {
+        if !self.holds.get_mut().is_empty() {
+            self.release_dropped_holds();
+        }
+        if self.pins.is_empty() && self.holds.get_mut().is_empty() {
             return;
         }
-        let (until, known) = (self.present, self.preimages.get_key_value(place));
+        let (until, known) = (self.present(), self.preimages.get_key_value(place));
         if known.is_some_and(|(_, all)| all.back().is_some_and(|last| last.until == until)) {
             return;
         }
@@ -132,13 +181,23 @@ impl Past {
     }
 
     fn give_up_oldest(&mut self) {
+        let oldest = self.oldest();
+        if self.holds.get_mut().front().is_some_and(|(moment, _)| Some(*moment) == oldest) {
+            self.holds.get_mut().pop_front();
+            self.find_unwanted();
+        } else {
+            self.give_up_oldest_listing();
+        }
+    }
+
+    fn give_up_oldest_listing(&mut self) {
         let (_, oldest) = self.pinned.first_key_value().expect("only pins want preimages");
         self.unpin(*oldest);
     }
 
     /// Finds out which preimages have lost their last pin. Each is passed once.
     fn find_unwanted(&mut self) {
-        let oldest = self.pinned.first_key_value().map(|(moment, _)| *moment);
+        let oldest = self.oldest();
         while let Some(entry) = self.entries.get(self.unwanted)
             && oldest.is_none_or(|oldest| entry.until <= oldest)
         {
@@ -149,11 +208,12 @@ impl Past {
 
     /// Whether preimages are left that nobody wants.
     pub(in crate::store::v2) fn has_unwanted(&self) -> bool {
-        self.unwanted > 0
+        self.unwanted > 0 || self.has_dropped_hold()
     }
 
     /// Drops up to `budget` preimages that nobody wants.
     pub(in crate::store::v2) fn sweep(&mut self, budget: usize) {
+        self.release_dropped_holds();
         for _ in 0..budget.min(self.unwanted) {
             let Entry { until, place, .. } = self.entries.pop_front().expect("it was counted");
             let all = self.preimages.get_mut(&place).expect("an entry names a preimage");
@@ -168,6 +228,7 @@ impl Past {
 
     /// Lets go of everything.
     pub(super) fn unpin_all(&mut self) {
+        self.holds.get_mut().clear();
         self.pins.clear();
         self.pinned.clear();
         self.find_unwanted();
@@ -181,7 +242,25 @@ impl Past {
         place: &[u8],
     ) -> Places<'a> {
         let end = split(place).0.next().0.to_be_bytes();
-        let range = (Bound::Included(place), Bound::Excluded(&end[..]));
+        self.places_within(live, moment, (Bound::Included(place), Bound::Excluded(&end[..])))
+    }
+
+    /// What was in all directories behind a place.
+    pub(super) fn places_behind<'a>(
+        &'a self,
+        live: &'a BTreeMap<Key, Node>,
+        hold: &Hold,
+        place: &[u8],
+    ) -> Places<'a> {
+        self.places_within(live, *hold.0, (Bound::Excluded(place), Bound::Unbounded))
+    }
+
+    fn places_within<'a>(
+        &'a self,
+        live: &'a BTreeMap<Key, Node>,
+        moment: Moment,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> Places<'a> {
         Places {
             live: live.range::<[u8], _>(range).peekable(),
             preimages: self.preimages.range::<[u8], _>(range).peekable(),
@@ -202,7 +281,7 @@ impl Past {
 
 /// Places in their order, and what was there at one moment; none where nothing was.
 #[derive(Debug)]
-pub(super) struct Places<'a> {
+pub(in crate::store::v2) struct Places<'a> {
     live: Peekable<btree_map::Range<'a, Key, Node>>,
     preimages: Peekable<btree_map::Range<'a, Rc<[u8]>, VecDeque<Preimage>>>,
     moment: Moment,

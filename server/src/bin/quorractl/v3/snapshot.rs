@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Command;
 use prost::Message;
-use quorra::etcd::{FileError, Restore, Snapshot, restore};
+use quorra::etcd::{FileError, Restore, Restored, Snapshot, restore};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::Empty;
@@ -216,9 +216,11 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
         bump_revision,
         name,
     };
-    let orphans = restore(&asked).map_err(|reason| failed(ERROR, reason))?;
+    let Restored { orphans, has_v2 } = restore(&asked).map_err(|reason| failed(ERROR, reason))?;
     eprintln!("restored {path} to {}", asked.data_dir.display());
-    eprintln!("v2's keys and users are no part of a snapshot");
+    if !has_v2 {
+        eprintln!("v2's keys and users are not in this snapshot: v2 begins empty, and open to all");
+    }
     if orphans > 0 {
         eprintln!("{orphans} keys had a lease that is no more: they stay without one");
     }
