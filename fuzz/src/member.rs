@@ -227,6 +227,7 @@ pub(crate) fn options(incarnation: u64) -> Options {
         v3: V3Options::default(),
         ui: Ui::Read,
         extensive_metrics: false,
+        sets_local_address: false,
         quota_bytes: None,
     }
 }

@@ -37,6 +37,8 @@ pub struct Options {
     pub v3: V3Options,
     /// `--metrics=extensive`: `/metrics` also tells how long calls took.
     pub extensive_metrics: bool,
+    /// Whether the feature gate `SetMemberLocalAddr` is in effect, for `/metrics`.
+    pub sets_local_address: bool,
     /// `--ui`
     pub ui: Ui,
     /// `--quota-backend-bytes`, for `/metrics`; none is no quota.

@@ -161,6 +161,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         handshakes_max: descriptors::handshakes_max(descriptor_limit),
         connections_max,
         dial_timeout: config.election_timeout + DIAL_TIME,
+        dial_source: config.local_address,
         dial_tls: tls.dialing,
     };
     let tokens = match &config.auth_token {
@@ -310,6 +311,7 @@ fn host_options(
         command_line,
         file_descriptor_limit: descriptor_limit,
         v3: config.v3,
+        sets_local_address: config.local_address.is_some(),
         extensive_metrics: config.extensive_metrics,
         ui: config.ui,
         quota_bytes: config.quota_bytes,

@@ -105,6 +105,7 @@ impl Driver {
             v3: V3Options::default(),
             ui: Ui::Read,
             extensive_metrics: false,
+            sets_local_address: false,
             quota_bytes: None,
         };
         let now = Now { monotonic: Instant(1_000_000_000), wall: WallTime(0) };

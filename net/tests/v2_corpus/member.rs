@@ -299,6 +299,7 @@ fn host_options() -> host::Options {
         file_descriptor_limit: 1024,
         v3: host::V3Options::default(),
         extensive_metrics: false,
+        sets_local_address: false,
         ui: host::Ui::Read,
         quota_bytes: None,
     }

@@ -179,6 +179,7 @@ fn options() -> Options {
         file_descriptor_limit: 1024,
         v3: V3Options::default(),
         extensive_metrics: false,
+        sets_local_address: false,
         ui: Ui::Read,
         quota_bytes: Some(limits::QUOTA_BYTES_DEFAULT),
     }

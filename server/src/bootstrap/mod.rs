@@ -100,7 +100,12 @@ fn form(
     cluster.check_advertised(&config.name, &config.advertise_peer_urls)?;
     cluster.check_unique()?;
     let bootstrap = described(&config.name, cluster, &config.token)?;
-    let running = Running::fetch(&cluster.others(&config.name), tls, BOOTSTRAPPED_TIMEOUT);
+    let running = Running::fetch(
+        &cluster.others(&config.name),
+        config.local_address,
+        tls,
+        BOOTSTRAPPED_TIMEOUT,
+    );
     if running.is_some_and(|running| running.has_published(bootstrap.member)) {
         return Err(format!("member {} has already been bootstrapped", bootstrap.member));
     }
@@ -116,7 +121,13 @@ fn join(
 ) -> Result<Bootstrap, String> {
     cluster.urls_of(&config.name)?;
     cluster.check_unique()?;
-    let running = Running::fetch(&cluster.others(&config.name), tls, JOIN_TIMEOUT).ok_or(
+    let running = Running::fetch(
+        &cluster.others(&config.name),
+        config.local_address,
+        tls,
+        JOIN_TIMEOUT,
+    )
+    .ok_or(
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from \
          the given URLs",
     )?;
@@ -128,7 +139,7 @@ fn join(
         .iter()
         .find(|member| member.name == config.name)
         .expect("each member of the list was matched, this one among them");
-    if running::is_etcds(&cluster.others(&config.name), tls, JOIN_TIMEOUT) {
+    if running::is_etcds(&cluster.others(&config.name), config.local_address, tls, JOIN_TIMEOUT) {
         return Err(
             "incompatible with current running cluster: its members are etcd's, which speak \
                     another protocol among themselves; members of both cannot form one cluster"

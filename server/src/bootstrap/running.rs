@@ -1,6 +1,7 @@
 //! What the members of a running cluster tell a newcomer: `GET /members` on their peer port.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorra_core::identity::{ClusterId, MemberId};
@@ -22,9 +23,15 @@ const PROBE: Request<'_> =
 
 /// Whether the first of these peers that answers is a member of etcd's, with whom no member of
 /// ours can speak.
-pub(super) fn is_etcds(peers: &[Url], tls: Option<&ClientTls>, timeout: Duration) -> bool {
-    let mut answers =
-        peers.iter().filter_map(|peer| client::exchange_by(tls, peer, &PROBE, timeout).ok());
+pub(super) fn is_etcds(
+    peers: &[Url],
+    source: Option<IpAddr>,
+    tls: Option<&ClientTls>,
+    timeout: Duration,
+) -> bool {
+    let mut answers = peers
+        .iter()
+        .filter_map(|peer| client::exchange_from(source, tls, peer, &PROBE, timeout).ok());
     answers.next().is_some_and(|answer| answer.status == 200)
 }
 
@@ -49,9 +56,14 @@ impl fmt::Display for Running {
 
 impl Running {
     /// Asks the peers in turn; the first good answer counts.
-    pub(super) fn fetch(peers: &[Url], tls: Option<&ClientTls>, timeout: Duration) -> Option<Self> {
+    pub(super) fn fetch(
+        peers: &[Url],
+        source: Option<IpAddr>,
+        tls: Option<&ClientTls>,
+        timeout: Duration,
+    ) -> Option<Self> {
         peers.iter().find_map(|peer| {
-            let described = client::exchange_by(tls, peer, &MEMBERS, timeout)
+            let described = client::exchange_from(source, tls, peer, &MEMBERS, timeout)
                 .map_err(|error| error.to_string())
                 .and_then(|answer| Self::read(&answer).ok_or_else(|| "unreadable".to_string()));
             if let Err(error) = &described {

@@ -10,6 +10,7 @@ mod stream;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use incoming::Incoming;
@@ -131,8 +132,19 @@ pub fn exchange_by(
     request: &Request<'_>,
     timeout: Duration,
 ) -> Result<HttpResponse, ClientError> {
+    exchange_from(None, tls, url, request, timeout)
+}
+
+/// The same from an address of this machine; none leaves it to the system.
+pub(crate) fn exchange_from(
+    source: Option<IpAddr>,
+    tls: Option<&ClientTls>,
+    url: &Url,
+    request: &Request<'_>,
+    timeout: Duration,
+) -> Result<HttpResponse, ClientError> {
     let limits = Limits::within(timeout);
-    let mut stream = Stream::connect(url, tls, limits.until_head())?;
+    let mut stream = Stream::connect_from(source, url, tls, limits.until_head())?;
     stream.write_all(&encode(url, request, "Connection: close\r\n"), limits.whole)?;
     let (answer, _) = Incoming::new(&mut stream).answer(request.method == "HEAD", limits)?;
     Ok(answer)

@@ -1,8 +1,9 @@
 //! What carries a request to a server: a connection of the operating system's, and TLS over it
 //! where the URL says so.
 
+use socket2::{Domain, Type};
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
@@ -76,8 +77,18 @@ impl Stream {
         tls: Option<&ClientTls>,
         deadline: Option<Instant>,
     ) -> Result<Self, ClientError> {
+        Self::connect_from(None, url, tls, deadline)
+    }
+
+    /// The same from an address of this machine; none leaves it to the system.
+    pub(super) fn connect_from(
+        source: Option<IpAddr>,
+        url: &Url,
+        tls: Option<&ClientTls>,
+        deadline: Option<Instant>,
+    ) -> Result<Self, ClientError> {
         let carrier = match url.scheme {
-            Scheme::Http | Scheme::Https => Carrier::Tcp(connect_tcp(url, deadline)?),
+            Scheme::Http | Scheme::Https => Carrier::Tcp(connect_tcp(source, url, deadline)?),
             Scheme::Unix | Scheme::Unixs => {
                 let stream = UnixStream::connect(&url.address);
                 Carrier::Unix(stream.map_err(|error| dial_error(&url.address, error))?)
@@ -147,17 +158,19 @@ fn dial_error(target: &str, error: io::Error) -> ClientError {
 
 /// Connects to a host, trying all of its addresses in turn: each gets its share of the time, or as much as the
 /// system takes if there is no deadline.
-pub(crate) fn connect_tcp(url: &Url, deadline: Option<Instant>) -> Result<TcpStream, ClientError> {
+pub(crate) fn connect_tcp(
+    source: Option<IpAddr>,
+    url: &Url,
+    deadline: Option<Instant>,
+) -> Result<TcpStream, ClientError> {
     let nowhere = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     let mut last = dial_error(&url.address, nowhere);
     let addresses = url.resolve().map_err(|error| dial_error(&url.address, error))?;
     for (tried, address) in addresses.iter().enumerate() {
         let share = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
-        let connected = match remaining(deadline) {
-            Ok(Some(left)) => TcpStream::connect_timeout(address, (left / share).max(LEAST_TIME)),
-            Ok(None) => TcpStream::connect(address),
-            Err(error) => Err(error),
-        };
+        let connected = remaining(deadline).and_then(|left| {
+            connect_address(source, *address, left.map(|left| (left / share).max(LEAST_TIME)))
+        });
         match connected {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
@@ -167,6 +180,23 @@ pub(crate) fn connect_tcp(url: &Url, deadline: Option<Instant>) -> Result<TcpStr
         }
     }
     Err(last)
+}
+
+/// A source of the other IP version cannot reach the address, and is passed over.
+fn connect_address(
+    source: Option<IpAddr>,
+    address: SocketAddr,
+    timeout: Option<Duration>,
+) -> io::Result<TcpStream> {
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+    }
+    match timeout {
+        Some(timeout) => socket.connect_timeout(&address.into(), timeout)?,
+        None => socket.connect(&address.into())?,
+    }
+    Ok(socket.into())
 }
 
 /// The whole handshake with the server at a URL; none if the URL does not ask for TLS.

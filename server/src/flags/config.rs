@@ -12,7 +12,7 @@ use quorra_net::http::Pings;
 
 use super::security::Security;
 use super::values::Values;
-use super::{Given, Source, V3Discovery, table};
+use super::{Given, Source, V3Discovery, gates, table};
 use crate::logging::{self, Format, Output, Rotation};
 use crate::tokens::AuthToken;
 use crate::urls::{self, Url};
@@ -92,6 +92,8 @@ pub struct Config {
     pub listen_http_urls: Vec<Url>,
     /// `--initial-advertise-peer-urls`
     pub advertise_peer_urls: Vec<Url>,
+    /// `SetMemberLocalAddr`: from where peers are dialed; none leaves it to the system.
+    pub local_address: Option<IpAddr>,
     /// `--advertise-client-urls`
     pub advertise_client_urls: Vec<Url>,
     /// `--initial-cluster`, still as text: it counts only for a member without data. Empty if the
@@ -163,7 +165,11 @@ pub struct Config {
 
 impl Config {
     /// Reads the values and checks them against each other, in etcd's order.
-    pub(super) fn read(given: &Given, source: Source) -> Result<Self, String> {
+    pub(super) fn read(
+        given: &Given,
+        source: Source,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, String> {
         let values = Values(given);
         let name = values.text("name");
         let data_dir = match values.text("data-dir") {
@@ -211,6 +217,7 @@ impl Config {
             listen_peer_urls,
             listen_client_urls,
             listen_http_urls,
+            local_address: gates::local_address(&values, &advertise_peer_urls, warnings)?,
             advertise_peer_urls,
             advertise_client_urls,
             initial_cluster,
@@ -465,7 +472,7 @@ mod tests {
 
     fn read(given: &[(&'static str, &str)]) -> Result<Config, String> {
         let given = given.iter().map(|&(name, value)| (name, value.to_string())).collect();
-        Config::read(&given, Source::CommandLine)
+        Config::read(&given, Source::CommandLine, &mut Vec::new())
     }
 
     #[test]

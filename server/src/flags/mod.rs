@@ -6,6 +6,7 @@
 
 mod config;
 mod file;
+mod gates;
 mod security;
 mod table;
 mod text;
@@ -109,7 +110,8 @@ pub fn read(
         }
     };
     check_support(&given, &mut warnings)?;
-    let config = Config::read(&given, source).map_err(|reason| UsageError::verifying(&reason))?;
+    let config = Config::read(&given, source, &mut warnings)
+        .map_err(|reason| UsageError::verifying(&reason))?;
     Ok(Asked::Member(Box::new(config), warnings))
 }
 

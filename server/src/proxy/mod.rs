@@ -55,6 +55,7 @@ pub fn run(
         handshakes_max: descriptors::handshakes_max(descriptor_limit),
         connections_max: descriptors::connections_max(descriptor_limit),
         dial_timeout: config.proxy.dial_timeout,
+        dial_source: None,
         dial_tls: tls.dialing,
     };
     Reactor::new(waiter, clock, machine, None, None, network).and_then(Reactor::run).map_err(system)

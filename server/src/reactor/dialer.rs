@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -52,6 +53,8 @@ pub(super) struct Dialer {
     receiver: Receiver<Attempt>,
     waker: Arc<Waker>,
     timeout: Duration,
+    /// Where connections come from; none leaves it to the system.
+    source: Option<IpAddr>,
     /// None trusts the system's authorities.
     tls: Option<ClientTls>,
 }
@@ -59,18 +62,23 @@ pub(super) struct Dialer {
 impl Dialer {
     /// A dialer that gives all addresses of a name together, and each handshake, `timeout`, and wakes the
     /// reactor with each result.
-    pub(super) fn new(waker: Arc<Waker>, timeout: Duration, tls: Option<ClientTls>) -> Self {
+    pub(super) fn new(
+        waker: Arc<Waker>,
+        timeout: Duration,
+        source: Option<IpAddr>,
+        tls: Option<ClientTls>,
+    ) -> Self {
         let (sender, receiver) = channel();
-        Self { under_way: BTreeSet::new(), sender, receiver, waker, timeout, tls }
+        Self { under_way: BTreeSet::new(), sender, receiver, waker, timeout, source, tls }
     }
 
     /// Starts an attempt.
     pub(super) fn dial(&mut self, id: ConnectionId, url: String) {
         self.under_way.insert(id);
-        let (sender, waker) = (self.sender.clone(), self.waker.clone());
+        let (sender, waker, source) = (self.sender.clone(), self.waker.clone(), self.source);
         let (timeout, tls, target) = (self.timeout, self.tls.clone(), url.clone());
         let attempt = move || {
-            let result = connect(&target, timeout, tls.as_ref());
+            let result = connect(&target, timeout, source, tls.as_ref());
             // Both fail only when the reactor is gone.
             let _gone = sender.send(Attempt { id, url: target, result });
             let _gone = waker.wake();
@@ -98,12 +106,18 @@ impl Dialer {
     }
 }
 
-fn connect(url: &str, timeout: Duration, tls: Option<&ClientTls>) -> io::Result<Dialed> {
+fn connect(
+    url: &str,
+    timeout: Duration,
+    source: Option<IpAddr>,
+    tls: Option<&ClientTls>,
+) -> io::Result<Dialed> {
     let url = Url::parse(url).map_err(io::Error::other)?;
     let carrier = match url.scheme {
         Scheme::Http | Scheme::Https => {
             let deadline = Instant::now() + timeout.min(CONNECT_TIME_MAX);
-            let stream = client::connect_tcp(&url, Some(deadline)).map_err(io::Error::other)?;
+            let stream =
+                client::connect_tcp(source, &url, Some(deadline)).map_err(io::Error::other)?;
             sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS_MAX)?;
             Carrier::Tcp(stream)
         }
@@ -127,4 +141,23 @@ fn connect(url: &str, timeout: Duration, tls: Option<&ClientTls>) -> io::Result<
         }
     };
     Ok(Dialed { socket, filter, early })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_peer_sees_the_source_that_was_chosen() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has a port");
+        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+        for (source, seen) in [("127.0.0.9", "127.0.0.9"), ("", "127.0.0.1"), ("::1", "127.0.0.1")]
+        {
+            let _open = connect(&url, CONNECT_TIME_MAX, source.parse().ok(), None).expect(source);
+            let (_, remote) = listener.accept().expect("it has connected");
+            assert_eq!(remote.ip().to_string(), seen);
+        }
+    }
 }

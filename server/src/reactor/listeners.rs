@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -37,6 +37,8 @@ pub struct Network {
     pub connections_max: usize,
     /// Bounds connecting to each address of a peer, and each handshake with one.
     pub dial_timeout: Duration,
+    /// The address from which peers are dialed; none leaves it to the system.
+    pub dial_source: Option<IpAddr>,
     /// Whom to trust when a peer's URL asks for TLS; none is the system's authorities.
     pub dial_tls: Option<ClientTls>,
 }

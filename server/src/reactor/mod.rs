@@ -122,7 +122,12 @@ impl<M: Machine> Reactor<M> {
     ) -> io::Result<Self> {
         let doors = Doors::open(network.listeners, network.handshakes_max, &waiter)?;
         Ok(Self {
-            dialer: Dialer::new(waiter.waker.clone(), network.dial_timeout, network.dial_tls),
+            dialer: Dialer::new(
+                waiter.waker.clone(),
+                network.dial_timeout,
+                network.dial_source,
+                network.dial_tls,
+            ),
             complaints: Complaints::default(),
             waiter,
             clock,

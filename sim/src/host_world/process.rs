@@ -169,6 +169,7 @@ fn host_options(seat: usize, incarnation: u64) -> Options {
         v3: V3Options::default(),
         ui: Ui::Read,
         extensive_metrics: false,
+        sets_local_address: false,
         quota_bytes: None,
     }
 }

@@ -127,27 +127,27 @@ fn server(families: &mut Families, view: View<'_>) {
     let applying = view.replica.is_installing();
     let help = "1 if the server is applying the incoming snapshot. 0 if none.";
     families.gauge("etcd_server_snapshot_apply_in_progress_total", help, flag(applying));
-    features(families);
+    features(families, view);
     let help = "The total number of successful health checks";
     families.counter("etcd_server_health_success", help, counted.requests.healthy.get());
     let help = "The total number of failed health checks";
     families.counter("etcd_server_health_failures", help, counted.requests.unhealthy.get());
 }
 
-/// etcd's feature gates that name something which is so here, or not; none of them can be set.
-fn features(families: &mut Families) {
-    const FEATURES: [(&str, &str, bool); 9] = [
+/// etcd's feature gates that name something which is so here, or not.
+fn features(families: &mut Families, view: View<'_>) {
+    let features = [
         ("StopGRPCServiceOnDefrag", "ALPHA", false),
         ("InitialCorruptCheck", "ALPHA", true),
         ("CompactHashCheck", "ALPHA", true),
         ("LeaseCheckpoint", "ALPHA", false),
         ("LeaseCheckpointPersist", "ALPHA", false),
-        ("SetMemberLocalAddr", "ALPHA", false),
+        ("SetMemberLocalAddr", "ALPHA", view.options.sets_local_address),
         ("TxnModeWriteWithSharedBuffer", "BETA", false),
         ("FastLeaseKeepAlive", "BETA", true),
         ("PriorityRequest", "ALPHA", false),
     ];
-    let series = FEATURES.map(|(name, stage, is_so)| ([("name", name), ("stage", stage)], is_so));
+    let series = features.map(|(name, stage, is_so)| ([("name", name), ("stage", stage)], is_so));
     families.gauges(
         "etcd_server_feature_enabled",
         "Whether or not a feature is enabled. 1 is enabled, 0 is not.",

@@ -75,7 +75,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-txn-mode-write-with-shared-buffer", Bool, "true", BBOLT),
     ("experimental-warning-apply-duration", Duration, "100ms", SLOW),
     ("experimental-warning-unary-request-duration", Duration, "300ms", SLOW),
-    ("feature-gates", Text, "", "none of etcd's gates changes anything here"),
     ("initial-election-tick-advance", Bool, "true",
         "a member that starts waits for a whole election timeout"),
     ("log-package-levels", Text, "", LOG_FLAG),
