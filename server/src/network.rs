@@ -74,12 +74,15 @@ impl MemberTls {
         let clients =
             with_own(&security.clients, security.client_auto_tls, &directory, urls, years)?;
         check_clients(&clients, urls)?;
-        let as_client = if clients.is_empty() { &security.peers } else { &clients };
+        let as_client = match clients.is_empty() {
+            true => security.peers.clone(),
+            false => Settings { allowed_common_names: Vec::new(), ..clients.clone() },
+        };
         let dials = Settings {
             self_signed: security.client_auto_tls || security.peer_auto_tls,
             // What clients' certificates must be does not count for members'.
             allowed_host_names: Vec::new(),
-            ..as_client.clone()
+            ..as_client
         };
         let wanted = urls.iter().any(|url| url.scheme.is_secure());
         let server = wanted.then(|| ServerTls::new(Listener::Client, &clients).map(Arc::new));

@@ -1,6 +1,6 @@
 //! `--config-file`: the flags of a member in etcd's YAML (or JSON, which is YAML as well).
 //!
-//! A key is a flag's name; the two maps of TLS options say the same with shorter keys. A list
+//! A key is a flag's name; sections (TLS, sockets, discovery) say the same with shorter keys. A list
 //! stands for its entries joined by commas, nothing at all for the default, and a bare number
 //! where a duration belongs for nanoseconds, as Go reads them. Unlike in etcd, a key that means
 //! nothing is an error: whoever mistypes one hears of it. Every error names its line.
@@ -53,7 +53,7 @@ impl<'de> Deserialize<'de> for Document {
     }
 }
 
-/// A map of keys: the file's own, or one of its two sections.
+/// A map of keys: the file's own, or one of its sections.
 struct Section<'a> {
     /// Empty for the file's own.
     name: &'static str,
@@ -62,6 +62,11 @@ struct Section<'a> {
 
 const CLIENT_SECURITY: &str = "client-transport-security";
 const PEER_SECURITY: &str = "peer-transport-security";
+const SOCKET: &str = "socket-options";
+const DISCOVERY: &str = "discovery-config";
+const DISCOVERY_CLIENT: &str = "discovery-config.client";
+const DISCOVERY_SECURE: &str = "discovery-config.client.secure";
+const DISCOVERY_AUTH: &str = "discovery-config.client.auth";
 
 impl<'de> Visitor<'de> for Section<'_> {
     type Value = ();
@@ -112,17 +117,34 @@ impl Key {
         match (section, key) {
             ("", CLIENT_SECURITY) => Some(Self::Section(CLIENT_SECURITY)),
             ("", PEER_SECURITY) => Some(Self::Section(PEER_SECURITY)),
+            ("", SOCKET) => Some(Self::Section(SOCKET)),
+            ("", DISCOVERY) => Some(Self::Section(DISCOVERY)),
             ("", "config-file") => None,
             ("", _) => flag(key),
             (PEER_SECURITY, _) => flag(&peer_flag(key)?),
-            (_, "allowed-hostname" | "allowed-hostnames") => flag("client-cert-allowed-hostname"),
-            (_, "crl-file") => flag("client-crl-file"),
-            _ => SECURITY_KEYS.contains(&key).then(|| flag(key)).flatten(),
+            (CLIENT_SECURITY, "allowed-cn" | "allowed-cns") => flag("client-cert-allowed-cn"),
+            (CLIENT_SECURITY, "allowed-hostname" | "allowed-hostnames") => {
+                flag("client-cert-allowed-hostname")
+            }
+            (CLIENT_SECURITY, "crl-file") => flag("client-crl-file"),
+            (CLIENT_SECURITY, _) if SECURITY_KEYS.contains(&key) => flag(key),
+            (SOCKET, _) => flag(&format!("socket-{key}")),
+            (DISCOVERY, "client") => Some(Self::Section(DISCOVERY_CLIENT)),
+            (DISCOVERY_CLIENT, "secure") => Some(Self::Section(DISCOVERY_SECURE)),
+            (DISCOVERY_CLIENT, "auth") => Some(Self::Section(DISCOVERY_AUTH)),
+            (DISCOVERY_AUTH, "username") => flag("discovery-user"),
+            (DISCOVERY, "token")
+            | (DISCOVERY_CLIENT, "endpoints" | "dial-timeout" | "request-timeout")
+            | (DISCOVERY_CLIENT, "keepalive-time" | "keepalive-timeout")
+            | (DISCOVERY_SECURE, "cert" | "key" | "cacert")
+            | (DISCOVERY_SECURE, "insecure-transport" | "insecure-skip-tls-verify")
+            | (DISCOVERY_AUTH, "password") => flag(&format!("discovery-{key}")),
+            _ => None,
         }
     }
 }
 
-/// What both sections call as the flags of clients are called.
+/// What both sections of TLS call as the flags of clients are called.
 const SECURITY_KEYS: [&str; 7] = [
     "cert-file",
     "key-file",
@@ -250,6 +272,7 @@ impl<'de> Visitor<'de> for ValueOf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::{Config, Source};
 
     fn value(text: &str, name: &str) -> Option<String> {
         parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).get(name).cloned()
@@ -308,6 +331,24 @@ mod tests {
             assert_eq!(value(text, name).as_deref(), Some(expected), "{name}");
         }
         assert_eq!(value("peer-transport-security:\nname: a", "name").as_deref(), Some("a"));
+    }
+
+    #[test]
+    fn sockets_discovery_and_names_of_clients_reach_the_configuration() {
+        let text = "client-transport-security: {allowed-cn: [a, b]}\n\
+                    socket-options: {reuse-address: true, reuse-port: false}\n\
+                    discovery-config: {token: t, client: {endpoints: ['h:1'], dial-timeout: 7000, \
+                    secure: {cacert: ca}, auth: {username: u, password: p}}}\n";
+        assert_eq!(value(text, "socket-reuse-address").as_deref(), Some("true"));
+        let given = parse(text).expect("all keys are known");
+        let config = Config::read(&given, Source::File, &mut Vec::new()).expect("they make sense");
+        assert_eq!(config.security.clients.allowed_common_names, ["a", "b"]);
+        let discovery = config.v3_discovery.expect("it was asked for");
+        assert_eq!(discovery.endpoints[0].to_string(), "https://h:1");
+        assert_eq!((discovery.token.as_str(), discovery.dial_timeout.as_nanos()), ("t", 7000));
+        assert_eq!(discovery.user, Some(("u".into(), "p".into())));
+        let misplaced = error("discovery-config: {client: {cert-file: c}}");
+        assert!(misplaced.contains("in discovery-config.client"), "{misplaced}");
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Security {
             trusted_ca_file: file(values, "trusted-ca-file"),
             crl_file: file(values, "client-crl-file"),
             client_cert_auth: values.boolean("client-cert-auth"),
-            allowed_common_names: Vec::new(),
+            allowed_common_names: list(values, "client-cert-allowed-cn"),
             allowed_host_names: list(values, "client-cert-allowed-hostname"),
             // etcd takes a client from wherever it comes.
             checks_address: false,

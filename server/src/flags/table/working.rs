@@ -123,6 +123,8 @@ pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
     (SECURITY, "trusted-ca-file", Text, "",
         "The authorities that may have signed clients' certificates, PEM."),
     (SECURITY, "client-crl-file", Text, "", "Clients' certificates that are revoked, PEM or DER."),
+    (SECURITY, "client-cert-allowed-cn", Text, "",
+        "Common names of which a client's certificate must have one, separated by commas."),
     (SECURITY, "client-cert-allowed-hostname", Text, "",
         "Names for one of which a client's certificate must be valid, separated by commas."),
     (SECURITY, "client-cert-file", Text, "",
