@@ -19,6 +19,7 @@ mod profiles;
 mod protobuf;
 mod proxy;
 mod quorractl;
+mod quorractl_edges;
 mod snapshots;
 mod start_up;
 mod tls;

@@ -3,6 +3,8 @@
 //! A flag goes before its variable. Names may have one dash or two, as Go allows.
 
 use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -50,6 +52,12 @@ pub(crate) fn verb(path: &'static str, about: &'static str, usage: &'static str)
         .about(about)
         .override_usage(usage.trim_end().to_string())
         .arg(Arg::new("arguments").num_args(0..).hide(true))
+}
+
+/// A verb whose arguments are keys and values, which need not be text: see [`Flags::byte_arguments`].
+pub(crate) fn byte_verb(path: &'static str, about: &'static str, usage: &'static str) -> Command {
+    let any = clap::value_parser!(OsString);
+    verb(path, about, usage).mut_arg("arguments", |arguments| arguments.value_parser(any))
 }
 
 /// The flags of every verb.
@@ -143,6 +151,11 @@ impl<'a> Flags<'a> {
     pub(crate) fn arguments(&self) -> Vec<&'a str> {
         let values = self.matches.get_many::<String>("arguments");
         values.into_iter().flatten().map(String::as_str).collect()
+    }
+
+    /// The same of a [`byte_verb`], whose arguments are read in this way alone.
+    pub(crate) fn byte_arguments(&self) -> Vec<&'a [u8]> {
+        self.matches.get_raw("arguments").into_iter().flatten().map(OsStr::as_bytes).collect()
     }
 
     /// A flag's own value; an empty one is none.

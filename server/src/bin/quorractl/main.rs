@@ -64,11 +64,8 @@ fn run(
     environment: impl Iterator<Item = (OsString, OsString)>,
     out: &mut dyn Write,
 ) -> Outcome {
-    let text = |argument: OsString| {
-        let wrong = |it| Failure::usage(format!("an argument is not valid UTF-8: {it:?}"));
-        argument.into_string().map_err(wrong)
-    };
-    let arguments = arguments.map(text).collect::<Result<Vec<_>, _>>()?;
+    let given: Vec<_> = arguments.collect();
+    let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     let known = |(name, value): (OsString, OsString)| {
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCDCTL_"))?;
         Some((name, value.into_string().ok()?))
@@ -81,7 +78,13 @@ fn run(
     let is_group =
         |name: &&String| command.find_subcommand(name).is_some_and(Command::has_subcommands);
     let group = arguments.iter().find(is_group).cloned();
-    let arguments = std::iter::once("quorractl".to_string()).chain(arguments);
+    // What is no text goes on as it was given: keys and values may be any bytes.
+    let exact = |(text, given): (String, OsString)| match given.to_str() {
+        Some(_) => text.into(),
+        None => given,
+    };
+    let arguments = arguments.into_iter().zip(given).map(exact);
+    let arguments = std::iter::once("quorractl".into()).chain(arguments);
     let error = match command.clone().try_get_matches_from(arguments) {
         Ok(matches) => return perform(api, &matches, &environment, command, out),
         Err(error) if error.exit_code() == 0 => return Ok(write!(out, "{error}")?),

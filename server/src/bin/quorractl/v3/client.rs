@@ -182,6 +182,14 @@ impl Client {
         out: &mut dyn std::io::Write,
     ) -> Result<Self, Failure> {
         let wrong = |reason: String| failed(ERROR, reason);
+        // Most likely a script's variable that is not set: going on would be going without TLS.
+        if let Some(name) = ["cert", "key", "cacert"].iter().find(|name| flags.texts(name) == [""])
+        {
+            return Err(failed(
+                BAD_ARGUMENTS,
+                format!("empty string is passed to --{name} option"),
+            ));
+        }
         let insecure = flags.bool_or("insecure-discovery", "INSECURE_DISCOVERY").map_err(wrong)?;
         let found = connect::discover(flags, insecure.unwrap_or(true)).map_err(wrong)?;
         let mut endpoints = found.endpoints;

@@ -11,7 +11,7 @@ use super::client::{Client, Kind};
 use super::print::{Answer, Fields, Object, Out, Style, print_pair};
 use super::range;
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, verb};
+use crate::flags::{Flags, boolean, byte_verb};
 use crate::go;
 
 /// How long a whole range can be saved by Ctrl-C.
@@ -19,12 +19,14 @@ const REGRET: Duration = Duration::from_secs(2);
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("del", "Delete a key or a range of keys.", "KEY [RANGE_END]").visible_alias("rm").args([
-        boolean("prefix", "All keys that begin with KEY."),
-        boolean("prev-kv", "Print what is deleted."),
-        boolean("from-key", "All keys that are not before KEY."),
-        boolean("range", "RANGE_END is meant: do not wait for second thoughts."),
-    ])
+    byte_verb("del", "Delete a key or a range of keys.", "KEY [RANGE_END]")
+        .visible_alias("rm")
+        .args([
+            boolean("prefix", "All keys that begin with KEY."),
+            boolean("prev-kv", "Print what is deleted."),
+            boolean("from-key", "All keys that are not before KEY."),
+            boolean("range", "RANGE_END is meant: do not wait for second thoughts."),
+        ])
 }
 
 /// Performs it.
@@ -40,14 +42,14 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 /// What flags and arguments ask for. Who gives an end, and does not say that it is one, is warned.
 pub(super) fn request(flags: &Flags<'_>) -> Result<DeleteRangeRequest, Failure> {
     let (key, range_end) = range::of("del", flags, 2)?;
-    if let [first, end] = flags.arguments().as_slice()
+    if let [first, end] = flags.byte_arguments().as_slice()
         && !flags.is_set("range")
     {
         eprintln!(
             "Warning: Keys between {} and {} will be deleted. Please interrupt the command within \
              next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.",
-            go::quote(first.as_bytes()),
-            go::quote(end.as_bytes())
+            go::quote(first),
+            go::quote(end)
         );
         std::thread::sleep(REGRET);
     }

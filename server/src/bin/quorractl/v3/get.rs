@@ -16,14 +16,14 @@ use super::range::{self, check_bounds, is_serializable};
 use super::{BAD_ARGUMENTS, BAD_FEATURE, failed};
 use crate::api::Api;
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, number, valued, verb};
+use crate::flags::{Flags, boolean, byte_verb, number, valued};
 
 /// How many keys a page has.
 const PAGE: i64 = 1000;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("get", "Print a key or a range of keys.", "KEY [RANGE_END]").args([
+    byte_verb("get", "Print a key or a range of keys.", "KEY [RANGE_END]").args([
         valued("consistency", "l: linearizable, s: serializable [default: l]."),
         valued("order", "ASCEND or DESCEND."),
         valued("sort-by", "CREATE, KEY, MODIFY, VALUE or VERSION."),
@@ -75,7 +75,9 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     match unprintable {
         Some(text) => Err(failed(BAD_ARGUMENTS, text)),
         None if style.is_simple() => {
-            if let ([key], false) = (flags.arguments().as_slice(), found || is_range) {
+            if let ([key], false) = (flags.byte_arguments().as_slice(), found || is_range)
+                && let Ok(key) = str::from_utf8(key)
+            {
                 Api::V3.hint(key, &client.endpoints[0], flags);
             }
             Ok(())

@@ -10,12 +10,12 @@ use super::client::{Client, Kind};
 use super::print::{Answer, Fields, Object, Out, Style, print_pair};
 use super::{BAD_ARGUMENTS, failed};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, valued, verb};
+use crate::flags::{Flags, boolean, byte_verb, valued};
 use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("put", "Set the value of a key.", "KEY VALUE")
+    byte_verb("put", "Set the value of a key.", "KEY VALUE")
         .visible_alias("set")
         .args([
             valued("lease", "The lease to bind it to, in hexadecimal."),
@@ -43,14 +43,14 @@ pub(super) fn request(
 ) -> Result<PutRequest, Failure> {
     let wrong = |text: &str| failed(BAD_ARGUMENTS, text);
     let missing = || wrong("put command needs 1 argument and input from stdin or 2 arguments");
-    let arguments = flags.arguments();
+    let arguments = flags.byte_arguments();
     let key = arguments.first().ok_or_else(missing)?;
     let ignore_value = flags.is_set("ignore-value");
     let value = match arguments.get(1) {
         Some(_) if ignore_value => {
             return Err(wrong("put command needs only 1 argument when 'ignore-value' is set"));
         }
-        Some(value) => value.as_bytes().to_vec(),
+        Some(value) => value.to_vec(),
         None if ignore_value => Vec::new(),
         None => {
             let mut value = Vec::new();
@@ -63,7 +63,7 @@ pub(super) fn request(
     };
     let lease = go::parse_int(flags.text("lease").unwrap_or("0"), 16);
     Ok(PutRequest {
-        key: key.as_bytes().to_vec().into(),
+        key: key.to_vec().into(),
         value: value.into(),
         lease: lease
             .map_err(|reason| wrong(&format!("bad lease ID ({reason}), expecting ID in Hex")))?,

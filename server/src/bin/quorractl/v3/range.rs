@@ -14,7 +14,7 @@ pub(super) fn of(
     arguments_max: usize,
 ) -> Result<(Bytes, Bytes), Failure> {
     let wrong = |text: &str| failed(BAD_ARGUMENTS, text);
-    let arguments = flags.arguments();
+    let arguments = flags.byte_arguments();
     let key = match arguments.first() {
         Some(key) if arguments.len() <= arguments_max => *key,
         _ => {
@@ -36,12 +36,12 @@ pub(super) fn of(
         ));
     }
     let (key, end) = match end {
-        Some(end) => (key.as_bytes(), end.as_bytes().to_vec()),
+        Some(end) => (key, end.to_vec()),
         // All keys: an empty one is not before any.
         None if (prefix || from_key) && key.is_empty() => (&b"\0"[..], b"\0".to_vec()),
-        None if prefix => (key.as_bytes(), prefix_end(key.as_bytes())),
-        None if from_key => (key.as_bytes(), b"\0".to_vec()),
-        None => (key.as_bytes(), Vec::new()),
+        None if prefix => (key, prefix_end(key)),
+        None if from_key => (key, b"\0".to_vec()),
+        None => (key, Vec::new()),
     };
     Ok((Bytes::copy_from_slice(key), end.into()))
 }

@@ -72,13 +72,14 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 
 /// Takes a snapshot of the only endpoint. The file has its name only once it is whole, and on disk.
 fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let client = Client::open(flags, out)?;
+    let client = Client::prepare(flags, out)?;
     if client.endpoints.len() != 1 {
         let names: Vec<_> = client.endpoints.iter().map(ToString::to_string).collect();
         let names = names.join(" ");
         let text = "snapshot must be requested to one selected node, not multiple";
         return Err(failed(INTERRUPTED, format!("{text} [{names}]")));
     }
+    wait(client.connect()).map_err(|error| error.failure(INTERRUPTED, ""))?;
     // Unlike other commands it takes as long as it must, unless the flag is given.
     let limit = flags.duration_or("command-timeout", "COMMAND_TIMEOUT", Duration::MAX);
     let limit = limit.map_err(|reason| failed(ERROR, reason))?;

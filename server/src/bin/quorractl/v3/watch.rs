@@ -16,13 +16,13 @@ use super::txn::words;
 use super::watches::{Watches, reason};
 use super::{BAD_ARGUMENTS, ERROR, INTERRUPTED, INVALID_INPUT, failed, range};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, number, verb};
+use crate::flags::{Flags, boolean, byte_verb, number};
 use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
     let usage = "[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]..]";
-    verb("watch", "Print changes of a key or a range of keys until Ctrl-C.", usage)
+    byte_verb("watch", "Print changes of a key or a range of keys until Ctrl-C.", usage)
         .args([
             boolean("interactive", "Read watches from stdin, a line each.").short('i'),
             boolean("prefix", "All keys that begin with KEY."),
@@ -56,7 +56,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     if flags.is_set("interactive") {
         return converse(&Client::open(flags, out)?, flags, style, out);
     }
-    let dangling = std::env::args().next_back().is_some_and(|last| last == "--");
+    let dangling = std::env::args_os().next_back().is_some_and(|last| last == "--");
     let wanted = wanted(flags, dangling).map_err(|reason| failed(BAD_ARGUMENTS, reason))?;
     let mut watches = Watches::under_leader(&Client::open(flags, out)?);
     watches.add(wanted.request);
@@ -81,7 +81,7 @@ fn refused(error: &CallError) -> WatchResponse {
 /// What flags and arguments ask for; `dangling` if they end with a separator.
 fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
     let command: Vec<_> = flags.texts("command").into_iter().map(str::to_string).collect();
-    let mut arguments = flags.arguments();
+    let mut arguments = flags.byte_arguments();
     if dangling && command.is_empty() {
         return Err("bad number of arguments (found separator --, but no commands)".into());
     }
@@ -89,15 +89,16 @@ fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
         if !arguments.is_empty() {
             return Err("bad number of arguments (found conflicting environment key)".into());
         }
-        arguments = [Some(key), flags.variable("WATCH_RANGE_END")].into_iter().flatten().collect();
+        let variables = [Some(key), flags.variable("WATCH_RANGE_END")];
+        arguments = variables.into_iter().flatten().map(str::as_bytes).collect();
     }
-    let key = arguments.first().ok_or("bad number of arguments")?.as_bytes();
+    let key = *arguments.first().ok_or("bad number of arguments")?;
     let prefix = flags.is_set("prefix");
     let (key, end) = match arguments.as_slice() {
         [_, _] if prefix => {
             return Err("`range_end` and `--prefix` are mutually exclusive".into());
         }
-        [_, end] => (key, end.as_bytes().to_vec()),
+        [_, end] => (key, end.to_vec()),
         _ if prefix && key.is_empty() => (&b"\0"[..], b"\0".to_vec()),
         _ if prefix => (key, range::prefix_end(key)),
         _ => (key, Vec::new()),
