@@ -234,7 +234,8 @@ impl DataDir {
 }
 
 /// Whether a member of ours was begun in a directory, be it beside etcd's data.
-pub(crate) fn is_taken_over(root: &Path) -> bool {
+#[must_use]
+pub fn is_taken_over(root: &Path) -> bool {
     [File::Origin.to_string().as_str(), "incarnation"].iter().any(|name| root.join(name).exists())
 }
 

@@ -5,6 +5,7 @@
 
 mod file;
 mod founding;
+mod hash;
 mod log;
 mod member;
 mod members;
@@ -13,5 +14,6 @@ mod v2;
 
 pub use file::{FileError, Snapshot};
 pub use founding::found;
+pub use hash::hash_history;
 pub use member::take_over;
 pub use restore::{Restore, Restored, restore};

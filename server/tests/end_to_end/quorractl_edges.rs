@@ -43,3 +43,32 @@ fn odd_arguments_are_taken_and_refused_as_by_etcdctl() {
         assert!(said.0 == code && said.1.contains(part), "{}: {said:?}", line.escape_ascii());
     }
 }
+
+#[test]
+fn etcdutls_verbs_work_on_files() {
+    let mut cluster = Cluster::start("ctl-files", 1);
+    for line in ["put a 1", "put a 2", "put b 3", "del a", "compaction 3", "snapshot save s.db"] {
+        assert_eq!(run(&cluster, line.as_bytes()).0, 0, "{line}");
+    }
+    for (asked, revision) in [(0, 5), (4, 4)] {
+        let (_, told) = run(&cluster, format!("endpoint hashkv --rev {asked}").as_bytes());
+        let hash = told.split(", ").nth(1).expect("an endpoint, then its hash");
+        let found = run(&cluster, format!("hashkv s.db --rev {asked}").as_bytes());
+        assert_eq!(found, (0, format!("{hash}, {revision}, 3\n")));
+    }
+    let refusals = [
+        ("hashkv s.db --rev 2", "has been compacted"),
+        ("hashkv s.db --rev 6", "is a future revision"),
+        ("defrag --data-dir infra0", "in use by another process"),
+        ("defrag --data-dir nowhere", "no member of Quorra's"),
+    ];
+    for (line, reason) in refusals {
+        let said = run(&cluster, line.as_bytes());
+        assert!(said.0 == 1 && said.1.contains(reason), "{line}: {said:?}");
+    }
+    cluster.members[0].kill();
+    let unfinished = cluster.members[0].data_dir.join("snap/0000000000000009.snap.tmp");
+    std::fs::write(&unfinished, "half").expect("the directory takes files");
+    assert_eq!(run(&cluster, b"defrag --data-dir infra0"), (0, String::new()));
+    assert!(!unfinished.exists());
+}

@@ -1,25 +1,33 @@
 //! `defrag`: gives the members' unused space back to the system.
 
 use std::io::Write;
+use std::path::Path;
 use std::time::Instant;
 
 use clap::Command;
+use quorra::data_dir::{DataDir, is_taken_over};
 use quorra_net::proto::{Empty, HeaderResponse};
 
 use super::client::{CallError, Client, Kind};
-use super::{ERROR, endpoint};
+use super::{ERROR, endpoint, failed};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, verb};
+use crate::flags::{Flags, boolean, valued, verb};
 use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
     let all = boolean("cluster", "All endpoints of the cluster, by its list of members.");
-    verb("defrag", "Give unused space back, endpoint by endpoint.", "").arg(all)
+    let stopped = valued("data-dir", "A stopped member's directory instead, as in etcdutl.");
+    verb("defrag", "Give unused space back, endpoint by endpoint.", "").args([all, stopped])
 }
 
 /// Performs it.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    if let Some(root) = flags.text("data-dir") {
+        return tidy(Path::new(root)).map_err(|reason| {
+            failed(ERROR, format!("Failed to defragment etcd data[{root}] ({reason})"))
+        });
+    }
     let client = Client::open(flags, out)?;
     let mut failed = false;
     for client in endpoint::each(&client, flags)? {
@@ -38,6 +46,15 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         out.flush()?;
     }
     if failed { Err(Failure { code: ERROR, message: String::new() }) } else { Ok(()) }
+}
+
+/// Log and checkpoints have no free pages. All that a stopped member has to give back are the files that
+/// it left unfinished, which opening its directory removes.
+fn tidy(root: &Path) -> Result<(), String> {
+    if !is_taken_over(root) {
+        return Err("no member of Quorra's has its data there; etcd's is for etcdutl".into());
+    }
+    DataDir::open(root).map(drop).map_err(|error| error.to_string())
 }
 
 /// Asks the endpoint of a client.

@@ -15,6 +15,7 @@ mod downgrade;
 mod elect;
 mod endpoint;
 mod get;
+mod hashkv;
 mod keep_alive;
 mod lease;
 mod lock;
@@ -67,6 +68,7 @@ const VERBS: &[Verb] = &[
     (elect::command, elect::run),
     (endpoint::command, endpoint::run),
     (get::command, get::run),
+    (hashkv::command, hashkv::run),
     (lease::command, lease::run),
     (lock::command, lock::run),
     (make_mirror::command, make_mirror::run),
