@@ -24,5 +24,6 @@ pub mod proto;
 pub mod proxy;
 pub mod statistics;
 pub mod tls;
+pub mod trace;
 pub mod turn;
 pub mod websocket;

@@ -11,6 +11,7 @@ use quorra_core::time::{Instant, Now};
 
 use crate::statistics::Measured;
 use crate::tls::Identity;
+use crate::trace::Span;
 
 /// Names a connection. Chosen by whoever opens it: even numbers by the driver for accepted
 /// ones, odd numbers by the host for those it asks for. Never reused.
@@ -159,6 +160,8 @@ pub enum Action {
     LogLevel(Level),
     /// Measure what only the operating system knows, then answer [`Input::Measured`].
     Measure,
+    /// Export these spans, or drop them: nothing waits for it.
+    Trace(Vec<Span>),
     /// The process must end. Nothing follows.
     Stop(StopReason),
 }

@@ -3,7 +3,8 @@
 //! The one idea: everything a member decides is decided in `quorra-core`, everything it says is
 //! said in `quorra-net`; this crate waits, and carries bytes. One thread runs the `reactor` and
 //! with it the whole member; beside it are only the two threads of the disk's lanes, the
-//! two that hash passwords ([`workers`]), and short-lived ones that resolve names.
+//! two that hash passwords ([`workers`]), one that exports traces if there are any ([`otlp`]), and
+//! short-lived ones that resolve names.
 //!
 //! A start, from top to bottom: [`flags`], the data directory, [`bootstrap`] (only for a member
 //! without data), recovery, `reactor`. Deliberately absent: any decision about protocol or
@@ -23,6 +24,7 @@ pub mod grpc;
 pub mod logging;
 pub mod memory;
 pub mod network;
+pub mod otlp;
 pub mod peer_secret;
 pub mod process;
 pub mod proxy;

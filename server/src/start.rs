@@ -11,6 +11,7 @@ use quorra_core::replica::{self, Bootstrap, Recovery, RecoveryStep, Replica};
 use quorra_core::wal::Found;
 use quorra_core::{limits, raft};
 use quorra_net::host::{self, Host, Listener, PEER_CONNECTIONS_RESERVED};
+use quorra_net::trace::Tracer;
 
 use crate::bootstrap::{self, Start};
 use crate::clock::Clock;
@@ -23,6 +24,7 @@ use crate::flags::{self, Asked, Config, ProxyMode};
 use crate::logging;
 use crate::memory::Memory;
 use crate::network::MemberTls;
+use crate::otlp::Exporter;
 use crate::peer_secret;
 use crate::proxy;
 use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
@@ -143,7 +145,10 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     );
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
-    let host = Host::new(options, replica, clock.now());
+    // Ids of spans are seen outside: they must not give the replica's seed away.
+    let seed = entropy.seed().map_err(|error| format!("/dev/urandom: {error}"))?;
+    let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
+    let host = Host::new(options, replica, clock.now()).with_tracer(tracer);
     let host = match peer_key {
         Some(key) => host.with_peer_key(key),
         None => host,
@@ -170,8 +175,10 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     };
     let workers = Workers::start(entropy, config.bcrypt_cost, tokens, waiter.wake());
     let workers = workers.map_err(system)?;
+    let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
         .map(|reactor| reactor.within(Memory::limited(config.memory_bytes_max)))
+        .map(|reactor| reactor.with_exporter(exporter))
         .and_then(Reactor::run)
         .map_err(system)
 }

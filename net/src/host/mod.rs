@@ -72,6 +72,7 @@ pub use crate::statistics::{
     Rate, Requests, Seen, Statistics, Step, Steps, Versions,
 };
 pub use crate::tls::Identity;
+use crate::trace::Tracer;
 
 /// How much of what earlier turns have left over a turn works off, as `calls` counts it: of a thousand
 /// connections that ask for much at once each has its turn, but not in the same one.
@@ -192,6 +193,13 @@ impl Host {
         host.tell_removal();
         host.drain(now);
         host
+    }
+
+    /// The same, and calls are traced: see [`Action::Trace`].
+    #[must_use]
+    pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
+        self.statistics.requests.tracer = tracer;
+        self
     }
 }
 
@@ -445,6 +453,9 @@ impl Host {
             self.drain(now);
         }
         self.name_writable();
+        if let Some(spans) = self.statistics.requests.tracer.as_ref().and_then(Tracer::take_ended) {
+            self.actions.push_back(Action::Trace(spans));
+        }
     }
 
     /// Names the connections that have output to the driver.

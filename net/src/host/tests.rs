@@ -192,7 +192,7 @@ impl Driver {
             }
             Action::Log(_, line) => self.log.push(line),
             Action::Write(_) | Action::Notice(_) => {}
-            Action::LogLevel(_) | Action::Measure => {}
+            Action::LogLevel(_) | Action::Trace(_) | Action::Measure => {}
         }
     }
 

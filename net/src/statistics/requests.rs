@@ -6,6 +6,7 @@ use quorra_core::time::Duration;
 
 use super::histogram::{Histogram, doubling};
 use crate::grpc::Code;
+use crate::trace::Tracer;
 
 /// A number that grows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,6 +64,8 @@ pub struct Requests {
     pub lease_times: Histogram,
     /// Events that v3's watches were told.
     pub events: Counter,
+    /// None unless calls are traced.
+    pub tracer: Option<Tracer>,
 }
 
 impl Default for Requests {
@@ -82,6 +85,7 @@ impl Default for Requests {
             snapshots: Histogram::of_snapshots(),
             lease_times: Histogram::of_leases(),
             events: Counter::default(),
+            tracer: None,
         }
     }
 }

@@ -137,7 +137,7 @@ impl Member {
             Action::Pause(..) | Action::Close { .. } | Action::Connect(..) => {}
             Action::Job(id, job) => self.turn(Input::Job(id, job.simulated())),
             Action::Notice(_) | Action::Log(..) => {}
-            Action::LogLevel(_) | Action::Measure => {}
+            Action::LogLevel(_) | Action::Trace(_) | Action::Measure => {}
         }
     }
 

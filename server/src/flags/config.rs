@@ -12,8 +12,9 @@ use quorra_net::http::Pings;
 
 use super::security::Security;
 use super::values::Values;
-use super::{Given, Source, V3Discovery, gates, table};
+use super::{Given, Source, V3Discovery, gates, table, tracing};
 use crate::logging::{self, Format, Output, Rotation};
+use crate::otlp;
 use crate::tokens::AuthToken;
 use crate::urls::{self, Url};
 
@@ -151,6 +152,8 @@ pub struct Config {
     pub listen_metrics_urls: Vec<Url>,
     /// `--metrics=extensive`
     pub extensive_metrics: bool,
+    /// `--enable-distributed-tracing` and its family.
+    pub tracing: Option<otlp::Settings>,
     /// `--ui`
     pub ui: Ui,
     /// The v3 API.
@@ -256,6 +259,7 @@ impl Config {
             auth_token_ttl: token_ttl(&values),
             listen_metrics_urls,
             extensive_metrics: values.text("metrics") == "extensive",
+            tracing: tracing::read(&values, warnings)?,
             ui: match &*values.text("ui") {
                 "off" => Ui::Off,
                 "edit" => Ui::Edit,

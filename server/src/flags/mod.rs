@@ -10,6 +10,7 @@ mod gates;
 mod security;
 mod table;
 mod text;
+mod tracing;
 mod v3_discovery;
 mod values;
 
@@ -463,6 +464,10 @@ mod tests {
             (
                 "--peer-cert-allowed-cn a --peer-cert-allowed-hostname b",
                 "AllowedCN and AllowedHostname are mutually exclusive (cn=\"a\", hostname=\"b\")",
+            ),
+            (
+                "--enable-distributed-tracing --distributed-tracing-sampling-rate 1000001",
+                "tracing sampling rate must be from 0 to 1000000",
             ),
             // It panicked.
             (

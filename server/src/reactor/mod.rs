@@ -36,6 +36,7 @@ use signal_hook::consts::SIGTERM;
 use crate::clock::Clock;
 use crate::disk::{Completion, Disk, Done};
 use crate::memory::Memory;
+use crate::otlp::Exporter;
 use crate::process;
 use crate::workers::Workers;
 use complaints::Complaints;
@@ -107,6 +108,8 @@ pub struct Reactor<M> {
     meter: Meter,
     /// None where memory has no limit.
     memory: Option<Memory>,
+    /// None unless calls are traced.
+    exporter: Option<Exporter>,
 }
 
 impl<M: Machine> Reactor<M> {
@@ -147,6 +150,7 @@ impl<M: Machine> Reactor<M> {
             buffers: Buffers::default(),
             meter: Meter::default(),
             memory: None,
+            exporter: None,
         })
     }
 
@@ -154,6 +158,12 @@ impl<M: Machine> Reactor<M> {
     #[must_use]
     pub fn within(self, memory: Option<Memory>) -> Self {
         Self { memory, ..self }
+    }
+
+    /// The same, and the host's spans go there.
+    #[must_use]
+    pub fn with_exporter(self, exporter: Option<Exporter>) -> Self {
+        Self { exporter, ..self }
     }
 
     /// Runs the member to its end.
@@ -314,6 +324,11 @@ impl<M: Machine> Reactor<M> {
                 Action::Log(level, line) => operator::log(level, &line),
                 Action::LogLevel(level) => operator::set_log_level(level),
                 Action::Measure => self.pending.push(Pending::Measured(Box::new(self.measure()))),
+                Action::Trace(spans) => {
+                    if let Some(exporter) = &self.exporter {
+                        exporter.export(spans);
+                    }
+                }
                 Action::Stop(StopReason::Asked) => return Ok(Some(Ended::Gracefully)),
                 // Not a failure that a service manager should mend by starting again (etcd).
                 Action::Stop(reason @ StopReason::Removed) => {

@@ -23,6 +23,7 @@ mod quorractl_edges;
 mod snapshots;
 mod start_up;
 mod tls;
+mod traces;
 mod v3_auth;
 mod wire;
 

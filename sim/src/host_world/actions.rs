@@ -72,7 +72,7 @@ impl HostWorld {
                 self.trace.record(self.now, &Step::Logged { seat, line: &line });
             }
             Action::Measure => self.tell(seat, incarnation, Input::Measured(Box::default())),
-            Action::LogLevel(_) => {}
+            Action::LogLevel(_) | Action::Trace(_) => {}
             Action::Stop(reason) => self.on_stop(seat, reason)?,
             Action::Write(_) | Action::Pause(..) | Action::Close { .. } | Action::Ready => {}
         }

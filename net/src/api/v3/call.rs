@@ -15,6 +15,7 @@ use super::begin::{Begin, Then, check_metadata, deadline_exceeded};
 use super::errors::{self, Denial, Nonsense};
 use super::format::Format;
 use super::rights::{self, Held};
+use super::traced::Traced;
 use super::{
     Method, auth, cluster, contest, downgrade, health, keep_alive, lease, listing, maintenance,
     parse, snapshot, watch,
@@ -31,6 +32,7 @@ struct Call {
     /// The method's place among those that are counted.
     place: usize,
     began: Instant,
+    traced: Traced,
     method: Method,
     /// The member that it adds.
     adds: Option<MemberId>,
@@ -67,10 +69,12 @@ pub(in crate::api) fn begin_as(
     let place = method.place();
     let counted = &view.statistics.requests.calls[place];
     counted.begun();
+    let traced = Traced::begin(format, place, &request.headers, view);
     let is_known = !matches!(method, Method::Missing(_));
     if is_known && view.replica.status().is_learner && !is_told_by_learners(method) {
         let status = errors::of_replica(Failure::Learner);
         counted.ended(status.code, Duration::ZERO);
+        traced.end(status.code, Duration::ZERO, view);
         return respond(format.failed(&status));
     }
     let begun = check_metadata(format, method, &request.headers, view).and_then(|deadline| {
@@ -78,6 +82,7 @@ pub(in crate::api) fn begin_as(
     });
     let refused = |status: Status| {
         counted.ended(status.code, Duration::ZERO);
+        traced.end(status.code, Duration::ZERO, view);
         respond(format.failed(&status))
     };
     let credential = || match rights::are_open(view) {
@@ -88,6 +93,7 @@ pub(in crate::api) fn begin_as(
         format,
         place,
         began: view.now.monotonic,
+        traced: traced.clone(),
         method,
         adds: None,
         deadline: None,
@@ -115,6 +121,7 @@ pub(in crate::api) fn begin_as(
         Ok((Begin::Answer(response), deadline)) => {
             let Some(need) = rights::need(method, view) else {
                 counted.ended(Code::Ok, Duration::ZERO);
+                traced.end(Code::Ok, Duration::ZERO, view);
                 return respond(response);
             };
             let question = rights::by_client(&credential(), replica::Request::Permission(need));
@@ -328,6 +335,7 @@ impl Call {
         let took = view.now.monotonic.since(self.began);
         let requests = &view.statistics.requests;
         requests.calls[self.place].ended(code, took);
+        self.traced.end(code, took, view);
         match self.method {
             Method::Put | Method::DeleteRange | Method::Txn => requests.changes.count(took),
             Method::Range => requests.ranges[usize::from(code == Code::Ok)].count(took),

@@ -23,6 +23,7 @@ mod parse;
 mod rights;
 mod snapshot;
 mod stream;
+mod traced;
 mod watch;
 
 pub(super) use call::begin_as;

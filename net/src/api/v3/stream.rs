@@ -12,6 +12,7 @@ use quorra_core::time::{Duration, Instant};
 
 use super::begin::{check_metadata, deadline_exceeded};
 use super::format::Format;
+use super::traced::Traced;
 use super::{Method, errors};
 use crate::api::{Begun, Left, Outcome, View, respond};
 use crate::grpc::{self, Code, Status};
@@ -28,6 +29,7 @@ pub(super) struct Stream {
     /// The method's place among those that are counted.
     place: usize,
     began: Instant,
+    traced: Traced,
     /// It was counted what came of it.
     is_counted: Cell<bool>,
     /// Its answer has begun.
@@ -57,6 +59,7 @@ impl Stream {
         let (place, now) = (method.place(), view.now.monotonic);
         let counted = &view.statistics.requests.calls[place];
         counted.begun();
+        let traced = Traced::begin(format, place, headers, view);
         // A learner has all that a snapshot needs.
         let is_learner = view.replica.status().is_learner && method != Method::Snapshot;
         let checked = match is_learner {
@@ -65,6 +68,7 @@ impl Stream {
         };
         let deadline = checked.map_err(|status| {
             counted.ended(status.code, Duration::ZERO);
+            traced.end(status.code, Duration::ZERO, view);
             respond(format.failed(&status))
         })?;
         let wants_leader = format.metadata(headers, "hasleader") == Some(b"true");
@@ -74,6 +78,7 @@ impl Stream {
             format,
             place,
             began: now,
+            traced,
             is_counted: Cell::new(false),
             speaks: false,
             deadline,
@@ -109,6 +114,7 @@ impl Stream {
     fn count(&self, code: Code, view: View<'_>) {
         self.is_counted.set(true);
         view.statistics.requests.calls[self.place].ended(code, self.took(view));
+        self.traced.end(code, self.took(view), view);
     }
 
     /// There is something to say: it will be pulled.

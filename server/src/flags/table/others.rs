@@ -7,14 +7,11 @@ use super::Kind::{Bool, Duration, Number, OneOf, Text};
 
 const COMPARISON: &str = "members compare their states by themselves all the time";
 const V3_DISCOVERY: &str = "discovery asks anew each time: no connection has to be kept alive";
-const TRACING: &str = "there is no OpenTelemetry exporter";
 const V2_ON_V3: &str = "v2 has a store of its own; --enable-v2 is all it takes";
 
 /// Name, kind, default, reason: only the default is accepted, for that reason.
 #[rustfmt::skip]
 pub(super) const REFUSED: &[(&str, Kind, &str, &str)] = &[
-    ("enable-distributed-tracing", Bool, "false", TRACING),
-    ("experimental-enable-distributed-tracing", Bool, "false", TRACING),
     ("experimental-enable-v2v3", Text, "", V2_ON_V3),
     ("socket-reuse-port", Bool, "false", "two members must not share an address"),
     ("wal-dir", Text, "", "the log is DATA-DIR/wal, which may be a link or a mounted disk"),
@@ -48,10 +45,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("corrupt-check-time", Duration, "0s", COMPARISON),
     ("discovery-keepalive-time", Duration, "2s", V3_DISCOVERY),
     ("discovery-keepalive-timeout", Duration, "6s", V3_DISCOVERY),
-    ("distributed-tracing-address", Text, "localhost:4317", TRACING),
-    ("distributed-tracing-instance-id", Text, "", TRACING),
-    ("distributed-tracing-sampling-rate", Number, "0", TRACING),
-    ("distributed-tracing-service-name", Text, "etcd", TRACING),
     ("downgrade-check-time", Duration, "5s", DOWNGRADE),
     ("enable-pprof", Bool, "false", "there is no Go runtime to profile; use perf"),
     ("experimental-backend-bbolt-freelist-type", OneOf(&["", "array", "map"]), "array", BBOLT),
@@ -61,10 +54,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-compaction-batch-limit", Number, "1000", SCHEDULING),
     ("experimental-compaction-sleep-interval", Duration, "0", SCHEDULING),
     ("experimental-corrupt-check-time", Duration, "0s", COMPARISON),
-    ("experimental-distributed-tracing-address", Text, "localhost:4317", TRACING),
-    ("experimental-distributed-tracing-instance-id", Text, "", TRACING),
-    ("experimental-distributed-tracing-sampling-rate", Number, "0", TRACING),
-    ("experimental-distributed-tracing-service-name", Text, "etcd", TRACING),
     ("experimental-downgrade-check-time", Duration, "5s", DOWNGRADE),
     ("experimental-enable-lease-checkpoint", Bool, "false", LEASES),
     ("experimental-enable-lease-checkpoint-persist", Bool, "false", LEASES),

@@ -11,6 +11,9 @@ const PROFILING: Support = Support::Works("Profiling and Monitoring");
 const UNSAFE: Support = Support::Works("Unsafe");
 const LOGGING: Support = Support::Works("Logging");
 
+/// The help of a flag's former name, which stands right behind it.
+const FORMER: &str = "The same, as it was called before.";
+
 /// Heading, name, kind, default, help.
 #[rustfmt::skip]
 pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
@@ -146,8 +149,7 @@ pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
         "Names for one of which a member's certificate must be valid, separated by commas."),
     (SECURITY, "peer-skip-client-san-verification", Bool, "false",
         "Take a member's certificate from other hosts than those it names."),
-    (SECURITY, "experimental-peer-skip-client-san-verification", Bool, "false",
-        "The same, as it was called before."),
+    (SECURITY, "experimental-peer-skip-client-san-verification", Bool, "false", FORMER),
     (SECURITY, "peer-auto-tls", Bool, "false", "Peers' TLS with a certificate made by this member."),
     (SECURITY, "peer-secret-file", Text, "",
         "A file with a secret that every member is given: whoever lacks it is not heard as a member."),
@@ -168,6 +170,21 @@ pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
         "'extensive' makes /metrics tell how long calls took as well."),
     (PROFILING, "listen-metrics-urls", Urls, "",
         "Where to serve nothing but /metrics and /health, separated by commas."),
+    (PROFILING, "enable-distributed-tracing", Bool, "false",
+        "Send spans of v3's calls to an OpenTelemetry collector."),
+    (PROFILING, "experimental-enable-distributed-tracing", Bool, "false", FORMER),
+    (PROFILING, "distributed-tracing-address", Text, "localhost:4318",
+        "Where it takes OTLP over HTTP: HOST:PORT, or https://HOST:PORT."),
+    (PROFILING, "experimental-distributed-tracing-address", Text, "localhost:4318", FORMER),
+    (PROFILING, "distributed-tracing-service-name", Text, "etcd",
+        "What the cluster is called in traces."),
+    (PROFILING, "experimental-distributed-tracing-service-name", Text, "etcd", FORMER),
+    (PROFILING, "distributed-tracing-instance-id", Text, "",
+        "What this member is called in traces."),
+    (PROFILING, "experimental-distributed-tracing-instance-id", Text, "", FORMER),
+    (PROFILING, "distributed-tracing-sampling-rate", Number, "0",
+        "How many of a million calls that bring no trace begin one."),
+    (PROFILING, "experimental-distributed-tracing-sampling-rate", Number, "0", FORMER),
     (UNSAFE, "unsafe-no-fsync", Bool, "false",
         "Never wait for the disk: a power cut loses acknowledged writes, and the cluster with them."),
     (LOGGING, "log-level", Text, "info", "debug, info, warn or error."),
@@ -176,7 +193,7 @@ pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
         "How a line looks: 'json', or 'console' for fields between tabs."),
     (LOGGING, "log-outputs", Text, "default",
         "'stderr' (the default), 'stdout', or paths of files, separated by commas."),
-    (LOGGING, "log-output", Text, "default", "The same, as it was called before."),
+    (LOGGING, "log-output", Text, "default", FORMER),
     (LOGGING, "enable-log-rotation", Bool, "false", "Put the log's file aside when it has grown."),
     (LOGGING, "log-rotation-config-json", Text,
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,

@@ -1,0 +1,40 @@
+//! `--enable-distributed-tracing` and its family, under their present names and etcd 3.5's.
+
+use quorra_net::trace::SAMPLING_RATE_MAX;
+
+use super::values::Values;
+use crate::otlp::Settings;
+use crate::urls::Url;
+
+/// Where collectors take OTLP over gRPC, as etcd sends it.
+const GRPC_PORT: u16 = 4317;
+
+/// None if it was not asked for.
+pub(super) fn read(
+    values: &Values<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Settings>, String> {
+    let spelled = |name: &str| match values.0.contains_key(name) {
+        true => name.to_string(),
+        false => format!("experimental-{name}"),
+    };
+    if !values.boolean(&spelled("enable-distributed-tracing")) {
+        return Ok(None);
+    }
+    let text = |name| values.text(&spelled(&format!("distributed-tracing-{name}")));
+    let collector = match text("address") {
+        url if url.contains("://") => Url::parse(&url)?,
+        address => Url::parse(&format!("http://{address}"))?,
+    };
+    if collector.port() == GRPC_PORT {
+        warnings.push(format!(
+            "traces go to {collector} by OTLP/HTTP, not gRPC: collectors usually take that at 4318"
+        ));
+    }
+    let sampling_rate =
+        text("sampling-rate").parse().ok().filter(|rate| *rate <= SAMPLING_RATE_MAX).ok_or_else(
+            || format!("tracing sampling rate must be from 0 to {SAMPLING_RATE_MAX}"),
+        )?;
+    let (service_name, instance_id) = (text("service-name"), text("instance-id"));
+    Ok(Some(Settings { collector, service_name, instance_id, sampling_rate }))
+}
