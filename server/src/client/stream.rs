@@ -1,11 +1,12 @@
 //! What carries a request to a server: a connection of the operating system's, and TLS over it
 //! where the URL says so.
 
-use socket2::{Domain, Type};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
+
+use socket2::{Domain, Type};
 
 use super::ClientError;
 use crate::tls::{self, ClientSession, ClientTls, ClientTlsOptions};
