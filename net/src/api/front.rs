@@ -67,7 +67,9 @@ impl Service {
     #[must_use]
     pub fn begin(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         if request.rpc {
-            if v3::Method::is_change(&request.path) && self.origins.is_foreign(request) {
+            if self.origins.is_foreign(request)
+                && v3::route_of_call(&request.path).is_ok_and(|route| route.changes())
+            {
                 let status = Status::new(Code::PermissionDenied, FOREIGN_CHANGE);
                 return (Outcome::Respond(status.response()), None);
             }
@@ -274,7 +276,7 @@ const FOREIGN_CHANGE: &str =
 /// and a discovery token is made by GET.
 fn may_change(request: &Request, path: &[u8]) -> bool {
     match path.strip_prefix(b"/v3") {
-        Some(rest) => v3::Method::of_path(rest).is_some_and(v3::Method::changes),
+        Some(rest) => v3::route_of_path(rest).is_some_and(|route| route.changes()),
         None => !matches!(request.method, Method::Get | Method::Head) || path == b"/new",
     }
 }

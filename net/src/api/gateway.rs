@@ -14,7 +14,7 @@ const IGNORED_NAME: &str = "CommonName of client sending a request against gatew
 /// Begins a request below `/v3/`. `path` is decoded and clean.
 pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let insight = path.strip_prefix(b"/v3/quorra/");
-    let method = path.strip_prefix(b"/v3").and_then(v3::Method::of_path);
+    let method = path.strip_prefix(b"/v3").and_then(v3::route_of_path);
     if insight.is_none() && method.is_none() {
         return refused(Code::NotFound, "Not Found");
     }
@@ -30,7 +30,7 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         return respond(plain_error(400, IGNORED_NAME));
     }
     match (method, insight) {
-        (Some(method), _) => v3::begin_as(Format::Json, method, request, view),
+        (Some(method), _) => method.begin(request, view),
         (None, name) => v3::look(name.unwrap_or_default(), request, view),
     }
 }

@@ -12,6 +12,8 @@ use serde::de::{
     Deserialize, DeserializeOwned, Deserializer, Error, SeqAccess, Unexpected, Visitor,
 };
 
+use crate::proto::schema::Enumeration;
+
 /// A field's name, borrowed unless it has escapes.
 pub(super) struct Name<'de>(pub(super) Cow<'de, str>);
 
@@ -43,8 +45,6 @@ pub(crate) struct Number<T>(pub(crate) T);
 
 /// With a sign.
 pub(crate) type Int64 = Number<i64>;
-/// Without one.
-pub(super) type Uint64 = Number<u64>;
 
 impl<'de, T> Deserialize<'de> for Number<T>
 where
@@ -160,46 +160,29 @@ fn decode_lines(text: &str, error: DecodeError) -> Result<Vec<u8>, DecodeError> 
     decode(&text.replace(['\r', '\n'], ""))
 }
 
-/// The names of an enum's values, in the order of their numbers.
-pub(super) trait Names {
-    const NAMES: &'static [&'static str];
-}
+/// Reads the number of an enum's value, given by name or number; none for a name of a later
+/// release (3.7).
+pub(super) struct Enum(pub(super) &'static Enumeration);
 
-/// The number of an enum's value, given by name or number; none for a name of a later release (3.7).
-pub(super) struct Enum<N>(pub(super) Option<i32>, PhantomData<N>);
+impl Visitor<'_> for Enum {
+    type Value = Option<i32>;
 
-impl<N> Enum<N> {
-    /// Of a field by itself: a name that says nothing is as good as none.
-    pub(super) fn number(self) -> i32 {
-        self.0.unwrap_or_default()
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.0.values.iter().map(|(name, _)| *name).collect();
+        write!(f, "one of {}", names.join(", "))
     }
-}
 
-impl<'de, N: Names> Deserialize<'de> for Enum<N> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Value<N>(PhantomData<N>);
-        impl<N: Names> Visitor<'_> for Value<N> {
-            type Value = Enum<N>;
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Option<i32>, E> {
+        let wrong = |_| E::invalid_value(Unexpected::Signed(number), &self);
+        i32::try_from(number).map(Some).map_err(wrong)
+    }
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "one of {}", N::NAMES.join(", "))
-            }
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Option<i32>, E> {
+        let wrong = |_| E::invalid_value(Unexpected::Unsigned(number), &self);
+        i32::try_from(number).map(Some).map_err(wrong)
+    }
 
-            fn visit_i64<E: Error>(self, number: i64) -> Result<Enum<N>, E> {
-                let wrong = |_| E::invalid_value(Unexpected::Signed(number), &self);
-                i32::try_from(number).map(|number| Enum(Some(number), self.0)).map_err(wrong)
-            }
-
-            fn visit_u64<E: Error>(self, number: u64) -> Result<Enum<N>, E> {
-                let wrong = |_| E::invalid_value(Unexpected::Unsigned(number), &self);
-                i32::try_from(number).map(|number| Enum(Some(number), self.0)).map_err(wrong)
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<Enum<N>, E> {
-                let named = (0..).zip(N::NAMES).find(|(_, name)| **name == text);
-                Ok(Enum(named.map(|(number, _)| number), self.0))
-            }
-        }
-        deserializer.deserialize_any(Value(PhantomData))
+    fn visit_str<E: Error>(self, text: &str) -> Result<Option<i32>, E> {
+        Ok(self.0.number_of(text))
     }
 }

@@ -4,35 +4,44 @@
 //! either form (`range_end`, `rangeEnd`), give 64-bit numbers as text or as numbers and enums by
 //! name or number; unknown fields are passed over and null is absent. What is written has names
 //! with underscores, 64-bit numbers as text and bytes as padded base64, and leaves zeros out.
+//!
+//! Both go by the messages' declarations. Only what is full of the store's records has writers of
+//! its own, as in [`crate::proto`].
 
 mod answer;
-mod auth;
-mod contest;
+mod error;
 mod form;
 mod lease;
-mod maintenance;
-mod member;
 mod object;
-mod request;
+mod reader;
+#[cfg(test)]
+mod tests;
 mod watch;
+mod writer;
 
 pub use answer::answer;
-pub use auth::{AuthAnswer, auth};
-pub use contest::{elected, locked, put_leader};
+pub use error::{error, stream_error};
 pub(crate) use form::{Base64, Int64};
 pub use lease::{lease, leases};
-pub use maintenance::{alarms, downgrade, hash, put_snapshot, status};
-pub use member::{error, members, stream_error};
 pub use watch::{put_event, put_watch};
+pub use writer::{Dialect, Json, put};
 
 use serde::Deserialize;
+
+use crate::proto::Declared;
+use reader::Document;
 
 /// Reads a message. Nothing at all is the empty message, and so is null; what follows the first
 /// document is ignored (as in etcd). Nesting is bounded by the reader (128 levels).
 ///
 /// # Errors
 /// A text for the client: what is wrong, and where.
-pub fn read<'a, M: Default + Deserialize<'a>>(text: &'a [u8]) -> Result<M, String> {
+pub fn read<M: Declared + Default>(text: &[u8]) -> Result<M, String> {
+    read_any(text).map(|Document(message)| message)
+}
+
+/// The same for what is no message of etcd's.
+pub(crate) fn read_any<'a, M: Default + Deserialize<'a>>(text: &'a [u8]) -> Result<M, String> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(M::default());
     }
@@ -47,10 +56,11 @@ const DOCUMENTS_MAX: usize = 4_096;
 ///
 /// # Errors
 /// As [`read`], for the first that is wrong; or that there are too many.
-pub fn read_all<'a, M: Default + Deserialize<'a>>(text: &'a [u8]) -> Result<Vec<M>, String> {
-    let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<Option<M>>();
+pub fn read_all<M: Declared + Default>(text: &[u8]) -> Result<Vec<M>, String> {
+    let mut documents =
+        serde_json::Deserializer::from_slice(text).into_iter::<Option<Document<M>>>();
     let first = documents.by_ref().take(DOCUMENTS_MAX);
-    let messages = first.map(|message| message.map(Option::unwrap_or_default));
+    let messages = first.map(|message| message.map(|given| given.unwrap_or_default().0));
     let messages = messages.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
     match documents.next() {
         None => Ok(messages),

@@ -74,13 +74,6 @@ impl<'a> Object<'a> {
             put_text(self.name(name), value);
         }
     }
-
-    /// A list of texts.
-    pub(super) fn texts(&mut self, name: &str, values: &[String]) {
-        if !values.is_empty() {
-            list(self.name(name), values, |out, text| put_text(out, text));
-        }
-    }
 }
 
 /// Writes a list.

@@ -5,9 +5,10 @@
 
 use std::ops::Range;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use quorra_core::store::v3::{Answer, Detail, Record, Records};
 
+use super::messages::{KeyValue, ResponseHeader};
 use super::pieces::{PieceWriter, Place};
 use super::wire::{delimited_bytes, number_bytes, put_delimited, put_number, put_text};
 use crate::grpc;
@@ -35,6 +36,13 @@ impl Header {
         Self { revision: if is_txn { 0 } else { answer.revision() }, ..Self::default() }
     }
 
+    /// The header as the field of a message.
+    #[must_use]
+    pub fn field(&self) -> Option<ResponseHeader> {
+        let Self { cluster: cluster_id, member: member_id, revision, term: raft_term } = *self;
+        Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
+    }
+
     pub(super) fn bytes(&self) -> usize {
         number_bytes(self.cluster)
             + number_bytes(self.member)
@@ -48,6 +56,20 @@ impl Header {
         put_number(out, 2, self.member);
         put_number(out, 3, self.revision as u64);
         put_number(out, 4, self.term);
+    }
+}
+
+impl From<&Record> for KeyValue {
+    /// Copies key and value: for answers that tell a single pair.
+    fn from(record: &Record) -> Self {
+        Self {
+            key: Bytes::copy_from_slice(record.key()),
+            create_revision: record.create_revision(),
+            mod_revision: record.mod_revision(),
+            version: record.version(),
+            value: Bytes::copy_from_slice(record.value()),
+            lease: record.lease(),
+        }
     }
 }
 

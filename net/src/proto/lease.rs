@@ -1,9 +1,8 @@
-//! Messages of the service `Lease`.
+//! The answers about leases that may be long: the keys of one, and the list of all.
 
 use std::ops::Range;
 
 use bytes::BytesMut;
-use prost::Message;
 use quorra_core::store::v3::{Detail, LeaseId, Record, Records};
 
 use super::answer::Header;
@@ -12,42 +11,7 @@ use super::wire::{delimited_bytes, number_bytes, put_delimited, put_number, put_
 use crate::grpc;
 use crate::http::Body;
 
-/// `etcdserverpb.LeaseGrantRequest`
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseGrantRequest {
-    /// In seconds.
-    #[prost(int64, tag = "1")]
-    pub ttl: i64,
-    /// Zero leaves the choice to the server.
-    #[prost(int64, tag = "2")]
-    pub id: i64,
-}
-
-/// `etcdserverpb.LeaseRevokeRequest`, and `LeaseKeepAliveRequest`, which has the same field.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseRequest {
-    /// Which.
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-}
-
-/// `etcdserverpb.LeaseTimeToLiveRequest`
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseTimeToLiveRequest {
-    /// Which.
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-    /// Whether its keys are wanted.
-    #[prost(bool, tag = "2")]
-    pub keys: bool,
-}
-
-/// `etcdserverpb.LeaseLeasesRequest`
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseLeasesRequest {}
-
-/// What any answer about one lease tells: `LeaseTimeToLiveResponse`, of which the others have the
-/// first fields.
+/// A `LeaseTimeToLiveResponse` whose keys are still the store's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
     /// Which.

@@ -1,78 +1,14 @@
-//! The messages of the service `etcdserverpb.Watch`.
+//! The answers of a watch.
 //!
 //! An answer's events are written one by one, so that those who hear the same share the bytes.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use prost::{Message, Oneof};
+use bytes::{BufMut, BytesMut};
 use quorra_core::store::v3::{Change, Detail, Record};
 
 use super::answer::{Header, put_record};
 use super::pieces::Place;
 use super::wire::{delimited_bytes, number_bytes, put_delimited, put_number, put_text};
 use crate::grpc;
-
-/// `etcdserverpb.WatchRequest`
-#[derive(Clone, PartialEq, Message)]
-pub struct WatchRequest {
-    /// One request.
-    #[prost(oneof = "WatchRequestKind", tags = "1, 2, 3")]
-    pub request: Option<WatchRequestKind>,
-}
-
-/// The oneof `WatchRequest.request_union`.
-#[derive(Clone, PartialEq, Oneof)]
-pub enum WatchRequestKind {
-    /// Begins a watch.
-    #[prost(message, tag = "1")]
-    Create(WatchCreateRequest),
-    /// Ends one.
-    #[prost(message, tag = "2")]
-    Cancel(WatchCancelRequest),
-    /// Asks how far the stream's watches have come.
-    #[prost(message, tag = "3")]
-    Progress(WatchProgressRequest),
-}
-
-/// `etcdserverpb.WatchCreateRequest`
-#[derive(Clone, PartialEq, Message)]
-pub struct WatchCreateRequest {
-    /// The first key.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: Bytes,
-    /// As in a range.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub range_end: Bytes,
-    /// The first revision that is told; zero is the next one.
-    #[prost(int64, tag = "3")]
-    pub start_revision: i64,
-    /// Tell now and then how far the watch has come.
-    #[prost(bool, tag = "4")]
-    pub progress_notify: bool,
-    /// NOPUT, NODELETE.
-    #[prost(int32, repeated, tag = "5")]
-    pub filters: Vec<i32>,
-    /// Tell the pair before each event.
-    #[prost(bool, tag = "6")]
-    pub prev_kv: bool,
-    /// The id that the client wants; zero is any.
-    #[prost(int64, tag = "7")]
-    pub watch_id: i64,
-    /// Split answers that are too long.
-    #[prost(bool, tag = "8")]
-    pub fragment: bool,
-}
-
-/// `etcdserverpb.WatchCancelRequest`
-#[derive(Clone, PartialEq, Message)]
-pub struct WatchCancelRequest {
-    /// Which.
-    #[prost(int64, tag = "1")]
-    pub watch_id: i64,
-}
-
-/// `etcdserverpb.WatchProgressRequest`
-#[derive(Clone, PartialEq, Message)]
-pub struct WatchProgressRequest {}
 
 /// `etcdserverpb.WatchResponse`, but for its events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,45 +8,31 @@ use prost::Message;
 use quorra_core::replica::{LeaseTime, Request, Response};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Error, LeaseId};
+use quorra_net::proto;
 
 use crate::check::Violation;
 use crate::history::Outcome;
 
-/// Any question about one lease: the numbers of its two fields.
-#[derive(Clone, PartialEq, Message)]
-struct Question {
-    #[prost(int64, tag = "1")]
-    first: i64,
-    #[prost(int64, tag = "2")]
-    second: i64,
-}
-
-/// Any answer about one lease, without its header.
-#[derive(Clone, PartialEq, Message)]
-struct LeaseResponse {
-    #[prost(int64, tag = "2")]
-    id: i64,
-    #[prost(int64, tag = "3")]
-    ttl: i64,
-    #[prost(int64, tag = "4")]
-    granted: i64,
-}
-
 /// The method and the message of a question about a lease, if it is one.
 pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
-    let (method, first, second) = match request {
+    Some(match request {
         Request::LeaseGrant { lease, ttl } => {
             let ttl = i64::try_from(*ttl).expect("no lease is long");
-            ("Lease/LeaseGrant", ttl, lease.map_or(0, |lease| lease.0))
+            let id = lease.map_or(0, |lease| lease.0);
+            ("Lease/LeaseGrant", proto::LeaseGrantRequest { ttl, id }.encode_to_vec())
         }
         Request::Write(Body::LeaseRevoke { lease, expired: None }) => {
-            ("Lease/LeaseRevoke", lease.0, 0)
+            ("Lease/LeaseRevoke", proto::LeaseRevokeRequest { id: lease.0 }.encode_to_vec())
         }
-        Request::LeaseTime { lease, renews: true } => ("Lease/LeaseKeepAlive", lease.0, 0),
-        Request::LeaseTime { lease, renews: false } => ("Lease/LeaseTimeToLive", lease.0, 0),
+        Request::LeaseTime { lease, renews: true } => {
+            ("Lease/LeaseKeepAlive", proto::LeaseKeepAliveRequest { id: lease.0 }.encode_to_vec())
+        }
+        Request::LeaseTime { lease, renews: false } => (
+            "Lease/LeaseTimeToLive",
+            proto::LeaseTimeToLiveRequest { id: lease.0, keys: false }.encode_to_vec(),
+        ),
         _ => return None,
-    };
-    Some((method, Question { first, second }.encode_to_vec()))
+    })
 }
 
 /// What an answer to it says.
@@ -54,7 +40,8 @@ pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
 /// # Errors
 /// When no member may answer so.
 pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Violation> {
-    let answer = LeaseResponse::decode(message);
+    // The other answers have the first of its fields.
+    let answer = proto::LeaseTimeToLiveResponse::decode(message);
     let answer = answer.map_err(|error| Violation(format!("{request:?}: {error}")))?;
     let lease = LeaseId(answer.id);
     let seconds = |ttl: i64| u64::try_from(ttl).unwrap_or(0);
@@ -69,7 +56,7 @@ pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Viola
             Response::Lease((ttl > 0).then_some(LeaseTime { lease, ttl, remaining }))
         }
         Request::LeaseTime { renews: false, .. } => {
-            let (ttl, remaining) = (seconds(answer.granted), answer.ttl);
+            let (ttl, remaining) = (seconds(answer.granted_ttl), answer.ttl);
             Response::Lease((ttl > 0).then_some(LeaseTime { lease, ttl, remaining }))
         }
         _ => Response::Done,

@@ -1,12 +1,9 @@
 //! The v3 API's words from a client's side: questions as protobuf or JSON, answers read back.
 //!
-//! The answers' messages are written down here once more, by etcd's own numbers, so that members
-//! are read as etcd's clients read them and not as they write.
+//! The messages are those that members declare, which a test of theirs holds to etcd's contract.
 
 pub(super) mod watcher;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorra_core::replica::{Failure, Read, Request, Response};
@@ -15,105 +12,17 @@ use quorra_core::store::v3::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRange, Error, Interval, Op, Put, Range,
     RangeAnswer, Record, SortOrder, Txn, Write,
 };
-use quorra_net::proto;
-use serde_json::{Value, json};
+use quorra_net::json;
+use quorra_net::proto::{
+    self, CompactionResponse, Declared, DeleteRangeResponse, KeyValue, PutResponse, RangeResponse,
+    ResponseHeader, ResponseOpKind, TxnResponse,
+};
+use serde_json::Value;
 
 use super::leases;
 use super::talk::{Call, Fields, field};
 use crate::check::{Violation, require};
 use crate::history::Outcome;
-
-#[derive(Clone, PartialEq, Message)]
-struct Header {
-    #[prost(uint64, tag = "1")]
-    cluster: u64,
-    #[prost(uint64, tag = "2")]
-    member: u64,
-    #[prost(int64, tag = "3")]
-    revision: i64,
-    #[prost(uint64, tag = "4")]
-    term: u64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct KeyValue {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(int64, tag = "2")]
-    create: i64,
-    #[prost(int64, tag = "3")]
-    modified: i64,
-    #[prost(int64, tag = "4")]
-    version: i64,
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
-    #[prost(int64, tag = "6")]
-    lease: i64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RangeResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(message, repeated, tag = "2")]
-    kvs: Vec<KeyValue>,
-    #[prost(bool, tag = "3")]
-    more: bool,
-    #[prost(int64, tag = "4")]
-    count: i64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct PutResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(message, optional, tag = "2")]
-    previous: Option<KeyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct DeleteRangeResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(int64, tag = "2")]
-    deleted: i64,
-    #[prost(message, repeated, tag = "3")]
-    previous: Vec<KeyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct CompactionResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TxnResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(bool, tag = "2")]
-    succeeded: bool,
-    #[prost(message, repeated, tag = "3")]
-    responses: Vec<ResponseOp>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct ResponseOp {
-    #[prost(oneof = "ResponseKind", tags = "1, 2, 3, 4")]
-    response: Option<ResponseKind>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum ResponseKind {
-    #[prost(message, tag = "1")]
-    Range(RangeResponse),
-    #[prost(message, tag = "2")]
-    Put(PutResponse),
-    #[prost(message, tag = "3")]
-    DeleteRange(DeleteRangeResponse),
-    #[prost(message, tag = "4")]
-    Txn(TxnResponse),
-}
 
 /// A question over gRPC.
 pub(super) fn call(request: &Request) -> Call {
@@ -246,19 +155,51 @@ pub(super) fn outcome(
     if leases::question(request).is_some() {
         return leases::answer(request, message);
     }
+    answered(request, Form::Protobuf, &message)
+}
+
+/// How a message is written.
+#[derive(Clone, Copy)]
+enum Form {
+    Protobuf,
+    Json,
+}
+
+impl Form {
+    /// Readers of JSON forgive much, so a text must also be the one way to write its message.
+    fn read<M: Declared + Default>(self, bytes: &[u8]) -> Result<M, String> {
+        match self {
+            Self::Protobuf => M::decode(bytes).map_err(|error| error.to_string()),
+            Self::Json => json::read(bytes)
+                .ok()
+                .filter(|read: &M| text(read) == bytes)
+                .ok_or_else(|| format!("not as declared: {}", String::from_utf8_lossy(bytes))),
+        }
+    }
+}
+
+fn text(message: &dyn Declared) -> BytesMut {
+    let mut out = BytesMut::new();
+    json::put(&mut out, message);
+    out
+}
+
+/// What a message of the service `KV` says to a request.
+fn answered(request: &Request, form: Form, message: &[u8]) -> Result<Outcome, Violation> {
     let read = match request {
         Request::Read(Read::V3Range { range, .. }) => {
-            RangeResponse::decode(message).map(|answer| range_answer(range, answer))
+            form.read(message).map(|answer| range_answer(range, answer))
         }
         Request::Read(Read::V3ReadTxn { txn, .. }) | Request::Write(Body::V3(Write::Txn(txn))) => {
-            TxnResponse::decode(message).map(|answer| txn_answer(txn, answer))
+            form.read(message).map(|answer| txn_answer(txn, answer))
         }
-        Request::Write(Body::V3(Write::Put(_))) => PutResponse::decode(message).map(put_answer),
-        Request::Write(Body::V3(Write::DeleteRange(_))) => {
-            DeleteRangeResponse::decode(message).map(delete_answer)
+        Request::Write(Body::V3(Write::Put(_))) => form.read(message).map(put_answer),
+        Request::Write(Body::V3(Write::DeleteRange(_))) => form.read(message).map(delete_answer),
+        Request::Write(Body::V3(Write::Compact { .. })) => {
+            form.read(message).map(|answer: CompactionResponse| Answer::Compact {
+                revision: revision(answer.header),
+            })
         }
-        Request::Write(Body::V3(Write::Compact { .. })) => CompactionResponse::decode(message)
-            .map(|answer| Answer::Compact { revision: revision(answer.header) }),
         _ => return Ok(Outcome::Answered(Default::default(), Box::new(Response::Done))),
     };
     let answer = read.map_err(|error| Violation(format!("{request:?}: {error}")))?;
@@ -289,13 +230,13 @@ fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
     Ok(Outcome::Refused(failure))
 }
 
-fn revision(header: Option<Header>) -> i64 {
+fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
 fn record(pair: &KeyValue) -> Record {
-    let KeyValue { create, modified, version, lease, .. } = *pair;
-    Record::new(create, modified, version, lease, &pair.key, &pair.value)
+    let KeyValue { create_revision, mod_revision, version, lease, .. } = *pair;
+    Record::new(create_revision, mod_revision, version, lease, &pair.key, &pair.value)
 }
 
 fn range_answer(range: &Range, answer: RangeResponse) -> Answer {
@@ -309,7 +250,7 @@ fn range_answer(range: &Range, answer: RangeResponse) -> Answer {
 }
 
 fn put_answer(answer: PutResponse) -> Answer {
-    let previous = answer.previous.as_ref().map(record);
+    let previous = answer.prev_kv.as_ref().map(record);
     Answer::Put { revision: revision(answer.header), previous }
 }
 
@@ -317,7 +258,7 @@ fn delete_answer(answer: DeleteRangeResponse) -> Answer {
     Answer::DeleteRange {
         revision: revision(answer.header),
         deleted: answer.deleted.try_into().unwrap_or(u64::MAX),
-        previous: answer.previous.iter().map(record).collect(),
+        previous: answer.prev_kvs.iter().map(record).collect(),
     }
 }
 
@@ -326,10 +267,10 @@ fn txn_answer(txn: &Txn, answer: TxnResponse) -> Answer {
     let answers = answer.responses.into_iter().enumerate();
     let answers = answers.filter_map(|(place, answer)| {
         Some(match (answer.response?, ops.get(place)?) {
-            (ResponseKind::Range(answer), Op::Range(range)) => range_answer(range, answer),
-            (ResponseKind::Put(answer), _) => put_answer(answer),
-            (ResponseKind::DeleteRange(answer), _) => delete_answer(answer),
-            (ResponseKind::Txn(answer), Op::Txn(txn)) => txn_answer(txn, answer),
+            (ResponseOpKind::Range(answer), Op::Range(range)) => range_answer(range, answer),
+            (ResponseOpKind::Put(answer), _) => put_answer(answer),
+            (ResponseOpKind::DeleteRange(answer), _) => delete_answer(answer),
+            (ResponseOpKind::Txn(answer), Op::Txn(txn)) => txn_answer(txn, answer),
             _ => return None,
         })
     });
@@ -339,43 +280,24 @@ fn txn_answer(txn: &Txn, answer: TxnResponse) -> Answer {
 
 /// A question over the JSON gateway, if it is one of those that are asked there.
 pub(super) fn gateway_call(request: &Request) -> Option<Call> {
-    let text = |bytes: &Bytes| STANDARD.encode(bytes);
     let (path, body) = match request {
         Request::Read(Read::V3Range { range, serializable }) => {
-            let (key, end) = ends(&range.interval);
-            let body = json!({
-                "key": text(&key),
-                "range_end": text(&end),
-                "limit": range.limit.to_string(),
-                "revision": range.revision.to_string(),
-                "sort_order": (["NONE", "ASCEND", "DESCEND"][order_number(range.order) as usize]),
-                "serializable": serializable,
-                "keys_only": range.keys_only,
-                "count_only": range.count_only,
-            });
-            ("range", body)
+            ("range", text(&range_request(range, *serializable)))
         }
-        Request::Write(Body::V3(Write::Put(put))) => {
-            let value = text(put.value.as_ref()?);
-            let key = text(&put.key);
-            let lease = put.lease.flatten().map_or(0, |lease| lease.0).to_string();
-            let put =
-                json!({ "key": key, "value": value, "lease": lease, "prev_kv": put.previous });
-            ("put", put)
+        Request::Write(Body::V3(Write::Put(put))) if put.value.is_some() => {
+            ("put", text(&put_request(put)))
         }
         Request::Write(Body::V3(Write::DeleteRange(delete))) => {
-            let (key, end) = ends(&delete.interval);
-            let (key, end) = (text(&key), text(&end));
-            ("deleterange", json!({ "key": key, "range_end": end, "prev_kv": delete.previous }))
+            ("deleterange", text(&delete_request(delete)))
         }
-        Request::Write(Body::V3(Write::Compact { revision, physical })) => {
-            ("compaction", json!({ "revision": revision.to_string(), "physical": physical }))
+        &Request::Write(Body::V3(Write::Compact { revision, physical })) => {
+            ("compaction", text(&proto::CompactionRequest { revision, physical }))
         }
         _ => return None,
     };
     let target = format!("/v3/kv/{path}");
     let (method, media, authorization) = ("POST", "application/json", None);
-    Some(Call { method, target, media, authorization, body: body.to_string().into() })
+    Some(Call { method, target, media, authorization, body: body.freeze() })
 }
 
 /// What an answer of the JSON gateway says to a request.
@@ -387,57 +309,16 @@ pub(super) fn gateway_outcome(
     status: u16,
     body: &[u8],
 ) -> Result<Outcome, Violation> {
+    match status {
+        200 => answered(request, Form::Json, body),
+        _ => gateway_refusal(body),
+    }
+}
+
+/// An error of the gateway: by itself, or behind the answers of a stream.
+fn gateway_refusal(body: &[u8]) -> Result<Outcome, Violation> {
     let value: Value = serde_json::from_slice(body)
         .map_err(|error| Violation(format!("{error} in {:?}", String::from_utf8_lossy(body))))?;
-    if status != 200 {
-        let code = value["code"].as_u64().unwrap_or(0).to_string();
-        return refusal(&code, value["message"].as_str().unwrap_or_default());
-    }
-    let revision = number(&value["header"]["revision"]);
-    let list = |name: &str| {
-        let pairs = value[name].as_array().map(Vec::as_slice).unwrap_or_default();
-        pairs.iter().map(pair).collect()
-    };
-    let unsigned = |name: &str| u64::try_from(number(&value[name])).unwrap_or(u64::MAX);
-    let answer = match request {
-        Request::Read(Read::V3Range { range, .. }) => Answer::Range(RangeAnswer {
-            revision,
-            records: list("kvs"),
-            detail: range.detail(),
-            more: value["more"] == Value::Bool(true),
-            count: unsigned("count"),
-        }),
-        Request::Write(Body::V3(Write::Put(_))) => {
-            let previous = value.get("prev_kv").map(pair);
-            Answer::Put { revision, previous }
-        }
-        Request::Write(Body::V3(Write::Compact { .. })) => Answer::Compact { revision },
-        _ => Answer::DeleteRange {
-            revision,
-            deleted: unsigned("deleted"),
-            previous: list("prev_kvs"),
-        },
-    };
-    Ok(Outcome::Answered(Default::default(), Box::new(Response::V3(Ok(answer)))))
-}
-
-/// A 64-bit number, which JSON carries as a text.
-fn number(value: &Value) -> i64 {
-    value.as_str().and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
-fn pair(value: &Value) -> Record {
-    let bytes = |name: &str| {
-        let text = value[name].as_str().unwrap_or_default();
-        STANDARD.decode(text).unwrap_or_else(|_| b"not base64".to_vec())
-    };
-    let number = |name: &str| number(&value[name]);
-    Record::new(
-        number("create_revision"),
-        number("mod_revision"),
-        number("version"),
-        number("lease"),
-        &bytes("key"),
-        &bytes("value"),
-    )
+    let error = if value["error"].is_object() { &value["error"] } else { &value };
+    refusal(&error["code"].to_string(), error["message"].as_str().unwrap_or_default())
 }

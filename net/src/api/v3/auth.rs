@@ -3,128 +3,215 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorra_core::replica::{Password, Read, Request as Question};
+use quorra_core::replica::{Password, Read, Request as Question, Response as Content};
 use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::store::v3::auth::{self, Access, Change, Information, Query, Refusal};
 
 use super::errors::{self, Nonsense};
-use super::format::{Format, framed, message, of_member};
-use crate::api::View;
+use super::unary::{Context, Next, Unread, ask, unasked};
 use crate::grpc::{Code, Status};
-use crate::http::{Body, Response};
-use crate::json::{self, AuthAnswer};
-use crate::proto::{self, NamesResponse};
+use crate::proto::{self, Declared, PermissionType, ResponseHeader};
 
-/// What is called.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::api) enum Verb {
-    /// `AuthEnable`
-    Enable,
-    /// `AuthDisable`
-    Disable,
-    /// `AuthStatus`
-    Status,
-    /// `Authenticate`
-    Authenticate,
-    /// `UserAdd`
-    UserAdd,
-    /// `UserGet`
-    UserGet,
-    /// `UserList`
-    UserList,
-    /// `UserDelete`
-    UserDelete,
-    /// `UserChangePassword`
-    UserChangePassword,
-    /// `UserGrantRole`
-    UserGrantRole,
-    /// `UserRevokeRole`
-    UserRevokeRole,
-    /// `RoleAdd`
-    RoleAdd,
-    /// `RoleGet`
-    RoleGet,
-    /// `RoleList`
-    RoleList,
-    /// `RoleDelete`
-    RoleDelete,
-    /// `RoleGrantPermission`
-    RoleGrantPermission,
-    /// `RoleRevokePermission`
-    RoleRevokePermission,
+pub(super) fn enable(
+    request: Unread<'_, proto::AuthEnableRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthEnableResponse> {
+    request.read()?;
+    apply(Change::Enable, None, |header| proto::AuthEnableResponse { header })
 }
 
-impl Verb {
-    /// Whether it changes something.
-    pub(super) fn changes(self) -> bool {
-        !matches!(
-            self,
-            Self::Status | Self::UserGet | Self::UserList | Self::RoleGet | Self::RoleList
-        )
-    }
+pub(super) fn disable(
+    request: Unread<'_, proto::AuthDisableRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthDisableResponse> {
+    request.read()?;
+    apply(Change::Disable, None, |header| proto::AuthDisableResponse { header })
 }
 
-/// What a call asks of the replica.
-pub(super) fn question(
-    format: Format,
-    verb: Verb,
-    body: &Bytes,
-    view: View<'_>,
-) -> Result<Question, Status> {
-    let plain = |change| Question::V3Auth { change, password: None };
-    let query = |query| Question::Read(Read::V3AuthQuery(query));
-    Ok(match verb {
-        Verb::Enable => empty(format, body, plain(Change::Enable))?,
-        Verb::Disable => empty(format, body, plain(Change::Disable))?,
-        Verb::Status => empty(format, body, query(Query::Status))?,
-        Verb::UserList => empty(format, body, query(Query::Users))?,
-        Verb::RoleList => empty(format, body, query(Query::Roles))?,
-        Verb::Authenticate => {
-            let proto::PasswordRequest { name: user, password, .. } = format.read(body)?;
-            let password = Password(password.into());
-            Question::V3LogIn { user, password, asker: view.asker }
-        }
-        Verb::UserAdd => add_user(format.read(body)?)?,
-        Verb::UserChangePassword => change_password(format.read(body)?)?,
-        Verb::UserGet => query(Query::User(name(format, body)?)),
-        Verb::UserDelete => plain(Change::DeleteUser(name(format, body)?)),
-        Verb::UserGrantRole => {
-            let proto::GrantRoleRequest { user, role } = format.read(body)?;
-            plain(Change::GrantRole { user, role })
-        }
-        Verb::UserRevokeRole => {
-            let proto::RevokeRoleRequest { name: user, role } = format.read(body)?;
-            plain(Change::RevokeRole { user, role })
-        }
-        Verb::RoleAdd => plain(Change::AddRole(name(format, body)?)),
-        Verb::RoleGet => query(Query::Role(role(format, body)?)),
-        Verb::RoleDelete => plain(Change::DeleteRole(role(format, body)?)),
-        Verb::RoleGrantPermission => plain(grant(format.read(body)?)?),
-        Verb::RoleRevokePermission => {
-            let request: proto::RevokePermissionRequest = format.read(body)?;
-            let proto::RevokePermissionRequest { role, key, range_end: end } = request;
-            plain(Change::Revoke { role, key, end })
-        }
+pub(super) fn status(
+    request: Unread<'_, proto::AuthStatusRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthStatusResponse> {
+    request.read()?;
+    ask(query(Query::Status), |reply, call| {
+        let Content::V3Auth(Information::Status { enabled, revision }) = reply? else { unasked() };
+        call.answer(proto::AuthStatusResponse {
+            header: call.header(),
+            enabled,
+            auth_revision: revision,
+        })
     })
 }
 
-fn empty(format: Format, body: &Bytes, question: Question) -> Result<Question, Status> {
-    let proto::Empty {} = format.read(body)?;
-    Ok(question)
+pub(super) fn log_in(
+    request: Unread<'_, proto::AuthenticateRequest>,
+    call: Context<'_>,
+) -> Next<proto::AuthenticateResponse> {
+    let proto::AuthenticateRequest { name: user, password } = request.read()?;
+    let (password, asker) = (Password(password.into()), call.view.asker);
+    ask(Question::V3LogIn { user, password, asker }, |reply, call| {
+        let Content::V3Auth(Information::Token(token)) = reply? else { unasked() };
+        call.answer(proto::AuthenticateResponse { header: call.header(), token })
+    })
 }
 
-fn name(format: Format, body: &Bytes) -> Result<String, Status> {
-    format.read(body).map(|request: proto::NameRequest| request.name)
+pub(super) fn add_user(
+    request: Unread<'_, proto::AuthUserAddRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserAddResponse> {
+    let proto::AuthUserAddRequest { name, password, options, .. } = request.read()?;
+    let has_none = options.is_some_and(|options| options.no_password);
+    let password = (!has_none).then(|| new_password(password)).transpose()?;
+    let change = Change::AddUser { name, hash: None };
+    apply(change, password, |header| proto::AuthUserAddResponse { header })
 }
 
-fn role(format: Format, body: &Bytes) -> Result<String, Status> {
-    format.read(body).map(|request: proto::RoleRequest| request.role)
+pub(super) fn user(
+    request: Unread<'_, proto::AuthUserGetRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserGetResponse> {
+    ask(query(Query::User(request.read()?.name)), |reply, call| {
+        let Content::V3Auth(Information::Names(roles)) = reply? else { unasked() };
+        call.answer(proto::AuthUserGetResponse { header: call.header(), roles })
+    })
 }
 
-fn add_user(request: proto::UserAddRequest) -> Result<Question, Status> {
-    let has_none = request.options.is_some_and(|options| options.no_password);
-    let password = (!has_none).then(|| new_password(request.password)).transpose()?;
-    Ok(Question::V3Auth { change: Change::AddUser { name: request.name, hash: None }, password })
+pub(super) fn users(
+    request: Unread<'_, proto::AuthUserListRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserListResponse> {
+    request.read()?;
+    ask(query(Query::Users), |reply, call| {
+        let Content::V3Auth(Information::Names(users)) = reply? else { unasked() };
+        call.answer(proto::AuthUserListResponse { header: call.header(), users })
+    })
+}
+
+pub(super) fn delete_user(
+    request: Unread<'_, proto::AuthUserDeleteRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserDeleteResponse> {
+    let change = Change::DeleteUser(request.read()?.name);
+    apply(change, None, |header| proto::AuthUserDeleteResponse { header })
+}
+
+/// Who sends no password sends its hash; one that is missing, too, fits no password (etcd).
+pub(super) fn change_password(
+    request: Unread<'_, proto::AuthUserChangePasswordRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserChangePasswordResponse> {
+    let proto::AuthUserChangePasswordRequest { name, password, hashed_password } =
+        request.read()?;
+    let (hash, password) = if password.is_empty() {
+        let hash = STANDARD.decode(hashed_password).ok().and_then(|it| String::from_utf8(it).ok());
+        (Some(PasswordHash(hash.ok_or_else(|| errors::of_auth(Refusal::NoPassword))?)), None)
+    } else {
+        (None, Some(new_password(password)?))
+    };
+    let change = Change::ChangePassword { name, hash };
+    apply(change, password, |header| proto::AuthUserChangePasswordResponse { header })
+}
+
+pub(super) fn grant_role(
+    request: Unread<'_, proto::AuthUserGrantRoleRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserGrantRoleResponse> {
+    let proto::AuthUserGrantRoleRequest { user, role } = request.read()?;
+    let change = Change::GrantRole { user, role };
+    apply(change, None, |header| proto::AuthUserGrantRoleResponse { header })
+}
+
+pub(super) fn revoke_role(
+    request: Unread<'_, proto::AuthUserRevokeRoleRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthUserRevokeRoleResponse> {
+    let proto::AuthUserRevokeRoleRequest { name: user, role } = request.read()?;
+    let change = Change::RevokeRole { user, role };
+    apply(change, None, |header| proto::AuthUserRevokeRoleResponse { header })
+}
+
+pub(super) fn add_role(
+    request: Unread<'_, proto::AuthRoleAddRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleAddResponse> {
+    let change = Change::AddRole(request.read()?.name);
+    apply(change, None, |header| proto::AuthRoleAddResponse { header })
+}
+
+pub(super) fn role(
+    request: Unread<'_, proto::AuthRoleGetRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleGetResponse> {
+    ask(query(Query::Role(request.read()?.role)), |reply, call| {
+        let Content::V3Auth(Information::Role(granted)) = reply? else { unasked() };
+        call.answer(proto::AuthRoleGetResponse {
+            header: call.header(),
+            perm: told(granted.as_deref()),
+        })
+    })
+}
+
+pub(super) fn roles(
+    request: Unread<'_, proto::AuthRoleListRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleListResponse> {
+    request.read()?;
+    ask(query(Query::Roles), |reply, call| {
+        let Content::V3Auth(Information::Names(roles)) = reply? else { unasked() };
+        call.answer(proto::AuthRoleListResponse { header: call.header(), roles })
+    })
+}
+
+pub(super) fn delete_role(
+    request: Unread<'_, proto::AuthRoleDeleteRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleDeleteResponse> {
+    let change = Change::DeleteRole(request.read()?.role);
+    apply(change, None, |header| proto::AuthRoleDeleteResponse { header })
+}
+
+pub(super) fn grant(
+    request: Unread<'_, proto::AuthRoleGrantPermissionRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleGrantPermissionResponse> {
+    let proto::AuthRoleGrantPermissionRequest { name: role, perm } = request.read()?;
+    let given = perm.ok_or(Nonsense::PermissionMissing)?;
+    let invalid = || errors::of_auth(Refusal::InvalidManagement);
+    let access = match given.perm_type {
+        PermissionType::READ => Access::Read,
+        PermissionType::WRITE => Access::Write,
+        PermissionType::READWRITE => Access::ReadWrite,
+        _ => return Err(invalid()),
+    };
+    let permission =
+        auth::Permission::new(access, given.key, given.range_end).ok_or_else(invalid)?;
+    let change = Change::Grant { role, permission };
+    apply(change, None, |header| proto::AuthRoleGrantPermissionResponse { header })
+}
+
+pub(super) fn revoke(
+    request: Unread<'_, proto::AuthRoleRevokePermissionRequest>,
+    _: Context<'_>,
+) -> Next<proto::AuthRoleRevokePermissionResponse> {
+    let proto::AuthRoleRevokePermissionRequest { role, key, range_end: end } = request.read()?;
+    let change = Change::Revoke { role, key, end };
+    apply(change, None, |header| proto::AuthRoleRevokePermissionResponse { header })
+}
+
+fn query(query: Query) -> Question {
+    Question::Read(Read::V3AuthQuery(query))
+}
+
+/// Has a change made, with the hash of this password, and answers with nothing but a header.
+fn apply<R: Declared + 'static>(
+    change: Change,
+    password: Option<Password>,
+    answer: fn(Option<ResponseHeader>) -> R,
+) -> Next<R> {
+    ask(Question::V3Auth { change, password }, move |reply, call| {
+        reply?;
+        call.answer(answer(call.header()))
+    })
 }
 
 /// bcrypt would pass over what is behind its length: who has set a long password could log in with its beginning.
@@ -136,75 +223,22 @@ fn new_password(text: String) -> Result<Password, Status> {
     Ok(Password(text.into()))
 }
 
-/// Who sends no password sends its hash; one that is missing, too, fits no password (etcd).
-fn change_password(request: proto::PasswordRequest) -> Result<Question, Status> {
-    let proto::PasswordRequest { name, password, hashed_password } = request;
-    if !password.is_empty() {
-        let change = Change::ChangePassword { name, hash: None };
-        return Ok(Question::V3Auth { change, password: Some(new_password(password)?) });
-    }
-    let hash = STANDARD.decode(hashed_password).ok().and_then(|hash| String::from_utf8(hash).ok());
-    let hash = hash.ok_or_else(|| errors::of_auth(Refusal::NoPassword))?;
-    let change = Change::ChangePassword { name, hash: Some(PasswordHash(hash)) };
-    Ok(Question::V3Auth { change, password: None })
-}
-
-fn grant(request: proto::GrantPermissionRequest) -> Result<Change, Status> {
-    let given = request.perm.ok_or(Nonsense::PermissionMissing)?;
-    let access = match given.perm_type {
-        0 => Some(Access::Read),
-        1 => Some(Access::Write),
-        2 => Some(Access::ReadWrite),
-        _ => None,
-    };
-    let permission =
-        access.and_then(|access| auth::Permission::new(access, given.key, given.range_end));
-    let permission = permission.ok_or_else(|| errors::of_auth(Refusal::InvalidManagement))?;
-    Ok(Change::Grant { role: request.name, permission })
-}
-
-/// The answer to a call.
-pub(super) fn answer(format: Format, verb: Verb, answer: Information, view: View<'_>) -> Response {
-    let header = of_member(view);
-    let permissions = match &answer {
-        Information::Role(permissions) => told(permissions.as_deref()),
-        _ => Vec::new(),
-    };
-    if format == Format::Json {
-        let field = if verb == Verb::UserList { "users" } else { "roles" };
-        let answer = match &answer {
-            Information::Done => AuthAnswer::Done,
-            Information::Token(token) => AuthAnswer::Token(token),
-            Information::Status { enabled, revision } => AuthAnswer::Status(*enabled, *revision),
-            Information::Names(names) => AuthAnswer::Names(field, names),
-            Information::Role(_) => AuthAnswer::Role(&permissions),
-        };
-        return format.succeeded(Body::Full(json::auth(&header, answer)));
-    }
-    let header = message(&header);
-    match answer {
-        Information::Done => framed(&NamesResponse { header, names: Vec::new() }),
-        Information::Token(token) => framed(&proto::AuthenticateResponse { header, token }),
-        Information::Status { enabled, revision: auth_revision } => {
-            framed(&proto::AuthStatusResponse { header, enabled, auth_revision })
-        }
-        Information::Names(names) => framed(&NamesResponse { header, names }),
-        Information::Role(_) => framed(&proto::RoleGetResponse { header, perm: permissions }),
-    }
-}
-
 /// Permissions as they were granted; the role `root` has all keys from the empty one on.
 fn told(permissions: Option<&[auth::Permission]>) -> Vec<proto::Permission> {
     const EVERYTHING: &[u8] = &[0];
     let Some(permissions) = permissions else {
         let range_end = Bytes::from_static(EVERYTHING);
-        return vec![proto::Permission { perm_type: 2, key: Bytes::new(), range_end }];
+        return vec![proto::Permission {
+            perm_type: PermissionType::READWRITE,
+            key: Bytes::new(),
+            range_end,
+        }];
     };
     let told = permissions.iter().map(|permission| proto::Permission {
         perm_type: match permission.access {
-            Access::Read => 0,
-            Access::Write => 1,
-            Access::ReadWrite => 2,
+            Access::Read => PermissionType::READ,
+            Access::Write => PermissionType::WRITE,
+            Access::ReadWrite => PermissionType::READWRITE,
         },
         key: permission.key().clone(),
         range_end: permission.end().clone(),

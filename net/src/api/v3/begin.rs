@@ -1,44 +1,27 @@
-//! How a call begins: what its client demands beside the request, and what the request turns into.
-
-use std::fmt;
+//! What any call has to pass before its request is looked at.
 
 use quorra_core::replica;
 use quorra_core::time::{Duration, Instant};
 
-use super::Method;
 use super::errors::{self, Nonsense};
 use super::format::Format;
+use super::method::{Flow, Route};
 use crate::api::View;
 use crate::grpc::{Code, Status};
-use crate::http::{Headers, Response};
+use crate::http::Headers;
 
-/// What a call turns into.
-pub(super) enum Begin {
-    /// A question to the replica; without anybody who makes something of the reply, that is told as
-    /// it is.
-    Ask(replica::Request, Option<Box<dyn Then>>),
-    /// An answer at once.
-    Answer(Response),
-}
-
-/// Makes something of the reply to a question, for a call that needs more than to hand it on.
-pub(super) trait Then: fmt::Debug {
-    /// What follows from what the replica has said.
-    ///
-    /// # Errors
-    /// Why the call fails.
-    fn go_on(
-        self: Box<Self>,
-        format: Format,
-        said: replica::Response,
-        view: View<'_>,
-    ) -> Result<Begin, Status>;
+/// A learner serves only the methods that say so.
+pub(super) fn check_learner(route: Route, view: View<'_>) -> Result<(), Status> {
+    if !route.method.is_on_learners && view.replica.status().is_learner {
+        return Err(errors::of_replica(replica::Failure::Learner));
+    }
+    Ok(())
 }
 
 /// What a client demands beside its request (reference, section 4), and its deadline.
 pub(super) fn check_metadata(
     format: Format,
-    method: Method,
+    flow: Flow,
     headers: &Headers,
     view: View<'_>,
 ) -> Result<Option<Instant>, Status> {
@@ -49,7 +32,7 @@ pub(super) fn check_metadata(
     }
     let version = format.metadata(headers, "client-api-version").unwrap_or(b"unknown");
     let version = std::str::from_utf8(version).map_err(|_| Nonsense::ApiVersion)?;
-    view.statistics.requests.versions.count(version, method.is_stream());
+    view.statistics.requests.versions.count(version, flow != Flow::Unary);
     let needs_leader = format.metadata(headers, "hasleader") == Some(b"true");
     if needs_leader && view.replica.status().leader.is_none() {
         return Err(errors::of_replica(replica::Failure::NoLeader));

@@ -1,91 +1,100 @@
 //! The calls of `Cluster`: who the members are, and changes of that.
 
-use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{self, Failure, Read};
+use quorra_core::replica::{Failure, Read, Request as Question, Response as Content};
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::{self, Change, MembershipError};
 
-use super::begin::Begin;
 use super::errors::{self, Nonsense};
-use super::format::{Format, framed, message, of_member};
-use crate::api::{View, peer_urls};
+use super::unary::{Context, Next, Unread, ask, unasked};
+use crate::api::peer_urls;
 use crate::grpc::Status;
-use crate::http::{Body, Response};
-use crate::json;
-use crate::proto::{self, Header};
+use crate::proto::{self, Declared, ResponseHeader};
 
 const NANOSECONDS: i64 = 1_000_000_000;
 
-/// `MemberList`
-pub(super) fn list(format: Format, body: &Bytes, view: View<'_>) -> Result<Begin, Status> {
-    let request: proto::MemberListRequest = format.read(body)?;
-    if !request.linearizable {
-        let members = view.replica.membership().members.values();
-        return Ok(Begin::Answer(answer(format, view, None, members)));
+pub(super) fn list(
+    request: Unread<'_, proto::MemberListRequest>,
+    call: Context<'_>,
+) -> Next<proto::MemberListResponse> {
+    let answer = |header, members| proto::MemberListResponse { header, members };
+    if request.read()?.linearizable {
+        return members_after(Question::Read(Read::Members { linearizable: true }), answer);
     }
-    Ok(Begin::Ask(replica::Request::Read(Read::Members { linearizable: true }), None))
+    let members = call.view.replica.membership().members.values();
+    call.answer(answer(header(call), members.map(member).collect()))
 }
 
-/// `MemberAdd`: the new member's id is hashed over the time of this moment.
-pub(super) fn add(format: Format, body: &Bytes, view: View<'_>) -> Result<Change, Status> {
-    let request: proto::MemberAddRequest = format.read(body)?;
-    let peer_urls = checked(&request.peer_urls)?;
-    let id = MemberId::of_added(&peer_urls, view.now.wall.0.div_euclid(NANOSECONDS));
+/// The new member's id is hashed over the time of this moment.
+pub(super) fn add(
+    request: Unread<'_, proto::MemberAddRequest>,
+    call: Context<'_>,
+) -> Next<proto::MemberAddResponse> {
+    let proto::MemberAddRequest { peer_urls, is_learner } = request.read()?;
+    let peer_urls = checked(&peer_urls)?;
+    let id = MemberId::of_added(&peer_urls, call.view.now.wall.0.div_euclid(NANOSECONDS));
     let (name, client_urls) = (String::new(), Vec::new());
-    let is_learner = request.is_learner;
-    Ok(Change::Add(membership::Member { id, name, peer_urls, client_urls, is_learner }))
+    let added = membership::Member { id, name, peer_urls, client_urls, is_learner };
+    members_after(change(Change::Add(added)), move |header, members| {
+        let member = members.iter().find(|member| member.id == id.0).cloned();
+        proto::MemberAddResponse { header, member, members }
+    })
 }
 
-/// `MemberRemove`
-pub(super) fn remove(format: Format, body: &Bytes) -> Result<Change, Status> {
-    let request: proto::MemberRemoveRequest = format.read(body)?;
-    Ok(Change::Remove(MemberId(request.id)))
+pub(super) fn remove(
+    request: Unread<'_, proto::MemberRemoveRequest>,
+    _: Context<'_>,
+) -> Next<proto::MemberRemoveResponse> {
+    let question = change(Change::Remove(MemberId(request.read()?.id)));
+    members_after(question, |header, members| proto::MemberRemoveResponse { header, members })
 }
 
-/// `MemberUpdate`. etcd takes any texts for URLs here, and its members then panic: whether there
-/// is such a member comes first.
-pub(super) fn update(format: Format, body: &Bytes, view: View<'_>) -> Result<Change, Status> {
-    let request: proto::MemberUpdateRequest = format.read(body)?;
+/// etcd takes any texts for URLs here, and its members then panic: whether there is such a member
+/// comes first.
+pub(super) fn update(
+    request: Unread<'_, proto::MemberUpdateRequest>,
+    call: Context<'_>,
+) -> Next<proto::MemberUpdateResponse> {
+    let request = request.read()?;
     let id = MemberId(request.id);
     let urls = checked(&request.peer_urls);
-    if urls.is_err() && !view.replica.membership().members.contains_key(&id) {
+    if urls.is_err() && !call.view.replica.membership().members.contains_key(&id) {
         return Err(errors::of_replica(Failure::Membership(MembershipError::NotFound)));
     }
-    Ok(Change::Update(id, urls?))
+    let question = change(Change::Update(id, urls?));
+    members_after(question, |header, members| proto::MemberUpdateResponse { header, members })
 }
 
-/// `MemberPromote`
-pub(super) fn promote(format: Format, body: &Bytes) -> Result<Change, Status> {
-    let request: proto::MemberPromoteRequest = format.read(body)?;
-    Ok(Change::Promote(MemberId(request.id)))
+pub(super) fn promote(
+    request: Unread<'_, proto::MemberPromoteRequest>,
+    _: Context<'_>,
+) -> Next<proto::MemberPromoteResponse> {
+    let question = change(Change::Promote(MemberId(request.read()?.id)));
+    members_after(question, |header, members| proto::MemberPromoteResponse { header, members })
 }
 
 fn checked(urls: &[String]) -> Result<Vec<String>, Status> {
     peer_urls::checked(urls).map_err(|_| Nonsense::MemberUrls.into())
 }
 
-/// The members, behind the one that was added; an answer that tells no revision (as in etcd).
-pub(super) fn answer<'a>(
-    format: Format,
-    view: View<'_>,
-    added: Option<MemberId>,
-    members: impl Iterator<Item = &'a membership::Member>,
-) -> Response {
-    let header = Header { revision: 0, ..of_member(view) };
-    let members: Vec<proto::Member> = members.map(member).collect();
-    let added = added.and_then(|added| members.iter().find(|member| member.id == added.0));
-    match (format, added) {
-        (Format::Json, added) => {
-            format.succeeded(Body::Full(json::members(&header, added, &members)))
-        }
-        (Format::Grpc, Some(added)) => {
-            let (header, member) = (message(&header), Some(added.clone()));
-            framed(&proto::MemberAddResponse { header, member, members })
-        }
-        (Format::Grpc, None) => {
-            framed(&proto::MemberListResponse { header: message(&header), members })
-        }
-    }
+fn change(change: Change) -> Question {
+    Question::Write(Body::Membership(change))
+}
+
+/// Asks, and answers with who the members are then.
+fn members_after<R: Declared>(
+    question: Question,
+    answer: impl FnOnce(Option<ResponseHeader>, Vec<proto::Member>) -> R + 'static,
+) -> Next<R> {
+    ask(question, |reply, call| {
+        let Content::Members(members) = reply? else { unasked() };
+        call.answer(answer(header(call), members.iter().map(member).collect()))
+    })
+}
+
+/// It tells no revision (as in etcd).
+fn header(call: Context<'_>) -> Option<ResponseHeader> {
+    call.header().map(|header| ResponseHeader { revision: 0, ..header })
 }
 
 fn member(member: &membership::Member) -> proto::Member {

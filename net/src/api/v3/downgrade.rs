@@ -1,51 +1,33 @@
 //! `Maintenance/Downgrade`: the way back to the release before.
 
-use bytes::Bytes;
-use quorra_core::replica::{Read, Request as Question};
-use quorra_core::store::command;
+use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::store::Maintenance;
+use quorra_core::store::command::Body;
 use quorra_core::store::downgrade::{Change, DowngradeError};
 
-use super::format::{Format, framed, message, of_member};
-use crate::api::View;
+use super::unary::{Context, Next, Unread, ask, unasked};
 use crate::grpc::{Code, Status};
-use crate::http::{Body, Response};
-use crate::json;
-use crate::proto;
+use crate::proto::{self, DowngradeAction};
 
-/// `DowngradeRequest.action`
-const VALIDATE: i32 = 0;
-const ENABLE: i32 = 1;
-const CANCEL: i32 = 2;
-
-/// What is asked of the replica.
-pub(super) fn question(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::DowngradeRequest = format.read(body)?;
-    Ok(match request.action {
-        VALIDATE => Question::Read(Read::CheckDowngrade(target(&request.version)?)),
-        ENABLE => {
-            Question::Write(command::Body::Downgrade(Change::Begin(target(&request.version)?)))
-        }
-        CANCEL => Question::Write(command::Body::Downgrade(Change::Cancel)),
+/// The answer is the cluster's version, without its patch level.
+pub(super) fn downgrade(
+    request: Unread<'_, proto::DowngradeRequest>,
+    _: Context<'_>,
+) -> Next<proto::DowngradeResponse> {
+    let proto::DowngradeRequest { action, version } = request.read()?;
+    let change = |change| Question::Write(Body::Downgrade(change));
+    let question = match action {
+        DowngradeAction::VALIDATE => Question::Read(Read::CheckDowngrade(target(&version)?)),
+        DowngradeAction::ENABLE => change(Change::Begin(target(&version)?)),
+        DowngradeAction::CANCEL => change(Change::Cancel),
         _ => return Err(Status::new(Code::Unknown, "etcdserver: unknown method")),
-    })
-}
-
-/// The answer: the cluster's version, without its patch level.
-pub(super) fn answer(
-    format: Format,
-    outcome: Result<(), DowngradeError>,
-    view: View<'_>,
-) -> Result<Response, Status> {
-    outcome.map_err(refused)?;
-    let version = view.replica.cluster_version().unwrap_or_default();
-    let version = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
-    let header = of_member(view);
-    Ok(match format {
-        Format::Grpc => {
-            let (header, version) = (message(&header), version.to_string());
-            framed(&proto::DowngradeResponse { header, version })
-        }
-        Format::Json => format.succeeded(Body::Full(json::downgrade(&header, version))),
+    };
+    ask(question, |reply, call| {
+        let Content::Maintenance(Maintenance::Downgrade(outcome)) = reply? else { unasked() };
+        outcome.map_err(refused)?;
+        let version = call.view.replica.cluster_version().unwrap_or_default();
+        let version = version.rsplit_once('.').map_or(version, |(minor, _)| minor).to_string();
+        call.answer(proto::DowngradeResponse { header: call.header(), version })
     })
 }
 

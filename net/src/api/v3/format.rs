@@ -3,16 +3,13 @@
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use quorra_core::limits;
-use quorra_core::replica;
-use quorra_core::store::v3;
 use quorra_core::time::Duration;
-use serde::de::DeserializeOwned;
 
 use crate::api::View;
 use crate::grpc::{self, Code, Status};
 use crate::http::{Body, Headers, Response};
 use crate::json;
-use crate::proto::{self, Header};
+use crate::proto::{self, Declared, Header};
 
 /// How a client speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,10 +48,7 @@ impl Format {
     }
 
     /// The request's message.
-    pub(super) fn read<M: Message + Default + DeserializeOwned>(
-        self,
-        body: &Bytes,
-    ) -> Result<M, Status> {
+    pub(super) fn read<M: Declared + Default>(self, body: &Bytes) -> Result<M, Status> {
         match self {
             Self::Grpc => Self::decode(body),
             Self::Json => json::read(body).map_err(|text| Status::new(Code::InvalidArgument, text)),
@@ -62,10 +56,7 @@ impl Format {
     }
 
     /// The messages that came with a streaming call: to the gateway as many as there are documents.
-    pub(super) fn read_all<M: Message + Default + DeserializeOwned>(
-        self,
-        body: &Bytes,
-    ) -> Result<Vec<M>, Status> {
+    pub(super) fn read_all<M: Declared + Default>(self, body: &Bytes) -> Result<Vec<M>, Status> {
         match self {
             // Each comes by itself, to `Exchange::on_message`.
             Self::Grpc => Ok(Vec::new()),
@@ -76,7 +67,7 @@ impl Format {
     }
 
     /// The messages that come later in one piece: what a socket carries may be several documents, or none.
-    pub(super) fn read_more<M: Message + Default + DeserializeOwned>(
+    pub(super) fn read_more<M: Declared + Default>(
         self,
         message: &Bytes,
     ) -> Result<Vec<M>, Status> {
@@ -138,18 +129,24 @@ impl Format {
         }
     }
 
-    /// What the store answered.
-    pub(super) fn answer(
-        self,
-        header: &replica::Header,
-        answer: v3::Answer,
-        view: View<'_>,
-    ) -> Response {
-        let header = Header { revision: answer.revision(), term: header.term.0, ..of_member(view) };
-        self.succeeded(match self {
-            Self::Grpc => proto::answer(&header, answer),
-            Self::Json => json::answer(&header, answer),
-        })
+    /// The body of an answer that is one message.
+    pub(super) fn write(self, message: &impl Declared) -> Body {
+        let mut out = BytesMut::new();
+        match self {
+            Self::Grpc => put_framed(&mut out, message),
+            Self::Json => json::put(&mut out, message),
+        }
+        Body::Full(out.freeze())
+    }
+
+    /// Appends a message of an answer that has several: to the gateway each is a line.
+    pub(super) fn put_streamed(self, out: &mut BytesMut, message: &impl Declared) {
+        if self == Self::Grpc {
+            return put_framed(out, message);
+        }
+        out.extend_from_slice(b"{\"result\":");
+        json::put(out, message);
+        out.extend_from_slice(b"}\n");
     }
 }
 
@@ -164,28 +161,12 @@ pub(super) fn of_member(view: View<'_>) -> Header {
     }
 }
 
-pub(super) fn message(header: &Header) -> Option<proto::ResponseHeader> {
-    Some(proto::ResponseHeader {
-        cluster_id: header.cluster,
-        member_id: header.member,
-        revision: header.revision,
-        raft_term: header.term,
-    })
-}
-
-/// A whole gRPC answer of one small message.
-pub(super) fn framed(message: &impl Message) -> Response {
-    let mut out = BytesMut::new();
-    put_framed(&mut out, message);
-    grpc::respond(Body::Full(out.freeze()))
-}
-
-/// Appends a message of an answer that has several.
-pub(super) fn put_framed(out: &mut BytesMut, message: &impl Message) {
+/// Appends a message behind its prefix.
+fn put_framed(out: &mut BytesMut, message: &impl Message) {
     let bytes = message.encoded_len();
     out.reserve(grpc::PREFIX_BYTES + bytes);
     grpc::put_prefix(out, bytes);
-    message.encode(out).expect("the buffer has room");
+    message.encode_raw(out);
 }
 
 /// The answer to a call that succeeded.

@@ -1,38 +1,36 @@
 //! `grpc.health.v1.Health`: whether this server serves. There is one answer for all of it, under the
 //! empty name; a member that answers at all serves.
 
-use std::collections::BTreeMap;
-
-use bytes::{Bytes, BytesMut};
-use prost::Message;
+use bytes::BytesMut;
 use quorra_core::replica::Reply;
 use quorra_core::time::Instant;
 
-use super::Method;
-use super::format::{Format, framed};
 use super::stream::Stream;
+use super::unary::{Context, Next, Unread};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
-use crate::grpc::{self, Code, Status};
-use crate::http::{Request, Response};
-use crate::proto::{HealthCheckRequest, HealthCheckResponse, HealthListResponse};
+use crate::grpc::{Code, Status};
+use crate::http::Request;
+use crate::proto::{self, ServingStatus};
 
-/// `ServingStatus`
-const SERVING: i32 = 1;
-const SERVICE_UNKNOWN: i32 = 3;
+const SERVING: proto::HealthCheckResponse =
+    proto::HealthCheckResponse { status: ServingStatus::SERVING };
 
-/// `Check`
-pub(super) fn check(body: &Bytes) -> Result<Response, Status> {
-    let request: HealthCheckRequest = Format::decode(body)?;
-    if !request.service.is_empty() {
+pub(super) fn check(
+    request: Unread<'_, proto::HealthCheckRequest>,
+    call: Context<'_>,
+) -> Next<proto::HealthCheckResponse> {
+    if !request.read()?.service.is_empty() {
         return Err(Status::new(Code::NotFound, "unknown service"));
     }
-    Ok(framed(&HealthCheckResponse { status: SERVING }))
+    call.answer(SERVING)
 }
 
-/// `List`
-pub(super) fn list() -> Response {
-    let whole = (String::new(), HealthCheckResponse { status: SERVING });
-    framed(&HealthListResponse { statuses: BTreeMap::from([whole]) })
+pub(super) fn list(
+    _: Unread<'_, proto::HealthListRequest>,
+    call: Context<'_>,
+) -> Next<proto::HealthListResponse> {
+    let whole = proto::StatusesEntry { key: String::new(), value: Some(SERVING) };
+    call.answer(proto::HealthListResponse { statuses: vec![whole] })
 }
 
 /// `Watch`: tells the status, and would tell the next one.
@@ -44,15 +42,10 @@ struct Watch {
 }
 
 /// Begins a stream.
-pub(super) fn watch(request: &Request, view: View<'_>) -> Begun {
-    let opened = Stream::open(Format::Grpc, Method::HealthWatch, &request.headers, view);
-    let mut stream = match opened {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
-    let status = match Format::decode::<HealthCheckRequest>(&request.body) {
-        Ok(request) if request.service.is_empty() => SERVING,
-        Ok(_) => SERVICE_UNKNOWN,
+pub(super) fn watch(mut stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let status = match stream.format.read::<proto::HealthCheckRequest>(&request.body) {
+        Ok(request) if request.service.is_empty() => ServingStatus::SERVING,
+        Ok(_) => ServingStatus::SERVICE_UNKNOWN,
         Err(status) => return (stream.end(Err(status), view), None),
     };
     (stream.speak(), Some(Box::new(Watch { stream, status: Some(status) })))
@@ -65,9 +58,8 @@ impl Exchange for Watch {
 
     fn on_pull(&mut self, _bytes: usize, _view: View<'_>) -> Outcome {
         let Some(status) = self.status.take() else { return Outcome::Wait };
-        let (message, mut out) = (HealthCheckResponse { status }, BytesMut::new());
-        grpc::put_prefix(&mut out, message.encoded_len());
-        message.encode(&mut out).expect("a buffer grows");
+        let mut out = BytesMut::new();
+        self.stream.format.put_streamed(&mut out, &proto::HealthCheckResponse { status });
         Outcome::Said(out.freeze())
     }
 

@@ -12,12 +12,12 @@ use quorra_core::time::Instant;
 
 use super::format::{Format, of_member};
 use super::stream::Stream;
-use super::{Method, errors, rights};
+use super::{errors, rights};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::Status;
-use crate::http::{Body, Request};
-use crate::proto::{self, Lease};
-use crate::{json, websocket};
+use crate::http::Request;
+use crate::proto::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use crate::websocket;
 
 /// Leases that are asked about and not told.
 const OPEN_MAX: usize = 128;
@@ -49,12 +49,9 @@ struct Renewal {
 }
 
 /// Begins a stream.
-pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, Method::LeaseKeepAlive, &request.headers, view) {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
-    let messages: Vec<proto::LeaseRequest> = match format.read_all(&request.body) {
+pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let format = stream.format;
+    let messages: Vec<LeaseKeepAliveRequest> = match format.read_all(&request.body) {
         Ok(messages) => messages,
         Err(status) => return (stream.end(Err(status), view), None),
     };
@@ -80,11 +77,11 @@ impl Exchange for KeepAlives {
         renewal.answer = Some(match reply.outcome {
             Ok(Content::Lease(time)) => {
                 let ttl = time.map_or(0, |time| time.remaining);
-                Ok(encoded(
-                    self.stream.format,
-                    Lease { id: renewal.id, ttl, ..Lease::default() },
-                    view,
-                ))
+                let answer =
+                    LeaseKeepAliveResponse { header: of_member(view).field(), id: renewal.id, ttl };
+                let mut out = BytesMut::new();
+                self.stream.format.put_streamed(&mut out, &answer);
+                Ok(out.freeze())
             }
             Ok(Content::V3(Err(error))) => Err(errors::of_store(error)),
             Ok(other) => unreachable!("{other:?} is not the time of a lease"),
@@ -99,7 +96,7 @@ impl Exchange for KeepAlives {
 
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
         match self.stream.format.read_more(&message) {
-            Ok(more) => self.waiting.extend(more.iter().map(|it: &proto::LeaseRequest| it.id)),
+            Ok(more) => self.waiting.extend(more.iter().map(|it: &LeaseKeepAliveRequest| it.id)),
             // As the end of the body (etcd): what was asked before it is answered.
             Err(_) if self.stream.format == Format::Json => return self.on_end(view),
             Err(status) => return self.stream.end(Err(status), view),
@@ -176,18 +173,5 @@ impl KeepAlives {
     /// Whether everything was told that will ever be asked.
     fn is_over(&self) -> bool {
         self.is_complete && self.open.is_empty() && self.waiting.is_empty()
-    }
-}
-
-fn encoded(format: Format, lease: Lease, view: View<'_>) -> Bytes {
-    let header = of_member(view);
-    let body = match format {
-        Format::Grpc => proto::lease(&header, lease),
-        Format::Json => json::lease(&header, lease),
-    };
-    let Body::Full(answer) = body else { unreachable!("an answer without keys is short") };
-    match format {
-        Format::Grpc => answer,
-        Format::Json => [&b"{\"result\":"[..], &answer, b"}\n"].concat().into(),
     }
 }

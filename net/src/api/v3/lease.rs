@@ -1,17 +1,13 @@
 //! The calls of `Lease`, but for the stream (module `keep_alive`).
 
-use bytes::Bytes;
-use quorra_core::replica::{self, LeaseTime, Read, Response as Content};
+use quorra_core::replica::{LeaseTime, Read, Request as Question, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Answer, Error, LeaseId};
 use quorra_core::time::Duration;
 
-use super::begin::{Begin, Then};
 use super::errors;
 use super::format::{Format, of_member};
-use crate::api::View;
-use crate::grpc::Status;
-use crate::http::Response;
+use super::unary::{Context, Next, Unread, ask, unasked, written};
 use crate::json;
 use crate::proto::{self, Header, Lease};
 
@@ -20,88 +16,81 @@ const TTL_MAX: i64 = 9_000_000_000;
 /// What is told of a lease that does not exist.
 const TTL_OF_NONE: i64 = -1;
 
-/// What a call about leases waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
-    /// A lease is granted or revoked, or all are listed.
-    Once,
-    /// How long it has left; its keys come afterwards, if they are wanted.
-    Time { id: i64, keys: bool },
-    /// The keys of a lease whose time is known.
-    Keys(LeaseTime),
-}
-
-/// `LeaseGrant`. Whatever is too short, even what is no time at all, becomes the shortest time.
-pub(super) fn grant(format: Format, body: &Bytes) -> Result<Begin, Status> {
-    let proto::LeaseGrantRequest { ttl, id } = format.read(body)?;
+/// Whatever is too short, even what is no time at all, becomes the shortest time.
+pub(super) fn grant(
+    request: Unread<'_, proto::LeaseGrantRequest>,
+    _: Context<'_>,
+) -> Next<proto::LeaseGrantResponse> {
+    let proto::LeaseGrantRequest { ttl, id } = request.read()?;
     if ttl > TTL_MAX {
         return Err(errors::lease_too_long());
     }
     let lease = (id != 0).then_some(LeaseId(id));
-    let ttl = u64::try_from(ttl).unwrap_or(0);
-    Ok(Begin::Ask(replica::Request::LeaseGrant { lease, ttl }, Some(Box::new(Asked::Once))))
+    ask(Question::LeaseGrant { lease, ttl: u64::try_from(ttl).unwrap_or(0) }, |reply, call| {
+        let Content::Lease(Some(time)) = reply? else { unasked() };
+        call.view.statistics.requests.lease_times.count(Duration::from_secs(time.ttl));
+        let (header, id, ttl) = (call.header(), time.lease.0, time.remaining);
+        call.answer(proto::LeaseGrantResponse { header, id, ttl, error: String::new() })
+    })
 }
 
-/// `LeaseRevoke`
-pub(super) fn revoke(format: Format, body: &Bytes) -> Result<Begin, Status> {
-    match format.read(body)? {
-        proto::LeaseRequest { id: 0 } => Err(errors::of_store(Error::LeaseNotFound)),
-        proto::LeaseRequest { id } => Ok(Begin::Ask(
-            replica::Request::Write(Body::LeaseRevoke { lease: LeaseId(id), expired: None }),
-            Some(Box::new(Asked::Once)),
-        )),
-    }
+pub(super) fn revoke(
+    request: Unread<'_, proto::LeaseRevokeRequest>,
+    _: Context<'_>,
+) -> Next<proto::LeaseRevokeResponse> {
+    let lease = match request.read()?.id {
+        0 => return Err(errors::of_store(Error::LeaseNotFound)),
+        id => LeaseId(id),
+    };
+    ask(Question::Write(Body::LeaseRevoke { lease, expired: None }), |reply, call| {
+        let Content::V3(Ok(Answer::DeleteRange { revision, .. })) = reply? else { unasked() };
+        let header = Header { revision, ..of_member(call.view) }.field();
+        call.answer(proto::LeaseRevokeResponse { header })
+    })
 }
 
-/// `LeaseTimeToLive`
-pub(super) fn time_to_live(format: Format, body: &Bytes) -> Result<Begin, Status> {
-    let proto::LeaseTimeToLiveRequest { id, keys } = format.read(body)?;
-    let question = replica::Request::LeaseTime { lease: LeaseId(id), renews: false };
-    Ok(Begin::Ask(question, Some(Box::new(Asked::Time { id, keys }))))
-}
-
-/// `LeaseLeases`
-pub(super) fn list(format: Format, body: &Bytes) -> Result<Begin, Status> {
-    let proto::LeaseLeasesRequest {} = format.read(body)?;
-    Ok(Begin::Ask(replica::Request::Read(Read::Leases), Some(Box::new(Asked::Once))))
-}
-
-impl Then for Asked {
-    fn go_on(
-        self: Box<Self>,
-        format: Format,
-        said: Content,
-        view: View<'_>,
-    ) -> Result<Begin, Status> {
-        let answer = |lease| Ok(Begin::Answer(format.lease(&of_member(view), lease)));
-        match (*self, said) {
-            (Self::Time { keys: true, .. }, Content::Lease(Some(time))) => {
-                let question = replica::Request::Read(Read::LeaseKeys(time.lease));
-                Ok(Begin::Ask(question, Some(Box::new(Self::Keys(time)))))
-            }
-            (Self::Time { .. }, Content::Lease(Some(time))) => answer(told(time)),
-            (Self::Time { id, .. }, Content::Lease(None)) => answer(missing(id)),
-            (Self::Keys(time), Content::V3(Ok(Answer::Range(range)))) => {
-                answer(Lease { keys: range.records, ..told(time) })
-            }
-            (Self::Keys(time), Content::V3(Err(Error::LeaseNotFound))) => {
-                answer(missing(time.lease.0))
-            }
-            (Self::Once, Content::Lease(Some(LeaseTime { lease, ttl, remaining }))) => {
-                view.statistics.requests.lease_times.count(Duration::from_secs(ttl));
-                answer(Lease { id: lease.0, ttl: remaining, ..Lease::default() })
-            }
-            (Self::Once, Content::Leases(leases)) => {
-                Ok(Begin::Answer(format.leases(&leases, view)))
-            }
-            (Self::Once, Content::V3(Ok(Answer::DeleteRange { revision, .. }))) => {
-                let header = Header { revision, ..of_member(view) };
-                Ok(Begin::Answer(format.lease(&header, Lease::default())))
-            }
-            (_, Content::V3(Err(error))) => Err(errors::of_store(error)),
-            (asked, said) => unreachable!("{said:?} does not answer {asked:?}"),
+/// The time is asked for first, and then the keys, if they are wanted.
+pub(super) fn time_to_live(
+    request: Unread<'_, proto::LeaseTimeToLiveRequest>,
+    _: Context<'_>,
+) -> Next<proto::LeaseTimeToLiveResponse> {
+    let proto::LeaseTimeToLiveRequest { id, keys } = request.read()?;
+    let lease = LeaseId(id);
+    ask(Question::LeaseTime { lease, renews: false }, move |reply, call| {
+        let Content::Lease(time) = reply? else { unasked() };
+        let Some(time) = time else { return answer(missing(id), call) };
+        if !keys {
+            return answer(told(time), call);
         }
-    }
+        ask(Question::Read(Read::LeaseKeys(lease)), move |reply, call| {
+            if reply.as_ref().err() == Some(&errors::of_store(Error::LeaseNotFound)) {
+                return answer(missing(id), call);
+            }
+            let Content::V3(Ok(Answer::Range(range))) = reply? else { unasked() };
+            answer(Lease { keys: range.records, ..told(time) }, call)
+        })
+    })
+}
+
+pub(super) fn list(
+    request: Unread<'_, proto::LeaseLeasesRequest>,
+    _: Context<'_>,
+) -> Next<proto::LeaseLeasesResponse> {
+    request.read()?;
+    ask(Question::Read(Read::Leases), |reply, call| {
+        let Content::Leases(leases) = reply? else { unasked() };
+        written(match call.format {
+            Format::Grpc => proto::leases(&of_member(call.view), &leases),
+            Format::Json => json::leases(&of_member(call.view), &leases),
+        })
+    })
+}
+
+fn answer(lease: Lease, call: Context<'_>) -> Next<proto::LeaseTimeToLiveResponse> {
+    written(match call.format {
+        Format::Grpc => proto::lease(&of_member(call.view), lease),
+        Format::Json => json::lease(&of_member(call.view), lease),
+    })
 }
 
 fn told(time: LeaseTime) -> Lease {
@@ -111,21 +100,4 @@ fn told(time: LeaseTime) -> Lease {
 
 fn missing(id: i64) -> Lease {
     Lease { id, ttl: TTL_OF_NONE, ..Lease::default() }
-}
-
-impl Format {
-    fn lease(self, header: &Header, lease: Lease) -> Response {
-        self.succeeded(match self {
-            Self::Grpc => proto::lease(header, lease),
-            Self::Json => json::lease(header, lease),
-        })
-    }
-
-    fn leases(self, leases: &[LeaseId], view: View<'_>) -> Response {
-        let header = of_member(view);
-        self.succeeded(match self {
-            Self::Grpc => proto::leases(&header, leases),
-            Self::Json => json::leases(&header, leases),
-        })
-    }
 }

@@ -12,9 +12,9 @@ use quorra_core::store::v3::{
 };
 use quorra_core::time::Instant;
 
-use super::format::{Format, of_member};
+use super::format::of_member;
 use super::stream::Stream;
-use super::{Method, errors, parse, rights};
+use super::{errors, parse, rights};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::Request;
@@ -50,11 +50,8 @@ struct Counted {
 }
 
 /// Begins a stream.
-pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, Method::RangeStream, &request.headers, view) {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
+pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let format = stream.format;
     let (mut range, serializable) = match format.read(&request.body).and_then(parsed) {
         Ok(parsed) => parsed,
         Err(status) => return (stream.end(Err(status), view), None),

@@ -1,41 +1,22 @@
 //! The calls of `Maintenance`: how the member is, and what operators do about it.
 
-use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Read, Request as Question};
+use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::store::Maintenance;
 use quorra_core::store::alarm::{Alarm, Change, Kind};
-use quorra_core::store::command;
-use quorra_core::store::v3::Hashed;
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::Answer;
 
-use super::Method;
-use super::begin::Begin;
-use super::format::{Format, framed, message, of_member};
-use crate::api::VERSION;
-use crate::api::View;
-use crate::grpc::Status;
-use crate::http::{Body, Response};
-use crate::json;
-use crate::proto;
+use super::unary::{Context, Next, Unread, ask, unasked};
+use crate::api::{VERSION, View};
+use crate::proto::{self, AlarmAction, AlarmType};
 
-/// `AlarmRequest.action`
-const ACTIVATE: i32 = 1;
-const DEACTIVATE: i32 = 2;
-/// `AlarmType`
-const NOSPACE: i32 = 1;
-const CORRUPT: i32 = 2;
-
-/// `Status`
-pub(super) fn status(format: Format, body: &Bytes, view: View<'_>) -> Result<Response, Status> {
-    let proto::StatusRequest {} = format.read(body)?;
-    let header = of_member(view);
-    let mut status = member_status(view);
-    Ok(match format {
-        Format::Grpc => {
-            status.header = message(&header);
-            framed(&status)
-        }
-        Format::Json => format.succeeded(Body::Full(json::status(&header, &status))),
-    })
+pub(super) fn status(
+    request: Unread<'_, proto::StatusRequest>,
+    call: Context<'_>,
+) -> Next<proto::StatusResponse> {
+    request.read()?;
+    call.answer(proto::StatusResponse { header: call.header(), ..member_status(call.view) })
 }
 
 /// Sizes are told in whole pages, as of etcd's file: monitoring divides by them. All of it is in use:
@@ -73,85 +54,85 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
     }
 }
 
-/// `Defragment`: nothing is ever so scattered here that somebody would have to wait for order.
-pub(super) fn defragment(format: Format, body: &Bytes) -> Result<Response, Status> {
-    let proto::Empty {} = format.read(body)?;
-    Ok(empty(format))
+/// Nothing is ever so scattered here that somebody would have to wait for order. The answer does
+/// not even say who gives it (as in etcd).
+pub(super) fn defragment(
+    request: Unread<'_, proto::DefragmentRequest>,
+    call: Context<'_>,
+) -> Next<proto::DefragmentResponse> {
+    request.read()?;
+    call.answer(proto::DefragmentResponse { header: None })
 }
 
-/// `Alarm`. One of no kind is neither raised nor disarmed.
-pub(super) fn alarm(format: Format, body: &Bytes, view: View<'_>) -> Result<Begin, Status> {
-    let request: proto::AlarmRequest = format.read(body)?;
+/// One of no kind is neither raised nor disarmed.
+pub(super) fn alarm(
+    request: Unread<'_, proto::AlarmRequest>,
+    call: Context<'_>,
+) -> Next<proto::AlarmResponse> {
+    let request = request.read()?;
     let kind = match request.alarm {
-        NOSPACE => Some(Kind::NoSpace),
-        CORRUPT => Some(Kind::Corrupt),
+        AlarmType::NOSPACE => Some(Kind::NoSpace),
+        AlarmType::CORRUPT => Some(Kind::Corrupt),
         _ => None,
     };
     let member = MemberId(request.member_id);
-    Ok(match (request.action, kind.map(|kind| Alarm { kind, member })) {
-        (ACTIVATE, Some(alarm)) => {
-            Begin::Ask(Question::Write(command::Body::Alarm(Change::Raise(alarm))), None)
+    let change = |change| Question::Write(Body::Alarm(change));
+    let question = match (request.action, kind.map(|kind| Alarm { kind, member })) {
+        (AlarmAction::ACTIVATE, Some(alarm)) => change(Change::Raise(alarm)),
+        (AlarmAction::DEACTIVATE, Some(alarm)) => change(Change::Disarm(alarm)),
+        (AlarmAction::ACTIVATE | AlarmAction::DEACTIVATE, None) => {
+            return call.answer(proto::AlarmResponse { header: call.header(), alarms: Vec::new() });
         }
-        (DEACTIVATE, Some(alarm)) => {
-            Begin::Ask(Question::Write(command::Body::Alarm(Change::Disarm(alarm))), None)
-        }
-        (ACTIVATE | DEACTIVATE, None) => Begin::Answer(alarms(format, &[], view)),
-        _ => Begin::Ask(Question::Read(Read::Alarms(kind)), None),
+        _ => Question::Read(Read::Alarms(kind)),
+    };
+    ask(question, |reply, call| {
+        let Content::Maintenance(Maintenance::Alarms(alarms)) = reply? else { unasked() };
+        let alarms = alarms.iter().map(|alarm| proto::AlarmMember {
+            member_id: alarm.member.0,
+            alarm: match alarm.kind {
+                Kind::NoSpace => AlarmType::NOSPACE,
+                Kind::Corrupt => AlarmType::CORRUPT,
+            },
+        });
+        call.answer(proto::AlarmResponse { header: call.header(), alarms: alarms.collect() })
     })
 }
 
-/// The answer to it.
-pub(super) fn alarms(format: Format, alarms: &[Alarm], view: View<'_>) -> Response {
-    let header = of_member(view);
-    let alarms = alarms.iter().map(|alarm| proto::AlarmMember {
-        member_id: alarm.member.0,
-        alarm: if alarm.kind == Kind::Corrupt { CORRUPT } else { NOSPACE },
-    });
-    let alarms: Vec<_> = alarms.collect();
-    match format {
-        Format::Grpc => framed(&proto::AlarmResponse { header: message(&header), alarms }),
-        Format::Json => format.succeeded(Body::Full(json::alarms(&header, &alarms))),
-    }
+/// etcd's covers its whole file, whose layout differs from release to release; this one covers the
+/// history. Both can only be compared among members.
+pub(super) fn hash(
+    request: Unread<'_, proto::HashRequest>,
+    _: Context<'_>,
+) -> Next<proto::HashResponse> {
+    request.read()?;
+    ask(Question::Read(Read::V3Hash { revision: 0 }), |reply, call| {
+        let Content::V3(Ok(Answer::Hash { hashed, .. })) = reply? else { unasked() };
+        call.answer(proto::HashResponse { header: call.header(), hash: hashed.hash })
+    })
 }
 
-/// `Hash`. etcd's covers its whole file, whose layout differs from release to release; this one covers
-/// the history. Both can only be compared among members.
-pub(super) fn hash(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let proto::Empty {} = format.read(body)?;
-    Ok(Question::Read(Read::V3Hash { revision: 0 }))
+pub(super) fn hash_kv(
+    request: Unread<'_, proto::HashKvRequest>,
+    _: Context<'_>,
+) -> Next<proto::HashKvResponse> {
+    ask(Question::Read(Read::V3Hash { revision: request.read()?.revision }), |reply, call| {
+        let Content::V3(Ok(Answer::Hash { hashed, .. })) = reply? else { unasked() };
+        call.answer(proto::HashKvResponse {
+            header: call.header(),
+            hash: hashed.hash,
+            compact_revision: hashed.compact_revision,
+            hash_revision: hashed.revision,
+        })
+    })
 }
 
-/// `HashKV`
-pub(super) fn hash_kv(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::HashKvRequest = format.read(body)?;
-    Ok(Question::Read(Read::V3Hash { revision: request.revision }))
-}
-
-/// The answer to either.
-pub(super) fn hashed(format: Format, hashed: Hashed, method: Method, view: View<'_>) -> Response {
-    let header = of_member(view);
-    let mut answer =
-        proto::HashKvResponse { header: None, hash: hashed.hash, ..Default::default() };
-    if method == Method::HashKv {
-        answer.compact_revision = hashed.compact_revision;
-        answer.hash_revision = hashed.revision;
-    }
-    match format {
-        Format::Grpc => framed(&proto::HashKvResponse { header: message(&header), ..answer }),
-        Format::Json => format.succeeded(Body::Full(json::hash(&header, &answer))),
-    }
-}
-
-/// `MoveLeader`
-pub(super) fn move_leader(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::MoveLeaderRequest = format.read(body)?;
-    Ok(Question::TransferLeadership(MemberId(request.target_id)))
-}
-
-/// An answer that says nothing, not even who gives it (as in etcd).
-pub(super) fn empty(format: Format) -> Response {
-    match format {
-        Format::Grpc => framed(&proto::Empty {}),
-        Format::Json => format.succeeded(Body::Full(Bytes::from_static(b"{}"))),
-    }
+/// The answer has no header (as in etcd).
+pub(super) fn move_leader(
+    request: Unread<'_, proto::MoveLeaderRequest>,
+    _: Context<'_>,
+) -> Next<proto::MoveLeaderResponse> {
+    ask(Question::TransferLeadership(MemberId(request.read()?.target_id)), |reply, call| {
+        reply?;
+        call.answer(proto::MoveLeaderResponse { header: None })
+    })
 }

@@ -3,6 +3,7 @@
 //! A call comes over gRPC or, as JSON, by the gateway; `Format` is all the difference. It is
 //! parsed into a question that cannot be nonsense (module `parse`), and its answer is written from
 //! what the store hands out. Every error has its code and its text in one place (`errors`).
+//! Module `services` is the table of all methods, and `unary` shows how one is written.
 
 mod auth;
 mod begin;
@@ -15,50 +16,36 @@ mod format;
 mod health;
 mod insight;
 mod keep_alive;
+mod kv;
 mod lease;
 mod listing;
 mod maintenance;
 mod method;
 mod parse;
 mod rights;
+mod services;
 mod snapshot;
 mod stream;
 mod traced;
+mod unary;
 mod watch;
 
-pub(super) use call::begin_as;
 pub(super) use format::Format;
 pub(super) use insight::begin as look;
-pub(super) use method::Method;
-pub(crate) use method::methods;
 pub use parse::logged_write;
 pub(super) use rights::are_open;
+pub(crate) use services::methods;
+pub(super) use services::{route_of_call, route_of_path};
 
 use super::{Begun, View, respond};
-use crate::grpc::{Code, Status};
 use crate::http::Request;
-use method::Unknown;
 
 /// Begins a gRPC call.
 pub fn begin(request: &Request, view: View<'_>) -> Begun {
-    match Method::of_call(&request.path) {
-        Ok(method) => begin_as(Format::Grpc, method, request, view),
-        Err(unknown) => respond(unimplemented(&request.path, &unknown).response()),
+    match route_of_call(&request.path) {
+        Ok(route) => route.begin(request, view),
+        Err(unknown) => respond(unknown.response()),
     }
-}
-
-/// As grpc-go words it.
-fn unimplemented(path: &[u8], unknown: &Unknown) -> Status {
-    let text = match unknown {
-        Unknown::Malformed => {
-            format!("malformed method name: {:?}", String::from_utf8_lossy(path))
-        }
-        Unknown::Service(service) => format!("unknown service {service}"),
-        Unknown::Method { service, method } => {
-            format!("unknown method {method} for service {service}")
-        }
-    };
-    Status::new(Code::Unimplemented, text)
 }
 
 /// What keeps a request from being carried out, in etcd's words.

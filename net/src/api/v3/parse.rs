@@ -44,17 +44,17 @@ fn range_within(request: proto::RangeRequest) -> Result<Range, Nonsense> {
 /// The order of a range.
 fn sorting(order: i32, target: i32) -> Result<(SortOrder, SortTarget), Nonsense> {
     let order = match order {
-        0 => SortOrder::None,
-        1 => SortOrder::Ascend,
-        2 => SortOrder::Descend,
+        proto::SortOrder::NONE => SortOrder::None,
+        proto::SortOrder::ASCEND => SortOrder::Ascend,
+        proto::SortOrder::DESCEND => SortOrder::Descend,
         _ => return Err(Nonsense::SortOption),
     };
     let target = match target {
-        0 => SortTarget::Key,
-        1 => SortTarget::Version,
-        2 => SortTarget::Create,
-        3 => SortTarget::Mod,
-        4 => SortTarget::Value,
+        proto::SortTarget::KEY => SortTarget::Key,
+        proto::SortTarget::VERSION => SortTarget::Version,
+        proto::SortTarget::CREATE => SortTarget::Create,
+        proto::SortTarget::MOD => SortTarget::Mod,
+        proto::SortTarget::VALUE => SortTarget::Value,
         _ => return Err(Nonsense::SortOption),
     };
     Ok((order, target))
@@ -172,19 +172,19 @@ fn op(request: proto::RequestOp, ops_max: usize, depth_max: usize) -> Result<Op,
 /// numbers without a name, too: what has an unknown target is equal to anything, and an unknown
 /// result holds for everything that has what is compared.
 fn compare(request: proto::Compare) -> Result<Compare, Nonsense> {
-    use proto::CompareTarget as Given;
+    use proto::{CompareTarget as Given, ComparedField as Field};
     let interval = interval(request.key, request.range_end)?;
     let target = match (request.target, request.target_union) {
-        (0, Some(Given::Version(version))) => CompareTarget::Version(version),
-        (0, _) => CompareTarget::Version(0),
-        (1, Some(Given::CreateRevision(revision))) => CompareTarget::Create(revision),
-        (1, _) => CompareTarget::Create(0),
-        (2, Some(Given::ModRevision(revision))) => CompareTarget::Mod(revision),
-        (2, _) => CompareTarget::Mod(0),
-        (3, Some(Given::Value(value))) => CompareTarget::Value(value),
-        (3, _) => CompareTarget::Value(Bytes::new()),
-        (4, Some(Given::Lease(lease))) => CompareTarget::Lease(lease),
-        (4, _) => CompareTarget::Lease(0),
+        (Field::VERSION, Some(Given::Version(version))) => CompareTarget::Version(version),
+        (Field::VERSION, _) => CompareTarget::Version(0),
+        (Field::CREATE, Some(Given::CreateRevision(revision))) => CompareTarget::Create(revision),
+        (Field::CREATE, _) => CompareTarget::Create(0),
+        (Field::MOD, Some(Given::ModRevision(revision))) => CompareTarget::Mod(revision),
+        (Field::MOD, _) => CompareTarget::Mod(0),
+        (Field::VALUE, Some(Given::Value(value))) => CompareTarget::Value(value),
+        (Field::VALUE, _) => CompareTarget::Value(Bytes::new()),
+        (Field::LEASE, Some(Given::Lease(lease))) => CompareTarget::Lease(lease),
+        (Field::LEASE, _) => CompareTarget::Lease(0),
         _ => {
             let holds = !(1..=3).contains(&request.result);
             let result = if holds { CompareResult::NotEqual } else { CompareResult::Less };
@@ -192,10 +192,10 @@ fn compare(request: proto::Compare) -> Result<Compare, Nonsense> {
         }
     };
     let (target, result) = match (request.result, target) {
-        (0, target) => (target, CompareResult::Equal),
-        (1, target) => (target, CompareResult::Greater),
-        (2, target) => (target, CompareResult::Less),
-        (3, target) => (target, CompareResult::NotEqual),
+        (proto::CompareResult::EQUAL, target) => (target, CompareResult::Equal),
+        (proto::CompareResult::GREATER, target) => (target, CompareResult::Greater),
+        (proto::CompareResult::LESS, target) => (target, CompareResult::Less),
+        (proto::CompareResult::NOT_EQUAL, target) => (target, CompareResult::NotEqual),
         // An absent key has no value, but a version.
         (_, CompareTarget::Value(_)) => (CompareTarget::Version(0), CompareResult::Greater),
         _ => (CompareTarget::Version(NO_VERSION), CompareResult::NotEqual),

@@ -19,14 +19,11 @@
 //! goes out on his behalf, and is judged again where it stands in the log.
 
 use bytes::Bytes;
-use quorra_core::replica::{
-    Credential, Failure, Need, Read, Request as Question, Response as Content,
-};
+use quorra_core::replica::{Credential, Failure, Read, Request as Question, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::v2::auth::{Caller, Claim};
 use quorra_core::store::v3::auth::Refusal;
 
-use super::Method;
 use super::errors::{self, Denial};
 use super::format::Format;
 use crate::api::View;
@@ -93,19 +90,6 @@ pub(super) fn by_client(credential: &Credential, question: Question) -> Question
     Question::ByClient { credential: credential.clone(), request: Box::new(question) }
 }
 
-/// What it takes to be told what this member knows by itself, if it takes anything.
-pub(super) fn need(method: Method, view: View<'_>) -> Option<Need> {
-    let need = match method {
-        Method::HealthCheck | Method::HealthList => return None,
-        Method::Status | Method::MemberList | Method::LeaseGrant | Method::LeaseRevoke => {
-            Need::Name
-        }
-        _ => Need::Root,
-    };
-    // A member that has just started answers by what it knows: it may never catch up.
-    view.replica.state().v3_auth().is_enabled().then_some(need)
-}
-
 /// Begins to find out whether the caller may ask this.
 ///
 /// # Errors
@@ -170,10 +154,10 @@ impl Held {
     /// The caller may not ask this, or it could not be found out.
     pub(super) fn go_on(
         self,
-        said: Result<Content, Failure>,
+        said: &Result<Content, Failure>,
         view: View<'_>,
     ) -> Result<Next, Status> {
-        match (self, said.map_err(errors::of_replica)?) {
+        match (self, said.as_ref().map_err(|failure| errors::of_replica(*failure))?) {
             (Self::CatchingUp { headers, credential, question }, _) => {
                 check(*question, &credential, &headers, view)
             }

@@ -15,14 +15,12 @@ use quorra_core::store::v2::auth::Caller;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::time::{Duration, Instant};
 
-use super::format::{Format, put_framed};
 use super::stream::Stream;
-use super::{Method, errors, rights};
+use super::{errors, rights};
 use crate::api::v2::{self, Said};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::Request;
-use crate::json;
 use crate::proto::{self, SnapshotResponse};
 
 /// The length of a part, but for the last ones (etcd).
@@ -57,12 +55,9 @@ struct Snapshot {
 }
 
 /// Begins a stream.
-pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, Method::Snapshot, &request.headers, view) {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
-    if let Err(status) = format.read::<proto::Empty>(&request.body) {
+pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let format = stream.format;
+    if let Err(status) = format.read::<proto::SnapshotRequest>(&request.body) {
         return (stream.end(Err(status), view), None);
     }
     let mut snapshot = Snapshot {
@@ -145,6 +140,7 @@ impl Exchange for Snapshot {
         }
         let version = view.replica.cluster_version().unwrap_or_default().to_string();
         let part = |remaining_bytes, blob| SnapshotResponse {
+            header: None,
             remaining_bytes,
             blob,
             version: version.clone(),
@@ -159,13 +155,13 @@ impl Exchange for Snapshot {
             self.taken_bytes += blob.len() as u64;
             let remaining_bytes = export.left().expect("what is taken was counted");
             self.is_told = remaining_bytes == 0;
-            put_part(self.stream.format, &mut out, part(remaining_bytes, blob));
+            self.stream.format.put_streamed(&mut out, &part(remaining_bytes, blob));
         }
         if !self.is_told {
             return Outcome::Data(out.freeze());
         }
         let blob = Bytes::copy_from_slice(&export.checksum());
-        put_part(self.stream.format, &mut out, part(0, blob));
+        self.stream.format.put_streamed(&mut out, &part(0, blob));
         Outcome::All(vec![Outcome::Data(out.freeze()), self.stream.end(Ok(()), view)])
     }
 
@@ -223,12 +219,5 @@ impl Snapshot {
             return Err(Status::new(Code::ResourceExhausted, text));
         }
         Ok(())
-    }
-}
-
-fn put_part(format: Format, out: &mut BytesMut, part: SnapshotResponse) {
-    match format {
-        Format::Grpc => put_framed(out, &part),
-        Format::Json => json::put_snapshot(out, &part),
     }
 }

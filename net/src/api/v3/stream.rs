@@ -10,17 +10,47 @@ use bytes::Bytes;
 use quorra_core::replica::Failure;
 use quorra_core::time::{Duration, Instant};
 
-use super::begin::{check_metadata, deadline_exceeded};
+use super::begin::{check_learner, check_metadata, deadline_exceeded};
+use super::errors;
 use super::format::Format;
+use super::method::{Flow, Handler, Route, Signature};
 use super::traced::Traced;
-use super::{Method, errors};
 use crate::api::{Begun, Left, Outcome, View, respond};
 use crate::grpc::{self, Code, Status};
-use crate::http::{Body, Headers, Response};
+use crate::http::{Body, Headers, Request, Response};
 use crate::json;
+use crate::proto::Declared;
 
 /// So many looks in a row that find no leader end a stream that wants one.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
+
+/// The handler of a method with an exchange of its own: a stream, or a call that waits for others.
+pub(super) struct Lasting {
+    signature: Signature,
+    begin: fn(Stream, &Request, View<'_>) -> Begun,
+}
+
+/// One that takes `Q` and gives `R`.
+pub(super) const fn lasting<Q: Declared, R: Declared>(
+    flow: Flow,
+    begin: fn(Stream, &Request, View<'_>) -> Begun,
+) -> Lasting {
+    let signature = Signature { flow, request: Q::declaration, response: R::declaration };
+    Lasting { signature, begin }
+}
+
+impl Handler for Lasting {
+    fn signature(&self) -> Signature {
+        self.signature
+    }
+
+    fn begin(&self, route: Route, request: &Request, view: View<'_>) -> Begun {
+        match Stream::open(route, self.signature.flow, &request.headers, view) {
+            Ok(stream) => (self.begin)(stream, request, view),
+            Err(refused) => refused,
+        }
+    }
+}
 
 /// A streaming call.
 #[derive(Debug)]
@@ -50,22 +80,13 @@ impl Stream {
     ///
     /// # Errors
     /// The whole answer, if it is refused.
-    pub(super) fn open(
-        format: Format,
-        method: Method,
-        headers: &Headers,
-        view: View<'_>,
-    ) -> Result<Self, Begun> {
-        let (place, now) = (method.place(), view.now.monotonic);
+    fn open(route: Route, flow: Flow, headers: &Headers, view: View<'_>) -> Result<Self, Begun> {
+        let (Route { format, place, .. }, now) = (route, view.now.monotonic);
         let counted = &view.statistics.requests.calls[place];
         counted.begun();
-        let traced = Traced::begin(format, place, headers, view);
-        // A learner has all that a snapshot needs.
-        let is_learner = view.replica.status().is_learner && method != Method::Snapshot;
-        let checked = match is_learner {
-            true => Err(errors::of_replica(Failure::Learner)),
-            false => check_metadata(format, method, headers, view),
-        };
+        let traced = Traced::begin(route, headers, view);
+        let checked =
+            check_learner(route, view).and_then(|()| check_metadata(format, flow, headers, view));
         let deadline = checked.map_err(|status| {
             counted.ended(status.code, Duration::ZERO);
             traced.end(status.code, Duration::ZERO, view);

@@ -2,25 +2,24 @@
 
 use quorra_core::time::Duration;
 
-use super::format::Format;
-use super::methods;
+use super::method::Route;
 use crate::api::View;
 use crate::grpc::Code;
 use crate::http::Headers;
 use crate::trace::Span;
 
 /// The span of a call, if that is sampled.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Traced(Option<Box<Span>>);
 
 impl Traced {
-    /// A call begins, of the method at this place.
-    pub(super) fn begin(format: Format, place: usize, headers: &Headers, view: View<'_>) -> Self {
+    /// A call begins.
+    pub(super) fn begin(route: Route, headers: &Headers, view: View<'_>) -> Self {
         Self(view.statistics.requests.tracer.as_ref().and_then(|tracer| {
-            let (service, method, _) = methods().nth(place)?;
+            let Route { service, method, format, .. } = route;
             let parent =
                 headers.first("traceparent").or_else(|| format.metadata(headers, "traceparent"));
-            tracer.begin((service, method), parent, view.now.wall)
+            tracer.begin((service.name, method.name), parent, view.now.wall)
         }))
     }
 

@@ -125,7 +125,7 @@ fn who_takes_no_answer_is_counted_all_the_same() {
     let create = proto::WatchCreateRequest { key, ..Default::default() };
     let watch = proto::WatchRequest { request: Some(proto::WatchRequestKind::Create(create)) };
     let renewals: Vec<Vec<u8>> =
-        (1..=128).map(|id| proto::LeaseRequest { id }.encode_to_vec()).collect();
+        (1..=128).map(|id| proto::LeaseKeepAliveRequest { id }.encode_to_vec()).collect();
     let mut driver = Driver::new();
     driver.open(C);
     let no_window = frame(4, 0, 0, &[0, 4, 0, 0, 0, 0]);

@@ -9,9 +9,12 @@
 
 use quorra_core::store::v3::Interval;
 use quorra_net::host::Listener;
-use serde_json::{Value, json};
+use quorra_net::proto::{
+    Event, EventType, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind,
+    WatchResponse,
+};
 
-use super::{STANDARD, ends, number, pair, refusal};
+use super::{Form, ends, gateway_refusal, record, revision, text};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
 use crate::host_world::listening::{Ear, Told as Heard};
@@ -19,7 +22,6 @@ use crate::host_world::step::Step;
 use crate::host_world::talk::Call;
 use crate::host_world::{Guest, HostWorld};
 use crate::model::v3::{Change, holds};
-use base64::Engine;
 
 /// How many worlds of 1,000 have such clients.
 const WORLDS: u64 = 500;
@@ -157,15 +159,13 @@ impl HostWorld {
 
 /// Begins all of these, and asks how far they have come.
 fn call(watches: &[Record]) -> Call {
-    let mut body = String::new();
-    for watch in watches {
-        let (key, end) = ends(&watch.interval);
-        let (key, end) = (STANDARD.encode(&key), STANDARD.encode(&end));
-        let start = watch.start.to_string();
-        let create = json!({ "key": key, "range_end": end, "start_revision": start });
-        body += &json!({ "create_request": create }).to_string();
-    }
-    body += &json!({ "progress_request": {} }).to_string();
+    let creations = watches.iter().map(|watch| {
+        let ((key, range_end), start_revision) = (ends(&watch.interval), watch.start);
+        let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        WatchRequestKind::Create(create)
+    });
+    let requests = creations.chain([WatchRequestKind::Progress(WatchProgressRequest {})]);
+    let body: Vec<u8> = requests.flat_map(|it| text(&WatchRequest { request: Some(it) })).collect();
     let (target, media) = ("/v3/watch".to_owned(), "application/json");
     Call { method: "POST", target, media, authorization: None, body: body.into() }
 }
@@ -173,33 +173,30 @@ fn call(watches: &[Record]) -> Call {
 impl Line {
     /// One line of the answer; what it says has changed.
     fn on_answer(&mut self, text: &[u8]) -> Result<Vec<Change>, Violation> {
-        let value: Value = serde_json::from_slice(text)
-            .map_err(|error| Violation(format!("{error} in {}", String::from_utf8_lossy(text))))?;
-        let result = &value["result"];
-        if let Some(error) = value.get("error") {
-            // Before an answer has begun it is all there is.
-            let error = if error.is_object() { error } else { &value };
-            let text = error["message"].as_str().unwrap_or_default();
-            return refusal(&error["code"].to_string(), text).map(|_| Vec::new());
-        }
-        let (id, revision) = (number(&result["watch_id"]), number(&result["header"]["revision"]));
+        let result = text.trim_ascii_end().strip_prefix(b"{\"result\":");
+        let Some(result) = result.and_then(|rest| rest.strip_suffix(b"}")) else {
+            return gateway_refusal(text).map(|_| Vec::new());
+        };
+        let result: WatchResponse = Form::Json.read(result).map_err(Violation)?;
+        let (id, revision) = (result.watch_id, revision(result.header.clone()));
         if id == -1 {
             let open = self.watches.iter_mut().filter(|watch| watch.compacted.is_none());
             open.for_each(|watch| watch.told.push(Told::Progress(revision)));
             return Ok(Vec::new());
         }
         let watch = usize::try_from(id).ok().and_then(|id| self.watches.get_mut(id));
-        let watch = watch.ok_or_else(|| Violation(format!("nobody has watch {id}: {result}")))?;
-        require(watch.compacted.is_none(), || format!("a watch that has ended goes on: {result}"))?;
-        if result["canceled"] == Value::Bool(true) {
-            watch.compacted = Some(number(&result["compact_revision"]));
+        let watch = watch.ok_or_else(|| Violation(format!("nobody has watch {id}: {result:?}")))?;
+        require(watch.compacted.is_none(), || {
+            format!("a watch that has ended goes on: {result:?}")
+        })?;
+        if result.canceled {
+            watch.compacted = Some(result.compact_revision);
         }
-        if result["created"] == Value::Bool(true) {
-            require(watch.opened.is_none(), || format!("a watch begins twice: {result}"))?;
+        if result.created {
+            require(watch.opened.is_none(), || format!("a watch begins twice: {result:?}"))?;
             watch.opened = Some(revision);
         }
-        let events = result["events"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let changes: Vec<Change> = events.iter().map(change).collect();
+        let changes: Vec<Change> = result.events.into_iter().map(change).collect();
         if !changes.is_empty() {
             watch.told.push(Told::Changes(changes.clone()));
         }
@@ -207,8 +204,11 @@ impl Line {
     }
 }
 
-fn change(event: &Value) -> Change {
-    Change { is_removal: event["type"] == "DELETE", record: pair(&event["kv"]) }
+fn change(event: Event) -> Change {
+    Change {
+        is_removal: event.kind == EventType::DELETE,
+        record: record(&event.kv.unwrap_or_default()),
+    }
 }
 
 impl Record {

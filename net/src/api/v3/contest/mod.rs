@@ -24,19 +24,17 @@ use quorra_core::store::v3::auth::Caller;
 use quorra_core::store::v3::{Answer, Interval, LeaseId, Range, RangeAnswer, Reached, Txn, Write};
 use quorra_core::time::Instant;
 
-use super::Method;
 use super::errors;
-use super::format::{Format, framed, message, of_member};
+use super::format::of_member;
 use super::rights;
 use super::stream::Stream;
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
-use crate::http::{Body, Request, Response};
-use crate::json;
+use crate::http::{Headers, Request};
 use crate::proto::{self, Header, LeaderKey};
 
 pub(super) use observe::begin as observe;
-pub(super) use single::{answer, leader, proclaim, resign, unlock};
+pub(super) use single::{leader, proclaim, resign, unlock};
 
 /// What a contender without a lease gets, in seconds. Nobody keeps it alive for him.
 const TTL: u64 = 60;
@@ -51,7 +49,7 @@ const WATCH: i64 = 0;
 #[derive(Debug)]
 struct Contender {
     stream: Stream,
-    method: Method,
+    prize: Prize,
     name: Bytes,
     value: Bytes,
     /// Zero until it is granted.
@@ -91,23 +89,45 @@ enum Stage {
     Leaving(u32),
 }
 
-/// Begins `Lock` or `Campaign`.
-pub(super) fn begin(format: Format, method: Method, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, method, &request.headers, view) {
-        Ok(stream) => stream.without_lookout(),
-        Err(refused) => return refused,
-    };
-    let credential = rights::credential(format, &request.headers, view);
-    let request: proto::ContestRequest = match format.read(&request.body) {
+/// What is contended for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Prize {
+    Lock,
+    Leadership,
+}
+
+/// Begins `Lock`: a campaign with nothing to say.
+pub(super) fn lock(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let message = stream.format.read(&request.body).map(|proto::LockRequest { name, lease }| {
+        proto::CampaignRequest { name, lease, value: Bytes::new() }
+    });
+    begin(stream, Prize::Lock, message, &request.headers, view)
+}
+
+/// Begins `Campaign`.
+pub(super) fn campaign(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let message = stream.format.read(&request.body);
+    begin(stream, Prize::Leadership, message, &request.headers, view)
+}
+
+fn begin(
+    stream: Stream,
+    prize: Prize,
+    request: Result<proto::CampaignRequest, Status>,
+    headers: &Headers,
+    view: View<'_>,
+) -> Begun {
+    let stream = stream.without_lookout();
+    let credential = rights::credential(stream.format, headers, view);
+    let request = match request {
         Ok(request) => request,
         Err(status) => return (stream.end(Err(status), view), None),
     };
-    let value = if method == Method::Campaign { request.value } else { Bytes::new() };
     let mut contender = Contender {
         stream,
-        method,
+        prize,
         name: request.name,
-        value,
+        value: request.value,
         lease: request.lease,
         has_own_lease: request.lease == 0,
         key: Bytes::new(),
@@ -231,7 +251,7 @@ impl Contender {
             let own = ranges.next().expect("it was asked for the key that is there");
             let own = own.records.first().expect("it is there");
             self.created = own.create_revision();
-            is_changed = self.method == Method::Campaign && own.value() != self.value;
+            is_changed = self.prize == Prize::Leadership && own.value() != self.value;
         }
         let first = ranges.next().expect("it was asked for the first one");
         let first = first.records.first().map(|record| record.create_revision());
@@ -273,7 +293,7 @@ impl Contender {
                         self.watch(key, revision + 1, view)
                     }
                     // Nobody who is elected has to prove that he still wants it.
-                    None if self.method == Method::Campaign => self.win(self.header, view),
+                    None if self.prize == Prize::Leadership => self.win(self.header, view),
                     None => {
                         self.stage = Stage::Confirming;
                         let range = Range::of(Interval::Key(self.key.clone()));
@@ -328,15 +348,16 @@ impl Contender {
 
     fn win(&mut self, header: Header, view: View<'_>) -> Outcome {
         self.stage = Stage::Over;
-        let key = self.key.clone();
-        let response = match self.method {
-            Method::Lock => locked(self.stream.format, &header, key),
-            _ => {
+        let (format, header, key) = (self.stream.format, header.field(), self.key.clone());
+        let body = match self.prize {
+            Prize::Lock => format.write(&proto::LockResponse { header, key }),
+            Prize::Leadership => {
                 let (name, rev, lease) = (self.name.clone(), self.created, self.lease);
-                elected(self.stream.format, &header, LeaderKey { name, key, rev, lease })
+                let leader = Some(LeaderKey { name, key, rev, lease });
+                format.write(&proto::CampaignResponse { header, leader })
             }
         };
-        self.stream.answer(response, view)
+        self.stream.answer(format.succeeded(body), view)
     }
 
     fn fail(&mut self, status: Status, view: View<'_>) -> Outcome {
@@ -366,22 +387,6 @@ fn may_have_gone(interval: &Interval, from: &mut i64, view: View<'_>) -> bool {
         }
     }
     true
-}
-
-fn locked(format: Format, header: &Header, key: Bytes) -> Response {
-    match format {
-        Format::Grpc => framed(&proto::LockResponse { header: message(header), key }),
-        Format::Json => format.succeeded(Body::Full(json::locked(header, &key))),
-    }
-}
-
-fn elected(format: Format, header: &Header, leader: LeaderKey) -> Response {
-    match format {
-        Format::Grpc => {
-            framed(&proto::CampaignResponse { header: message(header), leader: Some(leader) })
-        }
-        Format::Json => format.succeeded(Body::Full(json::elected(header, &leader))),
-    }
 }
 
 fn write(txn: Txn) -> replica::Request {

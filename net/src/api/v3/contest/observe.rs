@@ -4,20 +4,18 @@
 //! costs a place in the history. What was said between two leaders may be missed, and what a
 //! compaction has taken; nothing old is told behind something new.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use quorra_core::replica::{self, Credential, Read, Reply, Response as Content};
 use quorra_core::store::v3::{Answer, Interval, RangeAnswer, Reached, Record};
 use quorra_core::time::Instant;
 
 use super::{WATCH, ask, queue};
-use crate::api::v3::Method;
 use crate::api::v3::errors;
 use crate::api::v3::format::{Format, of_member};
 use crate::api::v3::rights;
 use crate::api::v3::stream::Stream;
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::http::Request;
-use crate::json;
 use crate::proto::{self, Header};
 
 #[derive(Debug)]
@@ -44,11 +42,8 @@ enum Stage {
 }
 
 /// Begins a stream.
-pub(in crate::api::v3) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, Method::Observe, &request.headers, view) {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
+pub(in crate::api::v3) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let format = stream.format;
     let credential = rights::credential(format, &request.headers, view);
     let proto::LeaderRequest { name } = match format.read(&request.body) {
         Ok(request) => request,
@@ -192,12 +187,6 @@ impl Observer {
 }
 
 fn put(out: &mut BytesMut, format: Format, header: &Header, record: &Record) {
-    match format {
-        Format::Grpc => proto::put_leader(out, header, record),
-        Format::Json => {
-            out.put_slice(b"{\"result\":");
-            json::put_leader(out, header, record);
-            out.put_slice(b"}\n");
-        }
-    }
+    let (header, kv) = (header.field(), Some(record.into()));
+    format.put_streamed(out, &proto::LeaderResponse { header, kv });
 }

@@ -1,48 +1,69 @@
 //! The calls of `Lock` and `Election` that ask one thing.
 
-use bytes::{Bytes, BytesMut};
-use quorra_core::replica::{self, Read, Request as Question};
-use quorra_core::store::command;
-use quorra_core::store::v3::{Answer, DeleteRange, Interval, RangeAnswer, Record, Write};
+use bytes::Bytes;
+use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::{Answer, DeleteRange, Interval, Write};
 
 use super::{queue, write};
-use crate::api::View;
-use crate::api::v3::Method;
 use crate::api::v3::errors::{self, Nonsense};
-use crate::api::v3::format::{Format, of_member};
+use crate::api::v3::unary::{Context, Next, Unread, ask, unasked};
 use crate::grpc::{Code, Status};
-use crate::http::{Body, Response};
-use crate::json;
-use crate::proto::{self, Header, LeaderKey};
+use crate::proto::{self, Declared, LeaderKey, ResponseHeader};
 
-/// `Unlock`. Whose key it is is not asked.
-pub(in crate::api::v3) fn unlock(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::UnlockRequest = format.read(body)?;
-    let interval = Interval::Key(given(request.key)?);
-    Ok(Question::Write(command::Body::V3(Write::DeleteRange(DeleteRange {
-        interval,
-        previous: false,
-    }))))
+/// Whose key it is is not asked.
+pub(in crate::api::v3) fn unlock(
+    request: Unread<'_, proto::UnlockRequest>,
+    _: Context<'_>,
+) -> Next<proto::UnlockResponse> {
+    let interval = Interval::Key(given(request.read()?.key)?);
+    let removal = Write::DeleteRange(DeleteRange { interval, previous: false });
+    ask_store(Question::Write(Body::V3(removal)), |header, _| Ok(proto::UnlockResponse { header }))
 }
 
-/// `Proclaim`
-pub(in crate::api::v3) fn proclaim(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::ProclaimRequest = format.read(body)?;
-    let LeaderKey { key, rev, lease, .. } = leader_of(request.leader)?;
-    Ok(write(queue::proclaim(&key, rev, &request.value, lease)))
+pub(in crate::api::v3) fn proclaim(
+    request: Unread<'_, proto::ProclaimRequest>,
+    _: Context<'_>,
+) -> Next<proto::ProclaimResponse> {
+    let proto::ProclaimRequest { leader, value } = request.read()?;
+    let LeaderKey { key, rev, lease, .. } = leader_of(leader)?;
+    ask_store(write(queue::proclaim(&key, rev, &value, lease)), |header, answer| match answer {
+        Answer::Txn { succeeded: false, .. } => Err(not_leader()),
+        _ => Ok(proto::ProclaimResponse { header }),
+    })
 }
 
-/// `Resign`
-pub(in crate::api::v3) fn resign(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::ProclaimRequest = format.read(body)?;
-    let LeaderKey { key, rev, .. } = leader_of(request.leader)?;
-    Ok(write(queue::leave(&key, rev)))
+pub(in crate::api::v3) fn resign(
+    request: Unread<'_, proto::ResignRequest>,
+    _: Context<'_>,
+) -> Next<proto::ResignResponse> {
+    let LeaderKey { key, rev, .. } = leader_of(request.read()?.leader)?;
+    ask_store(write(queue::leave(&key, rev)), |header, _| Ok(proto::ResignResponse { header }))
 }
 
-/// `Leader`
-pub(in crate::api::v3) fn leader(format: Format, body: &Bytes) -> Result<Question, Status> {
-    let request: proto::LeaderRequest = format.read(body)?;
-    Ok(Question::Read(Read::V3Range { range: queue::first(&request.name), serializable: false }))
+pub(in crate::api::v3) fn leader(
+    request: Unread<'_, proto::LeaderRequest>,
+    _: Context<'_>,
+) -> Next<proto::LeaderResponse> {
+    let range = queue::first(&request.read()?.name);
+    ask_store(Question::Read(Read::V3Range { range, serializable: false }), |header, answer| {
+        let Answer::Range(range) = answer else { unasked() };
+        match range.records.first() {
+            Some(record) => Ok(proto::LeaderResponse { header, kv: Some(record.into()) }),
+            None => Err(Status::new(Code::Unknown, "election: no leader")),
+        }
+    })
+}
+
+/// Asks as etcd's services do, which lose the codes of errors.
+fn ask_store<R: Declared + 'static>(
+    question: Question,
+    then: fn(Option<ResponseHeader>, Answer) -> Result<R, Status>,
+) -> Next<R> {
+    ask(question, move |reply, call| {
+        let Content::V3(Ok(answer)) = reply.map_err(errors::without_code)? else { unasked() };
+        call.answer(then(call.header_at(answer.revision()).field(), answer)?)
+    })
 }
 
 fn leader_of(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
@@ -58,43 +79,7 @@ fn given(key: Bytes) -> Result<Bytes, Status> {
     Ok(key)
 }
 
-/// What these calls are answered.
-pub(in crate::api::v3) fn answer(
-    format: Format,
-    method: Method,
-    header: &replica::Header,
-    answer: Answer,
-    view: View<'_>,
-) -> Result<Response, Status> {
-    match (method, answer) {
-        (Method::Leader, Answer::Range(RangeAnswer { records, revision, .. })) => {
-            match records.first() {
-                Some(record) => {
-                    let term = header.term.0;
-                    Ok(told(format, &Header { revision, term, ..of_member(view) }, record))
-                }
-                None => Err(Status::new(Code::Unknown, "election: no leader")),
-            }
-        }
-        (Method::Proclaim, Answer::Txn { succeeded: false, .. }) => Err(not_leader()),
-        // The others say nothing but that they are done.
-        (_, answer) => {
-            let done = Answer::Compact { revision: answer.revision() };
-            Ok(format.answer(header, done, view))
-        }
-    }
-}
-
 /// Somebody wants to speak for an election that he has not won, or not any more.
 pub(super) fn not_leader() -> Status {
     Status::new(Code::Unknown, "election: not leader")
-}
-
-fn told(format: Format, header: &Header, record: &Record) -> Response {
-    let mut out = BytesMut::new();
-    match format {
-        Format::Grpc => proto::put_leader(&mut out, header, record),
-        Format::Json => json::put_leader(&mut out, header, record),
-    }
-    format.succeeded(Body::Full(out.freeze()))
 }

@@ -100,7 +100,7 @@ pub(in crate::api) fn begin(name: &[u8], request: &Request, view: View<'_>) -> B
     let Some((_, call)) = CALLS.iter().find(|(known, _)| known.as_bytes() == name) else {
         return respond(plain_error(404, "Not Found"));
     };
-    let question = match json::read(&request.body) {
+    let question = match json::read_any(&request.body) {
         Ok(asked) => Question { call: *call, asked },
         Err(text) => {
             return respond(Format::Json.failed(&Status::new(Code::InvalidArgument, text)));

@@ -29,7 +29,7 @@ use self::options::Options;
 use self::page::Page;
 use super::format::{Format, of_member};
 use super::stream::Stream;
-use super::{Method, errors, rights};
+use super::{errors, rights};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Request;
@@ -100,11 +100,8 @@ struct Notices {
 }
 
 /// Begins a stream.
-pub(super) fn begin(format: Format, request: &Request, view: View<'_>) -> Begun {
-    let stream = match Stream::open(format, Method::Watch, &request.headers, view) {
-        Ok(stream) => stream,
-        Err(refused) => return refused,
-    };
+pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let format = stream.format;
     let requests = match format.read_all(&request.body) {
         Ok(requests) => VecDeque::from(requests),
         Err(status) => return (stream.end(Err(status), view), None),

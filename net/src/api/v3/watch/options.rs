@@ -1,6 +1,6 @@
 //! What a client wants of a watch.
 
-use crate::proto::WatchCreateRequest;
+use crate::proto::{FilterType, WatchCreateRequest};
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,14 +18,12 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn of(request: &WatchCreateRequest) -> Self {
         // Unknown filters filter nothing, as in etcd.
-        const NO_PUT: i32 = 0;
-        const NO_DELETE: i32 = 1;
         Self {
             previous: request.prev_kv,
             fragment: request.fragment,
             progress: request.progress_notify,
-            no_puts: request.filters.contains(&NO_PUT),
-            no_removals: request.filters.contains(&NO_DELETE),
+            no_puts: request.filters.contains(&FilterType::NOPUT),
+            no_removals: request.filters.contains(&FilterType::NODELETE),
         }
     }
 }

@@ -3,18 +3,15 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::{AlarmMember, AlarmRequest, AlarmResponse};
+use quorra_net::proto::{
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, Declared,
+};
 
 use super::client::{Client, Kind};
 use super::none;
-use super::print::{Answer, Fields, Object, Out, Style};
+use super::print::{Answer, Fields, Out, Style};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
-
-/// `AlarmRequest.AlarmAction`.
-const GET: i32 = 0;
-const DEACTIVATE: i32 = 2;
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -32,7 +29,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     let method = "etcdserverpb.Maintenance/Alarm";
     let listed: AlarmResponse = client.call(
         method,
-        &AlarmRequest { action: GET, ..AlarmRequest::default() },
+        &AlarmRequest { action: AlarmAction::GET, ..AlarmRequest::default() },
         Kind::Read,
     )?;
     if path[1] == "list" {
@@ -41,7 +38,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     // As etcd's client: what was there is disarmed one by one, and the answers are one.
     let mut disarmed = AlarmResponse::default();
     for AlarmMember { member_id, alarm } in listed.alarms {
-        let request = AlarmRequest { action: DEACTIVATE, member_id, alarm };
+        let request = AlarmRequest { action: AlarmAction::DEACTIVATE, member_id, alarm };
         let answer: AlarmResponse = client.call(method, &request, Kind::Write)?;
         disarmed.alarms.extend(answer.alarms);
     }
@@ -50,12 +47,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 
 /// The name of an alarm's kind.
 fn name(alarm: i32) -> String {
-    match alarm {
-        0 => "NONE".to_string(),
-        1 => "NOSPACE".to_string(),
-        2 => "CORRUPT".to_string(),
-        other => other.to_string(),
-    }
+    AlarmType::DECLARATION.name_of(alarm).map_or_else(|| alarm.to_string(), str::to_string)
 }
 
 impl Answer for AlarmResponse {
@@ -65,22 +57,13 @@ impl Answer for AlarmResponse {
         })
     }
 
-    fn json(&self, _: Style) -> String {
-        let object = |alarm: &AlarmMember| {
-            let member = Object::default().number("memberID", alarm.member_id);
-            member.number("alarm", alarm.alarm).finish()
-        };
-        let alarms = self.alarms.iter().map(object).collect();
-        Object::default().header(self.header.as_ref()).list("alarms", alarms).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         Some(fields.header(self.header.as_ref()).each(&self.alarms, |fields, alarm| {
             fields.id("MemberID", alarm.member_id).field("AlarmType", name(alarm.alarm)).gap()
         }))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

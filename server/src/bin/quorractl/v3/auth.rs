@@ -3,29 +3,20 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::ResponseHeader;
+use quorra_net::proto::{
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
+    AuthStatusResponse, AuthUserGrantRoleRequest, Declared,
+};
 
-use super::client::{Client, Kind};
-use super::named::{NamesResponse, call};
+use super::client::Client;
+use super::named::{change, query};
 use super::none;
-use super::print::{Answer, Object, Out, Style};
+use super::print::{Answer, Out, Style};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
 /// The role that may do everything; nobody can shut themselves out without it.
 const ROOT: &str = "root";
-
-/// `etcdserverpb.AuthStatusResponse`
-#[derive(Clone, PartialEq, Message)]
-struct AuthStatusResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(bool, tag = "2")]
-    enabled: bool,
-    #[prost(uint64, tag = "3")]
-    auth_revision: u64,
-}
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -41,29 +32,26 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     none(flags, &format!("auth {} command does not accept any arguments", path[1]))?;
     let style = Style::of(flags)?;
     let client = Client::open(flags, out)?;
-    let call = |method, first, second| -> Result<NamesResponse, _> {
-        call(&client, method, first, second, Kind::Write)
-    };
     match path[1] {
         "enable" => {
             // As in etcdctl: a root that is not allowed everything yet is from now on.
-            if let Err(error) = call("AuthEnable", "", "") {
+            if let Err(error) = change(&client, "AuthEnable", &AuthEnableRequest {}) {
                 if !error.says("etcdserver: root user does not have root role") {
                     return Err(error.into());
                 }
-                call("RoleAdd", ROOT, "")?;
-                call("UserGrantRole", ROOT, ROOT)?;
-                call("AuthEnable", "", "")?;
+                change(&client, "RoleAdd", &AuthRoleAddRequest { name: ROOT.into() })?;
+                let grant = AuthUserGrantRoleRequest { user: ROOT.into(), role: ROOT.into() };
+                change(&client, "UserGrantRole", &grant)?;
+                change(&client, "AuthEnable", &AuthEnableRequest {})?;
             }
             Ok(writeln!(out, "Authentication Enabled")?)
         }
         "disable" => {
-            call("AuthDisable", "", "")?;
+            change(&client, "AuthDisable", &AuthDisableRequest {})?;
             Ok(writeln!(out, "Authentication Disabled")?)
         }
         _ => {
-            let answer: AuthStatusResponse =
-                super::named::call(&client, "AuthStatus", "", "", Kind::Read)?;
+            let answer: AuthStatusResponse = query(&client, "AuthStatus", &AuthStatusRequest {})?;
             style.print(&answer, out)
         }
     }
@@ -75,12 +63,7 @@ impl Answer for AuthStatusResponse {
         writeln!(out, "AuthRevision: {}", self.auth_revision)
     }
 
-    fn json(&self, _: Style) -> String {
-        let status = Object::default().header(self.header.as_ref()).flag("enabled", self.enabled);
-        status.number("authRevision", self.auth_revision).finish()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

@@ -14,6 +14,7 @@ use prost::Message;
 use quorra::client::ClientError;
 use quorra::grpc::{Call, Connection, Dialer};
 use quorra_net::grpc::{Code, Status};
+use quorra_net::proto::{AuthenticateRequest, AuthenticateResponse};
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 
@@ -150,22 +151,6 @@ enum Silence {
     Unreached(ClientError),
     /// It was asked, and says so or went away.
     Refused(Status),
-}
-
-/// `etcdserverpb.AuthenticateRequest`
-#[derive(Clone, PartialEq, Message)]
-struct AuthenticateRequest {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    password: String,
-}
-
-/// `etcdserverpb.AuthenticateResponse`
-#[derive(Clone, PartialEq, Message)]
-struct AuthenticateResponse {
-    #[prost(string, tag = "2")]
-    token: String,
 }
 
 impl Client {

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Command;
-use quorra_net::proto::{CompactionRequest, HeaderResponse};
+use quorra_net::proto::{CompactionRequest, CompactionResponse};
 
 use super::client::{CallError, Client, Kind};
 use super::{ERROR, failed, only};
@@ -29,5 +29,5 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 /// Compacts, and waits until the space is free if that is wanted.
 pub(super) fn compact(client: &Client, revision: i64, physical: bool) -> Result<(), CallError> {
     let request = CompactionRequest { revision, physical };
-    client.call("etcdserverpb.KV/Compact", &request, Kind::Write).map(|_: HeaderResponse| ())
+    client.call("etcdserverpb.KV/Compact", &request, Kind::Write).map(|_: CompactionResponse| ())
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use clap::Command;
 use quorra::data_dir::{DataDir, is_taken_over};
-use quorra_net::proto::{Empty, HeaderResponse};
+use quorra_net::proto::{DefragmentRequest, DefragmentResponse};
 
 use super::client::{CallError, Client, Kind};
 use super::{ERROR, endpoint, failed};
@@ -60,5 +60,5 @@ fn tidy(root: &Path) -> Result<(), String> {
 /// Asks the endpoint of a client.
 pub(super) fn defragment(client: &Client) -> Result<(), CallError> {
     let method = "etcdserverpb.Maintenance/Defragment";
-    client.call(method, &Empty {}, Kind::Write).map(|_: HeaderResponse| ())
+    client.call(method, &DefragmentRequest {}, Kind::Write).map(|_: DefragmentResponse| ())
 }

@@ -4,11 +4,10 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::{DeleteRangeRequest, DeleteRangeResponse};
+use quorra_net::proto::{Declared, DeleteRangeRequest, DeleteRangeResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Object, Out, Style, print_pair};
+use super::print::{Answer, Fields, Out, Style, print_pair};
 use super::range;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb};
@@ -62,26 +61,12 @@ impl Answer for DeleteRangeResponse {
         self.prev_kvs.iter().try_for_each(|pair| print_pair(pair, style, out))
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::of_delete(self).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         let fields = fields.header(self.header.as_ref()).field("Deleted", self.deleted);
         Some(fields.each(&self.prev_kvs, |fields, pair| fields.pair("Prev", pair)))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
-    }
-}
-
-impl Object {
-    /// The answer to a removal.
-    pub(super) fn of_delete(answer: &DeleteRangeResponse) -> Self {
-        Self::default()
-            .header(answer.header.as_ref())
-            .number("deleted", answer.deleted)
-            .pairs("prev_kvs", &answer.prev_kvs)
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

@@ -3,32 +3,13 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::ResponseHeader;
+use quorra_net::proto::{Declared, DowngradeAction, DowngradeRequest, DowngradeResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Object, Out, Style};
+use super::print::{Answer, Out, Style};
 use super::{BAD_ARGUMENTS, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
-
-/// `etcdserverpb.DowngradeRequest`
-#[derive(Clone, PartialEq, Message)]
-struct DowngradeRequest {
-    #[prost(int32, tag = "1")]
-    action: i32,
-    #[prost(string, tag = "2")]
-    version: String,
-}
-
-/// `etcdserverpb.DowngradeResponse`
-#[derive(Clone, PartialEq, Message)]
-struct DowngradeResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(string, tag = "2")]
-    version: String,
-}
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -43,9 +24,9 @@ pub(super) fn command() -> Command {
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let wrong = |text| Err(failed(BAD_ARGUMENTS, text));
     let (action, done) = match path[1] {
-        "validate" => (0, "validate"),
-        "enable" => (1, "enable"),
-        _ => (2, "cancel"),
+        "validate" => (DowngradeAction::VALIDATE, "validate"),
+        "enable" => (DowngradeAction::ENABLE, "enable"),
+        _ => (DowngradeAction::CANCEL, "cancel"),
     };
     let version = match flags.arguments().as_slice() {
         _ if done == "cancel" => String::new(),
@@ -72,12 +53,7 @@ impl Answer for Answered {
         writeln!(out, "Downgrade {done} success, cluster version {}", answer.version)
     }
 
-    fn json(&self, _: Style) -> String {
-        let answered = Object::default().header(self.answer.header.as_ref());
-        answered.text("version", &self.answer.version).finish()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }

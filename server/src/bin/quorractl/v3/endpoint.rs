@@ -10,7 +10,7 @@ use quorra_net::proto::{
 };
 
 use super::client::{CallError, Client, Kind, wait};
-use super::print::{Answer, Fields, Object, Out, Style, Table, header, nullable, texts};
+use super::print::{Answer, Fields, Object, Out, Style, Table, header, json_of, nullable};
 use super::{ERROR, failed, member};
 use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
@@ -176,7 +176,7 @@ impl Answer for Healths {
         Ok(())
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let object = |it: &Health| {
             Object::default()
                 .text("endpoint", &it.endpoint.to_string())
@@ -185,7 +185,7 @@ impl Answer for Healths {
                 .text("error", &it.error)
                 .finish()
         };
-        nullable(&self.0.iter().map(object).collect::<Vec<_>>())
+        Some(nullable(&self.0.iter().map(object).collect::<Vec<_>>()))
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -216,17 +216,12 @@ impl Answer for Hashes {
         self.rows().print_lines(out)
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let object = |(endpoint, answer): &(Endpoint, HashKvResponse)| {
-            let hash = Object::default()
-                .header(answer.header.as_ref())
-                .number("hash", answer.hash)
-                .number("compact_revision", answer.compact_revision)
-                .number("hash_revision", answer.hash_revision);
             let name = go::json(&endpoint.to_string());
-            Object::default().field("Endpoint", name).object("HashKV", Some(hash)).finish()
+            Object::default().field("Endpoint", name).field("HashKV", json_of(answer)).finish()
         };
-        nullable(&self.0.iter().map(object).collect::<Vec<_>>())
+        Some(nullable(&self.0.iter().map(object).collect::<Vec<_>>()))
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -262,13 +257,12 @@ impl Answer for Statuses {
         self.rows().print_lines(out)
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let object = |(endpoint, answer): &(Endpoint, StatusResponse)| {
             let name = go::json(&endpoint.to_string());
-            let status = Some(status_object(answer));
-            Object::default().field("Endpoint", name).object("Status", status).finish()
+            Object::default().field("Endpoint", name).field("Status", json_of(answer)).finish()
         };
-        nullable(&self.0.iter().map(object).collect::<Vec<_>>())
+        Some(nullable(&self.0.iter().map(object).collect::<Vec<_>>()))
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -296,27 +290,6 @@ impl Answer for Statuses {
     fn table(&self) -> Option<Table> {
         Some(self.rows())
     }
-}
-
-fn status_object(answer: &StatusResponse) -> Object {
-    let downgrade = answer.downgrade_info.as_ref().map(|info| {
-        let enabled = Object::default().flag("enabled", info.enabled);
-        enabled.text("targetVersion", &info.target_version)
-    });
-    Object::default()
-        .header(answer.header.as_ref())
-        .text("version", &answer.version)
-        .number("dbSize", answer.db_size)
-        .number("leader", answer.leader)
-        .number("raftIndex", answer.raft_index)
-        .number("raftTerm", answer.raft_term)
-        .number("raftAppliedIndex", answer.raft_applied_index)
-        .list("errors", texts(&answer.errors))
-        .number("dbSizeInUse", answer.db_size_in_use)
-        .flag("isLearner", answer.is_learner)
-        .text("storageVersion", &answer.storage_version)
-        .number("dbSizeQuota", answer.db_size_quota)
-        .object("downgradeInfo", downgrade)
 }
 
 const STATUS_COLUMNS: [&str; 16] = [

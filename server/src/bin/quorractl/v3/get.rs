@@ -7,11 +7,10 @@ use std::io::{self, Write};
 
 use bytes::{BufMut, BytesMut};
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::{RangeRequest, RangeResponse, RangeStreamResponse};
+use quorra_net::proto::{Declared, RangeRequest, RangeResponse, RangeStreamResponse};
 
 use super::client::{CallError, Client, Kind, wait};
-use super::print::{Answer, Fields, Form, Object, Out, Style, print_pair};
+use super::print::{Answer, Fields, Form, Out, Style, print_pair};
 use super::range::{self, check_bounds, is_serializable};
 use super::{BAD_ARGUMENTS, BAD_FEATURE, failed};
 use crate::api::Api;
@@ -204,28 +203,13 @@ impl Answer for RangeResponse {
         self.kvs.iter().try_for_each(|pair| print_pair(pair, style, out))
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::of_range(self).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         let fields = fields.header(self.header.as_ref());
         let fields = fields.each(&self.kvs, |fields, pair| fields.pair("", pair));
         Some(fields.field("More", self.more).field("Count", self.count))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
-    }
-}
-
-impl Object {
-    /// The answer to a read.
-    pub(super) fn of_range(answer: &RangeResponse) -> Self {
-        Self::default()
-            .header(answer.header.as_ref())
-            .pairs("kvs", &answer.kvs)
-            .flag("more", answer.more)
-            .number("count", answer.count)
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

@@ -34,9 +34,9 @@ impl Answer for Hashed {
         row(self).print_lines(out)
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let hash = Object::default().field("hash", self.hash).field("hashRevision", self.revision);
-        hash.field("compactRevision", self.compact_revision).finish()
+        Some(hash.field("compactRevision", self.compact_revision).finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {

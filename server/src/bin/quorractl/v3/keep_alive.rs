@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorra::grpc::Call;
-use quorra_net::proto::{LeaseGrantResponse, LeaseRequest};
+use quorra_net::proto::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::client::Client;
@@ -37,7 +37,7 @@ impl KeepAlive {
     }
 
     /// Waits for the next renewal; none when the lease is gone. To stop waiting loses nothing.
-    pub(super) async fn renewed(&mut self) -> Option<LeaseGrantResponse> {
+    pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
         let answer = timeout_at(self.end, self.renew()).await.ok()?;
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
@@ -51,7 +51,7 @@ impl KeepAlive {
         while self.renewed().await.is_some() {}
     }
 
-    async fn renew(&mut self) -> LeaseGrantResponse {
+    async fn renew(&mut self) -> LeaseKeepAliveResponse {
         loop {
             if self.call.is_none() {
                 self.asked = false;
@@ -61,7 +61,7 @@ impl KeepAlive {
             if let Some(call) = &mut self.call {
                 if !self.asked {
                     // An error here is told again by the answer.
-                    let _over = call.send(&LeaseRequest { id: self.lease }, false);
+                    let _over = call.send(&LeaseKeepAliveRequest { id: self.lease }, false);
                     self.asked = true;
                 }
                 if let Ok(Some(answer)) = call.next().await {

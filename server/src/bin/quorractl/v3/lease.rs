@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
 use quorra_net::proto::{
-    HeaderResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse,
-    LeaseRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
+    Declared, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, ResponseHeader,
 };
 
 use super::client::{CallError, Client, Kind, wait};
@@ -93,8 +93,8 @@ pub(super) fn grant(client: &Client, ttl: i64) -> Result<LeaseGrantResponse, Cal
 }
 
 /// Revokes a lease.
-pub(super) fn revoke(client: &Client, id: i64) -> Result<HeaderResponse, CallError> {
-    client.call("etcdserverpb.Lease/LeaseRevoke", &LeaseRequest { id }, Kind::Write)
+pub(super) fn revoke(client: &Client, id: i64) -> Result<LeaseRevokeResponse, CallError> {
+    client.call("etcdserverpb.Lease/LeaseRevoke", &LeaseRevokeRequest { id }, Kind::Write)
 }
 
 fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
@@ -117,7 +117,7 @@ fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
 
 /// The header's fields among those of the answer, as in etcd's client.
 fn object(header: Option<&ResponseHeader>) -> Object {
-    header.map_or_else(Object::default, |header| Object::default().header_fields(header))
+    header.map_or_else(Object::default, |header| Object::extending(header))
 }
 
 struct Granted(LeaseGrantResponse);
@@ -127,44 +127,46 @@ impl Answer for Granted {
         writeln!(out, "lease {:016x} granted with TTL({}s)", self.0.id, self.0.ttl)
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let LeaseGrantResponse { header, id, ttl, error } = &self.0;
         let granted = object(header.as_ref()).field("ID", id).field("TTL", ttl);
-        granted.field("Error", go::json(error)).finish()
+        Some(granted.field("Error", go::json(error)).finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
         Some(fields.header(self.0.header.as_ref()).lease("ID", self.0.id).field("TTL", self.0.ttl))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.0.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.0)
     }
 }
 
-struct Renewed(LeaseGrantResponse);
+struct Renewed(LeaseKeepAliveResponse);
 
 impl Answer for Renewed {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "lease {:016x} keepalived with TTL({})", self.0.id, self.0.ttl)
     }
 
-    fn json(&self, _: Style) -> String {
-        object(self.0.header.as_ref()).field("ID", self.0.id).field("TTL", self.0.ttl).finish()
+    fn json(&self, _: Style) -> Option<String> {
+        Some(
+            object(self.0.header.as_ref()).field("ID", self.0.id).field("TTL", self.0.ttl).finish(),
+        )
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
-        Granted(self.0.clone()).fields(fields)
+        Some(fields.header(self.0.header.as_ref()).lease("ID", self.0.id).field("TTL", self.0.ttl))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.0.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.0)
     }
 }
 
 struct Revoked {
     id: i64,
-    answer: HeaderResponse,
+    answer: LeaseRevokeResponse,
 }
 
 impl Answer for Revoked {
@@ -172,16 +174,12 @@ impl Answer for Revoked {
         writeln!(out, "lease {:016x} revoked", self.id)
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::default().header(self.answer.header.as_ref()).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         Some(fields.header(self.answer.header.as_ref()))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }
 
@@ -206,13 +204,13 @@ impl Answer for Remaining {
         writeln!(out)
     }
 
-    fn json(&self, _: Style) -> String {
-        object(self.answer.header.as_ref())
+    fn json(&self, _: Style) -> Option<String> {
+        let object = object(self.answer.header.as_ref())
             .field("id", self.answer.id)
             .field("ttl", self.answer.ttl)
             .field("granted-ttl", self.answer.granted_ttl)
-            .field("keys", nullable(&keys(&self.answer.keys)))
-            .finish()
+            .field("keys", nullable(&keys(&self.answer.keys)));
+        Some(object.finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -222,8 +220,8 @@ impl Answer for Remaining {
         Some(times.each(&self.answer.keys, |fields, key| fields.quoted("Key", key)))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }
 
@@ -233,11 +231,11 @@ impl Answer for LeaseLeasesResponse {
         self.leases.iter().try_for_each(|lease| writeln!(out, "{:016x}", lease.id))
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let leases = self.leases.iter();
         let leases = leases.map(|lease| Object::default().field("id", lease.id).finish());
         let leases: Vec<_> = leases.collect();
-        object(self.header.as_ref()).field("leases", list(&leases)).finish()
+        Some(object(self.header.as_ref()).field("leases", list(&leases)).finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -245,7 +243,7 @@ impl Answer for LeaseLeasesResponse {
         Some(fields.each(&self.leases, |fields, lease| fields.lease("ID", lease.id)))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

@@ -3,15 +3,15 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
 use quorra::urls::Url;
+use quorra_net::json::{Dialect, Json};
 use quorra_net::proto::{
-    Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    Declared, Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
 };
 
 use super::client::{CallError, Client, Kind};
-use super::print::{Answer, Fields, Object, Out, Style, Table, header, list, texts};
+use super::print::{Answer, Fields, Out, Style, Table, header, list};
 use super::range::is_serializable;
 use super::{BAD_ARGUMENTS, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
@@ -138,33 +138,9 @@ fn change(verb: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> O
     style.print(&Changed { id, done, answer }, out)
 }
 
-fn object(member: &Member, style: Style) -> Object {
-    let id = match style.hexadecimal {
-        true => Object::default().field("ID", format_args!("\"{:x}\"", member.id)),
-        false => Object::default().number("ID", member.id),
-    };
-    id.text("name", &member.name)
-        .list("peerURLs", texts(&member.peer_urls))
-        .list("clientURLs", texts(&member.client_urls))
-        .flag("isLearner", member.is_learner)
-}
-
-/// The answer as JSON. In hexadecimal its lists and ids are never left out.
-fn json(member: Option<&Member>, answer: &MemberListResponse, style: Style) -> String {
-    let members: Vec<_> = answer.members.iter().map(|it| object(it, style).finish()).collect();
-    let member = member.map(|member| object(member, style));
-    if !style.hexadecimal {
-        let answered = Object::default().header(answer.header.as_ref()).object("member", member);
-        return answered.list("members", members).finish();
-    }
-    let header = header(answer.header.as_ref());
-    let header = Object::default()
-        .field("cluster_id", format_args!("\"{:x}\"", header.cluster_id))
-        .field("member_id", format_args!("\"{:x}\"", header.member_id))
-        .number("revision", header.revision)
-        .number("raft_term", header.raft_term);
-    let answered = Object::default().object("header", Some(header)).object("member", member);
-    answered.field("members", list(&members)).finish()
+/// Only in answers about members does `--hex` count for JSON (as in etcdctl).
+fn json(answer: &dyn Declared, style: Style) -> String {
+    go::json(&Json(answer, if style.hexadecimal { Dialect::EtcdctlHex } else { Dialect::Etcdctl }))
 }
 
 /// The list.
@@ -175,8 +151,8 @@ impl Answer for Members {
         self.rows().print_lines(out)
     }
 
-    fn json(&self, style: Style) -> String {
-        json(None, &self.0, style)
+    fn json(&self, style: Style) -> Option<String> {
+        Some(json(&self.0, style))
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -195,8 +171,8 @@ impl Answer for Members {
         Some(self.rows())
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.0.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.0)
     }
 }
 
@@ -227,14 +203,12 @@ impl Answer for MemberAddResponse {
         writeln!(out, "Member {:16x} added{learner}to cluster {cluster:16x}", member.id)
     }
 
-    fn json(&self, style: Style) -> String {
-        let listed =
-            MemberListResponse { header: self.header.clone(), members: self.members.clone() };
-        json(self.member.as_ref(), &listed, style)
+    fn json(&self, style: Style) -> Option<String> {
+        Some(json(self, style))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }
 
@@ -252,12 +226,12 @@ impl Answer for Changed {
         writeln!(out, "Member {:16x} {} cluster {cluster:16x}", self.id, self.done)
     }
 
-    fn json(&self, style: Style) -> String {
-        json(None, &self.answer, style)
+    fn json(&self, style: Style) -> Option<String> {
+        Some(json(&self.answer, style))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }
 

@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::{HeaderResponse, MoveLeaderRequest, StatusRequest, StatusResponse};
+use quorra_net::proto::{
+    Declared, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
+};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Object, Out, Style, header};
+use super::print::{Answer, Out, Style, header};
 use super::{BAD_ARGUMENTS, failed, only};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
@@ -45,7 +46,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 struct Moved {
     leader: u64,
     target: u64,
-    answer: HeaderResponse,
+    answer: MoveLeaderResponse,
 }
 
 impl Answer for Moved {
@@ -53,11 +54,7 @@ impl Answer for Moved {
         writeln!(out, "Leadership transferred from {:x} to {:x}", self.leader, self.target)
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::default().header(self.answer.header.as_ref()).finish()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }

@@ -3,11 +3,10 @@
 use std::io::{self, Read, Write};
 
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::{PutRequest, PutResponse};
+use quorra_net::proto::{Declared, PutRequest, PutResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Object, Out, Style, print_pair};
+use super::print::{Answer, Fields, Out, Style, print_pair};
 use super::{BAD_ARGUMENTS, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb, valued};
@@ -79,24 +78,12 @@ impl Answer for PutResponse {
         self.prev_kv.iter().try_for_each(|previous| print_pair(previous, style, out))
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::of_put(self).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         let fields = fields.header(self.header.as_ref());
         Some(fields.each(&self.prev_kv, |fields, previous| fields.pair("Prev", previous)))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
-    }
-}
-
-impl Object {
-    /// The answer to a write.
-    pub(super) fn of_put(answer: &PutResponse) -> Self {
-        let previous = answer.prev_kv.as_ref().map(Self::of_pair);
-        Self::default().header(answer.header.as_ref()).object("prev_kv", previous)
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }

@@ -4,58 +4,19 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use clap::Command;
-use prost::Message;
-use quorra_net::proto::ResponseHeader;
+use quorra_net::proto::{
+    AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGetResponse,
+    AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleListResponse,
+    AuthRoleRevokePermissionRequest, Declared, Permission, PermissionType,
+};
 
-use super::client::{CallError, Client, Kind};
-use super::named::{Done, Listed, call};
-use super::print::{Answer, Fields, Object, Out, Style};
+use super::client::{CallError, Client};
+use super::named::{Done, change, query};
+use super::print::{Answer, Fields, Out, Style};
 use super::range::prefix_end;
 use super::{BAD_ARGUMENTS, failed, none, only};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
-
-/// `authpb.Permission`
-#[derive(Clone, PartialEq, Message)]
-struct Permission {
-    /// READ, WRITE, READWRITE.
-    #[prost(int32, tag = "1")]
-    kind: i32,
-    #[prost(bytes = "bytes", tag = "2")]
-    key: Bytes,
-    /// As in a range.
-    #[prost(bytes = "bytes", tag = "3")]
-    range_end: Bytes,
-}
-
-/// `etcdserverpb.AuthRoleGrantPermissionRequest`
-#[derive(Clone, PartialEq, Message)]
-struct GrantRequest {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(message, optional, tag = "2")]
-    permission: Option<Permission>,
-}
-
-/// `etcdserverpb.AuthRoleRevokePermissionRequest`
-#[derive(Clone, PartialEq, Message)]
-struct RevokeRequest {
-    #[prost(string, tag = "1")]
-    role: String,
-    #[prost(bytes = "bytes", tag = "2")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "3")]
-    range_end: Bytes,
-}
-
-/// `etcdserverpb.AuthRoleGetResponse`
-#[derive(Clone, PartialEq, Message)]
-struct RoleResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    permissions: Vec<Permission>,
-}
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -83,15 +44,15 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     let name =
         || only(flags, &format!("role {} command requires role name as its argument", path[1]));
     match path[1] {
-        "add" | "delete" => {
-            let name = name()?;
-            let (method, done) = match path[1] {
-                "add" => ("RoleAdd", "created"),
-                _ => ("RoleDelete", "deleted"),
-            };
-            let client = Client::open(flags, out)?;
-            let answer = call(&client, method, name, "", Kind::Write)?;
-            style.print(&Done { text: format!("Role {name} {done}"), answer }, out)
+        "add" => {
+            let request = AuthRoleAddRequest { name: name()?.into() };
+            let answer = change(&Client::open(flags, out)?, "RoleAdd", &request)?;
+            style.print(&Done { text: format!("Role {} created", request.name), answer }, out)
+        }
+        "delete" => {
+            let request = AuthRoleDeleteRequest { role: name()?.into() };
+            let answer = change(&Client::open(flags, out)?, "RoleDelete", &request)?;
+            style.print(&Done { text: format!("Role {} deleted", request.role), answer }, out)
         }
         "get" => {
             let name = name()?;
@@ -100,8 +61,8 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         "list" => {
             none(flags, "role list command requires no arguments")?;
             let client = Client::open(flags, out)?;
-            let answer = call(&client, "RoleList", "", "", Kind::Read)?;
-            style.print(&Listed { what: "roles", answer }, out)
+            let answer: AuthRoleListResponse = query(&client, "RoleList", &AuthRoleListRequest {})?;
+            style.print(&answer, out)
         }
         "grant-permission" => grant(style, flags, out),
         _ => revoke(style, flags, out),
@@ -110,7 +71,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 
 /// What a role allows.
 pub(super) fn get(client: &Client, name: &str) -> Result<impl Answer + use<>, CallError> {
-    let answer = call(client, "RoleGet", name, "", Kind::Read)?;
+    let answer = query(client, "RoleGet", &AuthRoleGetRequest { role: name.into() })?;
     Ok(Role { name: name.to_string(), answer })
 }
 
@@ -119,20 +80,18 @@ fn grant(style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let [name, kind, keys @ ..] = arguments.as_slice() else {
         return Err(failed(BAD_ARGUMENTS, GRANT_ARGUMENTS));
     };
-    let kind = match kind.to_uppercase().as_str() {
+    let perm_type = match PermissionType::DECLARATION.number_of(&kind.to_uppercase()) {
         _ if keys.is_empty() => return Err(failed(BAD_ARGUMENTS, GRANT_ARGUMENTS)),
-        "READ" => 0,
-        "WRITE" => 1,
-        "READWRITE" => 2,
-        _ => return Err(failed(BAD_ARGUMENTS, format!("invalid permission type: {kind}"))),
+        Some(number) => number,
+        None => return Err(failed(BAD_ARGUMENTS, format!("invalid permission type: {kind}"))),
     };
     let (key, range_end) = range(keys, flags)?;
     let client = Client::open(flags, out)?;
-    let request = GrantRequest {
+    let request = AuthRoleGrantPermissionRequest {
         name: (*name).to_string(),
-        permission: Some(Permission { kind, key, range_end }),
+        perm: Some(Permission { perm_type, key, range_end }),
     };
-    let answer = client.call("etcdserverpb.Auth/RoleGrantPermission", &request, Kind::Write)?;
+    let answer = change(&client, "RoleGrantPermission", &request)?;
     style.print(&Done { text: format!("Role {name} updated"), answer }, out)
 }
 
@@ -162,8 +121,8 @@ fn revoke(style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         }
     };
     let client = Client::open(flags, out)?;
-    let request = RevokeRequest { role: name.to_string(), key, range_end };
-    let answer = client.call("etcdserverpb.Auth/RoleRevokePermission", &request, Kind::Write)?;
+    let request = AuthRoleRevokePermissionRequest { role: name.to_string(), key, range_end };
+    let answer = change(&client, "RoleRevokePermission", &request)?;
     style.print(&Done { text, answer }, out)
 }
 
@@ -191,47 +150,40 @@ fn range(keys: &[&str], flags: &Flags<'_>) -> Result<(Bytes, Bytes), Failure> {
 
 struct Role {
     name: String,
-    answer: RoleResponse,
+    answer: AuthRoleGetResponse,
 }
 
 impl Answer for Role {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let Self { name, answer } = self;
         writeln!(out, "Role {name}")?;
-        for (title, other) in [("KV Read:", 1), ("KV Write:", 0)] {
+        for (title, other) in
+            [("KV Read:", PermissionType::WRITE), ("KV Write:", PermissionType::READ)]
+        {
             writeln!(out, "{title}")?;
-            if name == "root" && answer.permissions.is_empty() {
+            if name == "root" && answer.perm.is_empty() {
                 writeln!(out, "\t[, <open ended>")?;
             }
-            let allowed = answer.permissions.iter().filter(|it| it.kind != other);
+            let allowed = answer.perm.iter().filter(|it| it.perm_type != other);
             allowed.into_iter().try_for_each(|permission| print_range(permission, out))?;
         }
         Ok(())
     }
 
-    fn json(&self, _: Style) -> String {
-        let permission = |it: &Permission| {
-            let permission = Object::default().number("permType", it.kind).bytes("key", &it.key);
-            permission.bytes("range_end", &it.range_end).finish()
-        };
-        let permissions = self.answer.permissions.iter().map(permission).collect();
-        Object::default().header(self.answer.header.as_ref()).list("perm", permissions).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         let fields = fields.header(self.answer.header.as_ref());
-        Some(fields.each(&self.answer.permissions, |fields, it| {
-            let kind = ["READ", "WRITE", "READWRITE"].get(usize::try_from(it.kind).unwrap_or(3));
+        Some(fields.each(&self.answer.perm, |fields, it| {
+            let kind = PermissionType::DECLARATION.name_of(it.perm_type);
             // etcdctl has one space too many here.
             fields
-                .field("PermType", format_args!(" {}", kind.unwrap_or(&"")))
+                .field("PermType", format_args!(" {}", kind.unwrap_or_default()))
                 .quoted("Key", &it.key)
                 .quoted("RangeEnd", &it.range_end)
         }))
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }
 

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Command;
-use prost::Message;
 use quorra::etcd::{FileError, Restore, Restored, Snapshot, restore};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
-use quorra_net::proto::Empty;
+use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
 
 use super::client::{CallError, Client, wait};
 use super::print::{Answer, Fields, Object, Out, Style, Table};
@@ -23,16 +22,6 @@ use crate::go;
 
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
-
-/// `etcdserverpb.SnapshotResponse`, as far as it is looked at.
-#[derive(Clone, PartialEq, Message)]
-struct Part {
-    #[prost(bytes = "bytes", tag = "3")]
-    blob: Bytes,
-    /// Of the server; empty before etcd 3.6.
-    #[prost(string, tag = "4")]
-    version: String,
-}
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -120,8 +109,8 @@ fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Fail
     let streamed = wait(client.within(limit, async {
         let mut call = client.stream("etcdserverpb.Maintenance/Snapshot", &[]).await?;
         // An error here is told again by the answer.
-        let _over = call.send(&Empty {}, true);
-        while let Some(part) = call.next::<Part>().await.map_err(CallError::Refused)? {
+        let _over = call.send(&SnapshotRequest {}, true);
+        while let Some(part) = call.next::<SnapshotResponse>().await.map_err(CallError::Refused)? {
             if let Err(error) = file.write_all(&part.blob) {
                 return Ok(Err(error));
             }
@@ -164,11 +153,11 @@ impl Answer for Found {
         self.row().print_lines(out)
     }
 
-    fn json(&self, _: Style) -> String {
+    fn json(&self, _: Style) -> Option<String> {
         let Survey { hash, revision, keys, bytes, version } = &self.0;
         let figures = Object::default().field("hash", hash).field("revision", revision);
         let sizes = figures.field("totalKey", keys).field("totalSize", bytes);
-        sizes.field("version", go::json(version)).finish()
+        Some(sizes.field("version", go::json(version)).finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
 
 use clap::Command;
-use prost::Message;
 use quorra_net::proto::{
-    Compare, CompareTarget, RequestOp, RequestOpKind, ResponseOpKind, TxnRequest, TxnResponse,
+    Compare, CompareTarget, Declared, RequestOp, RequestOpKind, ResponseOpKind, TxnRequest,
+    TxnResponse,
 };
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Object, Out, Style};
+use super::print::{Answer, Fields, Out, Style};
 use super::{INVALID_INPUT, del, failed, get, none, put};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
@@ -159,10 +159,6 @@ impl Answer for TxnResponse {
         Ok(())
     }
 
-    fn json(&self, _: Style) -> String {
-        Object::of_txn(self).finish()
-    }
-
     fn fields(&self, fields: Fields) -> Option<Fields> {
         let fields = fields.header(self.header.as_ref()).field("Succeeded", self.succeeded);
         let mut responses = self.responses.iter().filter_map(|it| it.response.as_ref());
@@ -174,32 +170,8 @@ impl Answer for TxnResponse {
         })
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.encode_to_vec())
-    }
-}
-
-impl Object {
-    /// The answer to a transaction.
-    fn of_txn(answer: &TxnResponse) -> Self {
-        let response = |kind: &ResponseOpKind| match kind {
-            ResponseOpKind::Range(answer) => ("response_range", Self::of_range(answer)),
-            ResponseOpKind::Put(answer) => ("response_put", Self::of_put(answer)),
-            ResponseOpKind::DeleteRange(answer) => {
-                ("response_delete_range", Self::of_delete(answer))
-            }
-            ResponseOpKind::Txn(answer) => ("response_txn", Self::of_txn(answer)),
-        };
-        let responses = answer.responses.iter().filter_map(|it| it.response.as_ref());
-        let responses = responses.map(|kind| {
-            let (name, object) = response(kind);
-            let within = Self::default().object(name, Some(object));
-            Self::default().object("Response", Some(within)).finish()
-        });
-        Self::default()
-            .header(answer.header.as_ref())
-            .flag("succeeded", answer.succeeded)
-            .list("responses", responses.collect())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(self)
     }
 }
 

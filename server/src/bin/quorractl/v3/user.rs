@@ -3,33 +3,19 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use prost::Message;
+use quorra_net::proto::{
+    AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
+    AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserListResponse,
+    AuthUserRevokeRoleRequest, Declared, UserAddOptions,
+};
 
-use super::client::{Client, Kind};
-use super::named::{Done, Listed, NamesResponse, call};
-use super::print::{Answer, Object, Out, Style, texts};
+use super::client::Client;
+use super::named::{Done, change, query};
+use super::print::{Answer, Out, Style};
 use super::{BAD_ARGUMENTS, failed, none, only, role};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 use crate::password;
-
-/// `etcdserverpb.AuthUserAddRequest`
-#[derive(Clone, PartialEq, Message)]
-struct AuthUserAddRequest {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    password: String,
-    #[prost(message, optional, tag = "3")]
-    options: Option<UserAddOptions>,
-}
-
-/// `authpb.UserAddOptions`
-#[derive(Clone, PartialEq, Message)]
-struct UserAddOptions {
-    #[prost(bool, tag = "1")]
-    no_password: bool,
-}
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -60,27 +46,30 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         "delete" => {
             let name = name()?;
             let client = Client::open(flags, out)?;
-            let answer = call(&client, "UserDelete", name, "", Kind::Write)?;
+            let answer =
+                change(&client, "UserDelete", &AuthUserDeleteRequest { name: name.into() })?;
             style.print(&Done { text: format!("User {name} deleted"), answer }, out)
         }
         "get" => get(name()?, style, flags, out),
         "list" => {
             none(flags, "user list command requires no arguments")?;
             let client = Client::open(flags, out)?;
-            let answer = call(&client, "UserList", "", "", Kind::Read)?;
-            style.print(&Listed { what: "users", answer }, out)
+            let answer: AuthUserListResponse = query(&client, "UserList", &AuthUserListRequest {})?;
+            style.print(&answer, out)
         }
         "passwd" => {
             let name = name()?;
             let password = ask_password(name, flags, out)?;
             let client = Client::open(flags, out)?;
-            let answer = call(&client, "UserChangePassword", name, &password, Kind::Write)?;
+            let request =
+                AuthUserChangePasswordRequest { name: name.into(), password, ..Default::default() };
+            let answer = change(&client, "UserChangePassword", &request)?;
             style.print(&Done { text: "Password updated".to_string(), answer }, out)
         }
         verb => {
-            let (short, method, done) = match verb {
-                "grant-role" => ("grant", "UserGrantRole", "granted to"),
-                _ => ("revoke-role", "UserRevokeRole", "revoked from"),
+            let (short, done) = match verb {
+                "grant-role" => ("grant", "granted to"),
+                _ => ("revoke-role", "revoked from"),
             };
             let arguments = flags.arguments();
             let [name, role] = arguments.as_slice() else {
@@ -89,8 +78,15 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
                 return Err(failed(BAD_ARGUMENTS, format!("user {short} {between}{text}")));
             };
             let client = Client::open(flags, out)?;
-            let answer = call(&client, method, name, role, Kind::Write)?;
-            style.print(&Done { text: format!("Role {role} is {done} user {name}"), answer }, out)
+            let text = format!("Role {role} is {done} user {name}");
+            let (name, role) = (name.to_string(), role.to_string());
+            let answer = match short {
+                "grant" => {
+                    change(&client, "UserGrantRole", &AuthUserGrantRoleRequest { user: name, role })
+                }
+                _ => change(&client, "UserRevokeRole", &AuthUserRevokeRoleRequest { name, role }),
+            }?;
+            style.print(&Done { text, answer }, out)
         }
     }
 }
@@ -111,8 +107,9 @@ fn add(name: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         name: name.to_string(),
         password,
         options: Some(UserAddOptions { no_password }),
+        hashed_password: String::new(),
     };
-    let answer = client.call("etcdserverpb.Auth/UserAdd", &request, Kind::Write)?;
+    let answer = change(&client, "UserAdd", &request)?;
     style.print(&Done { text: format!("User {name} created"), answer }, out)
 }
 
@@ -136,12 +133,13 @@ fn ask_password(name: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Result<St
 
 fn get(name: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let client = Client::open(flags, out)?;
-    let answer: NamesResponse = call(&client, "UserGet", name, "", Kind::Read)?;
+    let answer: AuthUserGetResponse =
+        query(&client, "UserGet", &AuthUserGetRequest { name: name.into() })?;
     if !flags.is_set("detail") {
         return style.print(&User { name, answer }, out);
     }
     writeln!(out, "User: {name}")?;
-    for role in &answer.names {
+    for role in &answer.roles {
         writeln!(out)?;
         style.print(&role::get(&client, role)?, out)?;
     }
@@ -150,24 +148,18 @@ fn get(name: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 
 struct User<'a> {
     name: &'a str,
-    /// With the roles.
-    answer: NamesResponse,
+    answer: AuthUserGetResponse,
 }
 
 impl Answer for User<'_> {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "User: {}", self.name)?;
         write!(out, "Roles:")?;
-        self.answer.names.iter().try_for_each(|role| write!(out, " {role}"))?;
+        self.answer.roles.iter().try_for_each(|role| write!(out, " {role}"))?;
         writeln!(out)
     }
 
-    fn json(&self, _: Style) -> String {
-        let user = Object::default().header(self.answer.header.as_ref());
-        user.list("roles", texts(&self.answer.names)).finish()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.answer.encode_to_vec())
+    fn message(&self) -> Option<&dyn Declared> {
+        Some(&self.answer)
     }
 }

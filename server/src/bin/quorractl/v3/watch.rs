@@ -11,7 +11,7 @@ use quorra_net::proto::{Event, WatchCreateRequest, WatchResponse};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::client::{CallError, Client, wait};
-use super::print::{Answer, Fields, Object, Out, Style, header, nullable, print_pair};
+use super::print::{Answer, Fields, Object, Out, Style, header, json_of, nullable, print_pair};
 use super::txn::words;
 use super::watches::{Watches, reason};
 use super::{BAD_ARGUMENTS, ERROR, INTERRUPTED, INVALID_INPUT, failed, range};
@@ -227,23 +227,17 @@ impl Answer for WatchResponse {
         Ok(())
     }
 
-    fn json(&self, _: Style) -> String {
-        let event = |event: &Event| {
-            let pair = event.kv.as_ref().map(Object::of_pair);
-            let previous = event.prev_kv.as_ref().map(Object::of_pair);
-            let changed = Object::default().number("type", event.kind).object("kv", pair);
-            changed.object("prev_kv", previous).finish()
-        };
+    fn json(&self, _: Style) -> Option<String> {
         let header = header(self.header.as_ref());
-        let events: Vec<_> = self.events.iter().map(event).collect();
-        Object::default()
-            .object("Header", Some(Object::default().header_fields(&header)))
+        let events: Vec<_> = self.events.iter().map(|event| json_of(event)).collect();
+        let object = Object::default()
+            .field("Header", json_of(&header))
             .field("Events", nullable(&events))
             .field("CompactRevision", self.compact_revision)
             .field("Canceled", self.canceled)
             .field("Created", self.created)
-            .field("CancelReason", go::json(&self.cancel_reason))
-            .finish()
+            .field("CancelReason", go::json(&self.cancel_reason));
+        Some(object.finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {

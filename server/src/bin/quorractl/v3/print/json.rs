@@ -1,20 +1,32 @@
-//! Objects as Go's `encoding/json` writes its structs: fields in their order, most left out when
-//! they are zero.
+//! JSON as etcdctl writes it: messages by their declarations, and field by field those structs of
+//! its Go client that are no messages.
 
 use std::fmt::{Display, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorra_net::proto::ResponseHeader;
+use quorra_net::json::{Dialect, Json};
+use quorra_net::proto::Declared;
 
 use crate::go;
+
+/// A message.
+pub(in crate::v3) fn json_of(message: &dyn Declared) -> String {
+    go::json(&Json(message, Dialect::Etcdctl))
+}
 
 /// An object that grows field by field.
 #[derive(Debug, Default)]
 pub(in crate::v3) struct Object(String);
 
 impl Object {
+    /// One that begins with the fields of a message, as a struct of Go's that embeds it.
+    pub(in crate::v3) fn extending(message: &dyn Declared) -> Self {
+        let whole = json_of(message);
+        Self(whole.strip_suffix('}').filter(|open| *open != "{").unwrap_or_default().to_string())
+    }
+
     /// A field that is always there; the value is JSON.
     pub(in crate::v3) fn field(mut self, name: &str, value: impl Display) -> Self {
         let before = if self.0.is_empty() { '{' } else { ',' };
@@ -22,56 +34,9 @@ impl Object {
         self
     }
 
-    /// A field that is there if it holds something.
-    fn field_if(self, holds: bool, name: &str, value: impl Display) -> Self {
-        if holds { self.field(name, value) } else { self }
-    }
-
-    /// A number; zero is left out.
-    pub(in crate::v3) fn number(self, name: &str, number: impl Into<i128>) -> Self {
-        let number = number.into();
-        self.field_if(number != 0, name, number)
-    }
-
-    /// A flag; false is left out.
-    pub(in crate::v3) fn flag(self, name: &str, flag: bool) -> Self {
-        self.field_if(flag, name, flag)
-    }
-
     /// A text; an empty one is left out.
     pub(in crate::v3) fn text(self, name: &str, text: &str) -> Self {
-        self.field_if(!text.is_empty(), name, go::json(&text))
-    }
-
-    /// Bytes in base64; none are left out.
-    pub(in crate::v3) fn bytes(self, name: &str, bytes: &[u8]) -> Self {
-        self.field_if(!bytes.is_empty(), name, base64(bytes))
-    }
-
-    /// An object within, if there is one.
-    pub(in crate::v3) fn object(self, name: &str, object: Option<Self>) -> Self {
-        match object {
-            Some(object) => self.field(name, object.finish()),
-            None => self,
-        }
-    }
-
-    /// A list; an empty one is left out.
-    pub(in crate::v3) fn list(self, name: &str, values: Vec<String>) -> Self {
-        self.field_if(!values.is_empty(), name, list(&values))
-    }
-
-    /// What every answer begins with.
-    pub(in crate::v3) fn header(self, header: Option<&ResponseHeader>) -> Self {
-        self.object("header", header.map(|header| Self::default().header_fields(header)))
-    }
-
-    /// The header's fields among those of the answer.
-    pub(in crate::v3) fn header_fields(self, header: &ResponseHeader) -> Self {
-        self.number("cluster_id", header.cluster_id)
-            .number("member_id", header.member_id)
-            .number("revision", header.revision)
-            .number("raft_term", header.raft_term)
+        if text.is_empty() { self } else { self.field(name, go::json(&text)) }
     }
 
     /// The whole object.
@@ -83,11 +48,6 @@ impl Object {
 /// A list of values that are JSON.
 pub(in crate::v3) fn list(values: &[String]) -> String {
     format!("[{}]", values.join(","))
-}
-
-/// Texts as a list.
-pub(in crate::v3) fn texts(texts: &[String]) -> Vec<String> {
-    texts.iter().map(go::json).collect()
 }
 
 /// Bytes as a list of texts in base64; Go has no list where there is none.

@@ -9,11 +9,13 @@ mod pairs;
 mod table;
 
 pub(super) use fields::Fields;
-pub(super) use json::{Object, keys, list, nullable, texts};
+pub(super) use json::{Object, json_of, keys, list, nullable};
 pub(super) use pairs::{header, print_pair};
 pub(super) use table::Table;
 
 use std::io::{self, Write};
+
+use quorra_net::proto::Declared;
 
 use super::{BAD_FEATURE, failed};
 use crate::failure::{Failure, Outcome};
@@ -53,8 +55,15 @@ pub(super) trait Answer {
     /// For people; what is no result goes to stderr.
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()>;
 
+    /// The message that it is, if it is one: JSON and protobuf follow from that.
+    fn message(&self) -> Option<&dyn Declared> {
+        None
+    }
+
     /// As `encoding/json` writes it.
-    fn json(&self, style: Style) -> String;
+    fn json(&self, _: Style) -> Option<String> {
+        self.message().map(json_of)
+    }
 
     /// A line for each field.
     fn fields(&self, _: Fields) -> Option<Fields> {
@@ -66,9 +75,9 @@ pub(super) trait Answer {
         None
     }
 
-    /// The message.
+    /// As it came.
     fn protobuf(&self) -> Option<Vec<u8>> {
-        None
+        self.message().map(Declared::protobuf)
     }
 }
 
@@ -100,7 +109,7 @@ impl Style {
         };
         match self.form {
             Form::Simple => answer.simple(self, out)?,
-            Form::Json => writeln!(out, "{}", answer.json(self))?,
+            Form::Json => writeln!(out, "{}", answer.json(self).ok_or_else(unsupported("json"))?)?,
             Form::Fields => {
                 let fields = answer.fields(Fields::new(self.hexadecimal));
                 out.write_all(fields.ok_or_else(unsupported("fields"))?.text().as_bytes())?;

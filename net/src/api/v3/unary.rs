@@ -1,0 +1,102 @@
+//! What a unary method is written with.
+//!
+//! It is one function, whose signature names both messages. It reads its request, and answers or
+//! asks the replica; beside a question stands what is to be made of the reply. Formats, rights,
+//! deadlines and counting are none of its business (module `call`).
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use bytes::Bytes;
+use quorra_core::replica::{Request as Question, Response as Content};
+
+use super::format::{Format, of_member};
+use crate::api::View;
+use crate::grpc::Status;
+use crate::http::Body;
+use crate::proto::{Declared, Header, ResponseHeader};
+
+/// A request that should be a `Q`.
+pub(super) struct Unread<'a, Q> {
+    pub(super) body: &'a Bytes,
+    format: Format,
+    message: PhantomData<Q>,
+}
+
+impl<'a, Q: Declared + Default> Unread<'a, Q> {
+    pub(super) fn new(format: Format, body: &'a Bytes) -> Self {
+        Self { body, format, message: PhantomData }
+    }
+
+    pub(super) fn read(&self) -> Result<Q, Status> {
+        self.format.read(self.body)
+    }
+}
+
+/// What a method knows at this moment of its call.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) format: Format,
+    pub(super) view: View<'a>,
+    /// In which the replica has replied; zero before it has.
+    pub(super) term: u64,
+}
+
+impl Context<'_> {
+    /// The header of an answer as of now.
+    pub(super) fn header(&self) -> Option<ResponseHeader> {
+        of_member(self.view).field()
+    }
+
+    /// The header of what the store has replied at this revision.
+    pub(super) fn header_at(&self, revision: i64) -> Header {
+        Header { revision, term: self.term, ..of_member(self.view) }
+    }
+
+    pub(super) fn answer<R: Declared>(&self, message: R) -> Next<R> {
+        written(self.format.write(&message))
+    }
+}
+
+/// How a call goes on whose answer is an `R`, or why it fails.
+pub(super) type Next<R> = Result<(Sequel, PhantomData<R>), Status>;
+
+/// How any call goes on.
+pub(super) enum Sequel {
+    Ask(Question, Box<dyn Then>),
+    Answer(Body),
+}
+
+/// The replica's reply, or what it or the store has against the question.
+pub(super) type Replied = Result<Content, Status>;
+
+/// Makes something of a reply. One that has kept nothing takes no allocation.
+pub(super) trait Then: FnOnce(Replied, Context<'_>) -> Result<Sequel, Status> {}
+
+impl<F: FnOnce(Replied, Context<'_>) -> Result<Sequel, Status>> Then for F {}
+
+impl fmt::Debug for dyn Then {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Then")
+    }
+}
+
+/// Asks the replica on the caller's behalf.
+pub(super) fn ask<R>(
+    question: Question,
+    then: impl FnOnce(Replied, Context<'_>) -> Next<R> + 'static,
+) -> Next<R> {
+    let then = |reply, call: Context<'_>| then(reply, call).map(|(sequel, _)| sequel);
+    Ok((Sequel::Ask(question, Box::new(then)), PhantomData))
+}
+
+/// Answers with an `R` that is in the call's format already.
+pub(super) fn written<R>(body: Body) -> Next<R> {
+    Ok((Sequel::Answer(body), PhantomData))
+}
+
+/// For a reply of another kind than the question has.
+#[track_caller]
+pub(super) fn unasked() -> ! {
+    unreachable!("the replica answers what it was asked")
+}

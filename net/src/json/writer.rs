@@ -1,0 +1,123 @@
+//! Writes any message by its declaration. Fields that are zero are left out.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{BufMut, BytesMut};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+
+use crate::proto::schema::{Declared, Field, FieldKind, Value};
+
+/// Whose JSON it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Proto3's mapping: 64-bit numbers as text, enums by name, a oneof among the other fields.
+    Gateway,
+    /// What Go makes of its structs: numbers and enums as numbers, a oneof as an object.
+    Etcdctl,
+    /// The same with the ids of members and clusters as hexadecimal text, also if they are zero.
+    EtcdctlHex,
+}
+
+impl Dialect {
+    fn is_hexadecimal(self, field: &Field) -> bool {
+        self == Self::EtcdctlHex
+            && matches!(field.kind, FieldKind::Uint64)
+            && (field.name.ends_with("ID") || field.name.ends_with("_id"))
+    }
+}
+
+/// A message in a dialect, as something that serde writes.
+#[derive(Clone, Copy, Debug)]
+pub struct Json<'a>(pub &'a dyn Declared, pub Dialect);
+
+/// Appends a message as the gateway writes it.
+pub fn put(out: &mut BytesMut, message: &dyn Declared) {
+    serde_json::to_writer(out.writer(), &Json(message, Dialect::Gateway)).expect("a buffer grows");
+}
+
+impl Serialize for Json<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Self(message, dialect) = *self;
+        let mut object = out.serialize_map(None)?;
+        for field in message.descriptor().fields {
+            let zero = dialect.is_hexadecimal(field).then_some(Value::Uint64(&0));
+            let Some(value) = &message.value(field.number).or(zero) else { continue };
+            let value = FieldValue { field, value, dialect };
+            match field.oneof.filter(|_| dialect != Dialect::Gateway) {
+                None => object.serialize_entry(field.name, &value)?,
+                Some(oneof) => {
+                    let exported = oneof[..1].to_uppercase() + &oneof[1..];
+                    object.serialize_entry(&exported, &BTreeMap::from([(field.name, value)]))?;
+                }
+            }
+        }
+        object.end()
+    }
+}
+
+struct FieldValue<'a> {
+    field: &'a Field,
+    value: &'a Value<'a>,
+    dialect: Dialect,
+}
+
+impl Serialize for FieldValue<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Self { field, value, dialect } = *self;
+        if let (Value::Int32(number), FieldKind::Enum(names)) = (value, field.kind)
+            && let Some(name) = names.name_of(**number).filter(|_| dialect == Dialect::Gateway)
+        {
+            return name.serialize(out);
+        }
+        match (value, dialect) {
+            (Value::Int64(number), Dialect::Gateway) => out.collect_str(number),
+            (Value::Uint64(number), Dialect::Gateway) => out.collect_str(number),
+            (Value::Uint64(id), _) if dialect.is_hexadecimal(field) => {
+                format!("{id:x}").serialize(out)
+            }
+            (Value::Int64(number), _) => number.serialize(out),
+            (Value::Uint64(number), _) => number.serialize(out),
+            (Value::Int32(number), _) => number.serialize(out),
+            (Value::Uint32(number), _) => number.serialize(out),
+            (Value::Bool(truth), _) => truth.serialize(out),
+            (Value::String(text), _) => text.serialize(out),
+            (Value::Bytes(bytes), _) => STANDARD.encode(bytes).serialize(out),
+            (Value::Message(within), _) => Json(*within, dialect).serialize(out),
+            (Value::List(values), _) => {
+                out.collect_seq(values.iter().map(|value| Self { field, value, dialect }))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::*;
+
+    #[test]
+    fn each_dialect_has_its_numbers_enums_and_oneofs() {
+        let alarm = AlarmMember { member_id: 255, alarm: AlarmType::NOSPACE };
+        let op = ResponseOp { response: Some(ResponseOpKind::Put(PutResponse::default())) };
+        let (name, peer_urls) = ("a \"b\"".into(), vec!["a".into(), String::new()]);
+        let member = Member { name, peer_urls, is_learner: true, ..Member::default() };
+        let rows: [(&dyn Declared, _, _); _] = [
+            (&alarm, Dialect::Gateway, r#"{"memberID":"255","alarm":"NOSPACE"}"#),
+            (&alarm, Dialect::Etcdctl, r#"{"memberID":255,"alarm":1}"#),
+            (&alarm, Dialect::EtcdctlHex, r#"{"memberID":"ff","alarm":1}"#),
+            (&AlarmMember { member_id: 0, alarm: 9 }, Dialect::Gateway, r#"{"alarm":9}"#),
+            (&op, Dialect::Gateway, r#"{"response_put":{}}"#),
+            (&op, Dialect::Etcdctl, r#"{"Response":{"response_put":{}}}"#),
+            (
+                &member,
+                Dialect::Gateway,
+                r#"{"name":"a \"b\"","peerURLs":["a",""],"isLearner":true}"#,
+            ),
+        ];
+        for (message, dialect, expected) in rows {
+            assert_eq!(serde_json::to_string(&Json(message, dialect)).expect("JSON"), expected);
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The messages of `etcdserverpb.Auth`.
+
+use bytes::Bytes;
+
+use super::kv::ResponseHeader;
+use crate::proto::declare::{enums, messages};
+
+messages! {
+    package "etcdserverpb";
+
+    AuthEnableRequest {}
+
+    AuthEnableResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthDisableRequest {}
+
+    AuthDisableResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthStatusRequest {}
+
+    AuthStatusResponse {
+        1 header: Option<ResponseHeader>,
+        /// Whether the rules count.
+        2 enabled: bool,
+        /// How many changes there were.
+        3 auth_revision "authRevision": u64,
+    }
+
+    AuthenticateRequest {
+        /// The user.
+        1 name: String,
+        /// His password, as it is.
+        2 password: String,
+    }
+
+    AuthenticateResponse {
+        1 header: Option<ResponseHeader>,
+        /// By which the user is known.
+        2 token: String,
+    }
+
+    AuthUserAddRequest {
+        /// The user.
+        1 name: String,
+        /// His password, as it is.
+        2 password: String,
+        3 options: Option<UserAddOptions>,
+        /// Not looked at: members make it of the password.
+        4 hashed_password "hashedPassword": String,
+    }
+
+    AuthUserAddResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthUserGetRequest {
+        1 name: String,
+    }
+
+    AuthUserGetResponse {
+        1 header: Option<ResponseHeader>,
+        2 roles: Vec<String>,
+    }
+
+    AuthUserListRequest {}
+
+    AuthUserListResponse {
+        1 header: Option<ResponseHeader>,
+        2 users: Vec<String>,
+    }
+
+    AuthUserDeleteRequest {
+        1 name: String,
+    }
+
+    AuthUserDeleteResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthUserChangePasswordRequest {
+        /// The user.
+        1 name: String,
+        /// His password, as it is.
+        2 password: String,
+        /// Instead of a password, what one was hashed to, as base64. Nobody logs in with it.
+        3 hashed_password "hashedPassword": String,
+    }
+
+    AuthUserChangePasswordResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthUserGrantRoleRequest {
+        /// Whom.
+        1 user: String,
+        2 role: String,
+    }
+
+    AuthUserGrantRoleResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthUserRevokeRoleRequest {
+        /// From whom.
+        1 name: String,
+        2 role: String,
+    }
+
+    AuthUserRevokeRoleResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthRoleAddRequest {
+        1 name: String,
+    }
+
+    AuthRoleAddResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthRoleGetRequest {
+        1 role: String,
+    }
+
+    AuthRoleGetResponse {
+        1 header: Option<ResponseHeader>,
+        2 perm: Vec<Permission>,
+    }
+
+    AuthRoleListRequest {}
+
+    AuthRoleListResponse {
+        1 header: Option<ResponseHeader>,
+        2 roles: Vec<String>,
+    }
+
+    AuthRoleDeleteRequest {
+        1 role: String,
+    }
+
+    AuthRoleDeleteResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthRoleGrantPermissionRequest {
+        /// The role.
+        1 name: String,
+        2 perm: Option<Permission>,
+    }
+
+    AuthRoleGrantPermissionResponse {
+        1 header: Option<ResponseHeader>,
+    }
+
+    AuthRoleRevokePermissionRequest {
+        1 role: String,
+        /// As it was granted.
+        2 key: Bytes,
+        /// As it was granted.
+        3 range_end: Bytes,
+    }
+
+    AuthRoleRevokePermissionResponse {
+        1 header: Option<ResponseHeader>,
+    }
+}
+
+messages! {
+    package "authpb";
+
+    UserAddOptions {
+        /// He is known by a certificate alone.
+        1 no_password: bool,
+    }
+
+    Permission {
+        1 perm_type "permType": i32 as PermissionType,
+        /// The first key.
+        2 key: Bytes,
+        /// As in a range.
+        3 range_end: Bytes,
+    }
+}
+
+enums! {
+    package "authpb";
+
+    PermissionType "Permission.Type" { READ = 0, WRITE = 1, READWRITE = 2 }
+}

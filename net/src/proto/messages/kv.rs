@@ -1,0 +1,201 @@
+//! The messages of `etcdserverpb.KV`.
+
+use bytes::Bytes;
+
+use crate::proto::declare::{enums, messages};
+
+messages! {
+    package "etcdserverpb";
+
+    RangeRequest {
+        /// The first key.
+        1 key: Bytes,
+        /// Empty: only the key. One zero byte: all keys from there. Else where the range ends.
+        2 range_end: Bytes,
+        /// The most pairs to answer; none if not positive.
+        3 limit: i64,
+        /// At which revision; the present one if not positive.
+        4 revision: i64,
+        5 sort_order: i32 as SortOrder,
+        6 sort_target: i32 as SortTarget,
+        /// Answer from the local store.
+        7 serializable: bool,
+        /// Leave values out.
+        8 keys_only: bool,
+        /// Only count.
+        9 count_only: bool,
+        /// Inclusive; zero is none.
+        10 min_mod_revision: i64,
+        /// Inclusive; zero is none.
+        11 max_mod_revision: i64,
+        /// Inclusive; zero is none.
+        12 min_create_revision: i64,
+        /// Inclusive; zero is none.
+        13 max_create_revision: i64,
+    }
+
+    RangeResponse {
+        1 header: Option<ResponseHeader>,
+        /// In the order that was asked for.
+        2 kvs: Vec<KeyValue>,
+        /// The limit has cut the range.
+        3 more: bool,
+        /// All keys of the range.
+        4 count: i64,
+    }
+
+    ResponseHeader {
+        /// The cluster.
+        1 cluster_id: u64,
+        /// Who answers.
+        2 member_id: u64,
+        /// The store's revision.
+        3 revision: i64,
+        /// The present term.
+        4 raft_term: u64,
+    }
+
+    RangeStreamResponse {
+        /// The next keys; the last part has a header and the count.
+        1 range_response: Option<RangeResponse>,
+    }
+
+    PutRequest {
+        1 key: Bytes,
+        /// Its value.
+        2 value: Bytes,
+        /// The lease to attach; zero is none.
+        3 lease: i64,
+        /// Answer the pair before.
+        4 prev_kv: bool,
+        /// Keep the value.
+        5 ignore_value: bool,
+        /// Keep the lease.
+        6 ignore_lease: bool,
+    }
+
+    PutResponse {
+        1 header: Option<ResponseHeader>,
+        /// What was replaced, if that was asked for.
+        2 prev_kv: Option<KeyValue>,
+    }
+
+    DeleteRangeRequest {
+        /// As in a range.
+        1 key: Bytes,
+        /// As in a range.
+        2 range_end: Bytes,
+        /// Answer the pairs before.
+        3 prev_kv: bool,
+    }
+
+    DeleteRangeResponse {
+        1 header: Option<ResponseHeader>,
+        /// How many keys.
+        2 deleted: i64,
+        /// They, if that was asked for.
+        3 prev_kvs: Vec<KeyValue>,
+    }
+
+    TxnRequest {
+        /// All must hold.
+        1 compare: Vec<Compare>,
+        /// What is done then.
+        2 success: Vec<RequestOp>,
+        /// What is done otherwise.
+        3 failure: Vec<RequestOp>,
+    }
+
+    Compare {
+        1 result: i32 as CompareResult,
+        2 target: i32 as ComparedField,
+        /// As in a range.
+        3 key: Bytes,
+        /// As in a range.
+        64 range_end: Bytes,
+        oneof target_union: CompareTarget {
+            /// How often the key was put.
+            4 Version "version": i64,
+            /// The revision that created it.
+            5 CreateRevision "create_revision": i64,
+            /// The revision that last changed it.
+            6 ModRevision "mod_revision": i64,
+            7 Value "value": Bytes,
+            8 Lease "lease": i64,
+        }
+    }
+
+    RequestOp {
+        oneof request: RequestOpKind {
+            /// A read.
+            1 Range "request_range": RangeRequest,
+            /// A write.
+            2 Put "request_put": PutRequest,
+            /// A removal.
+            3 DeleteRange "request_delete_range": DeleteRangeRequest,
+            /// A transaction within.
+            4 Txn "request_txn": TxnRequest,
+        }
+    }
+
+    TxnResponse {
+        1 header: Option<ResponseHeader>,
+        /// Whether all comparisons held.
+        2 succeeded: bool,
+        /// One for each operation that was done.
+        3 responses: Vec<ResponseOp>,
+    }
+
+    ResponseOp {
+        oneof response: ResponseOpKind {
+            /// Of a read.
+            1 Range "response_range": RangeResponse,
+            /// Of a write.
+            2 Put "response_put": PutResponse,
+            /// Of a removal.
+            3 DeleteRange "response_delete_range": DeleteRangeResponse,
+            /// Of a transaction within.
+            4 Txn "response_txn": TxnResponse,
+        }
+    }
+
+    CompactionRequest {
+        /// Reads below it fail afterwards.
+        1 revision: i64,
+        /// Answer when what nobody can read any more is gone.
+        2 physical: bool,
+    }
+
+    CompactionResponse {
+        1 header: Option<ResponseHeader>,
+    }
+}
+
+messages! {
+    package "mvccpb";
+
+    KeyValue {
+        1 key: Bytes,
+        /// When it was created last.
+        2 create_revision: i64,
+        /// When it was changed last.
+        3 mod_revision: i64,
+        /// How often it was written since it was created.
+        4 version: i64,
+        /// Its value.
+        5 value: Bytes,
+        /// The lease that it is attached to; zero is none.
+        6 lease: i64,
+    }
+}
+
+enums! {
+    package "etcdserverpb";
+
+    SortOrder "RangeRequest.SortOrder" { NONE = 0, ASCEND = 1, DESCEND = 2 }
+    SortTarget "RangeRequest.SortTarget" { KEY = 0, VERSION = 1, CREATE = 2, MOD = 3, VALUE = 4 }
+    CompareResult "Compare.CompareResult" { EQUAL = 0, GREATER = 1, LESS = 2, NOT_EQUAL = 3 }
+    ComparedField "Compare.CompareTarget" {
+        VERSION = 0, CREATE = 1, MOD = 2, VALUE = 3, LEASE = 4
+    }
+}
