@@ -117,10 +117,16 @@ impl Connection {
 
     /// Asks. Only while [`Self::is_idle`].
     pub fn ask(&mut self, question: Question<'_>) {
-        assert!(self.is_idle(), "a connection carries one request at a time");
+        self.expect_answer(*question.method == Method::Head);
         write::put_question(&mut self.output, question);
+    }
+
+    /// The same for whoever writes the request by itself; `head_only` if no body follows, whatever
+    /// the answer's fields say.
+    pub fn expect_answer(&mut self, head_only: bool) {
+        assert!(self.is_idle(), "a connection carries one request at a time");
         self.informational = 0;
-        self.state = State::Head(*question.method == Method::Head);
+        self.state = State::Head(head_only);
     }
 
     /// Bytes came in; [`Self::next_event`] is called until there is none.
@@ -187,6 +193,10 @@ impl Connection {
 
     fn next_head(&mut self, head_only: bool) -> Result<Option<Event>, Malformed> {
         loop {
+            // Another protocol's greeting has no empty line to wait for.
+            if self.input.iter().zip(b"HTTP/1.").any(|(found, expected)| found != expected) {
+                return Err(Malformed("the answer is not HTTP/1"));
+            }
             let room = HEAD_BYTES_MAX.saturating_sub(self.informational);
             let within = self.input.get(..room).unwrap_or(&self.input);
             let Some(length) = head::find_end(within, &mut self.scanned)? else {

@@ -312,7 +312,8 @@ mod tests {
     #[test]
     fn what_is_not_http_is_an_error() {
         for sent in ["", "SSH-2.0\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello"] {
-            assert!(answer_to(sent).is_err(), "{sent}");
+            let is_nonsense = matches!(answer_to(sent).expect_err(sent), ClientError::Malformed(_));
+            assert_eq!(is_nonsense, sent.starts_with("SSH"), "{sent}");
         }
     }
 
