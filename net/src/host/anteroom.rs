@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 
 use quorra_core::time::Now;
 
-use super::budget::CONNECTIONS_WHEN_SHORT;
 use super::{ConnectionId, Host, Listener, PEER_CONNECTIONS_RESERVED};
+use crate::clients::Server;
 
+/// Connections above which no client is let in while the process has no memory to spare. Below it
+/// they are: somebody has to delete something.
+const CONNECTIONS_WHEN_SHORT: usize = 1_000;
 /// Half of what is reserved for peers: the rest is for members that are through.
 const PLACES: usize = PEER_CONNECTIONS_RESERVED / 2;
 
@@ -52,10 +55,12 @@ impl Host {
             }
             _ if self.is_ending() => 0,
             Listener::Metrics => self.options.connections_max,
-            _ if self.budget.is_short => self.options.connections_max.min(CONNECTIONS_WHEN_SHORT),
+            _ if self.clients.budget.is_short => {
+                self.options.connections_max.min(CONNECTIONS_WHEN_SHORT)
+            }
             _ => self.options.connections_max,
         };
-        if self.connections.len() < most {
+        if self.clients.connections.len() < most {
             return true;
         }
         let line = format!("refused {remote}: too many connections");
@@ -65,7 +70,7 @@ impl Host {
     }
 
     fn give_place(&mut self, now: Now, id: ConnectionId, remote: &str) {
-        let (connections, links) = (&self.connections, &self.links);
+        let (connections, links) = (&self.clients.connections, &self.links);
         self.anteroom.0.retain(|id, _| {
             connections.contains_key(id) || links.contains(*id) && links.peer_of(*id).is_none()
         });

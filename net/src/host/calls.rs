@@ -1,24 +1,18 @@
 //! Requests on their way: from a connection's events to the replica, and back as answers.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 
 use quorra_core::replica::{self, Read, Reply, RequestId, Response};
 use quorra_core::store::v3::{self, auth};
-use quorra_core::time::{Duration, Instant, Now};
+use quorra_core::time::{Duration, Now};
 
-use super::budget::LITTLE_BYTES;
-use super::connection::{Connection, Questions, Waiting};
 use super::crowd::CALL_BYTES;
+use super::waiting::{Questions, Waiting};
 use super::{Action, ConnectionId, Host, Level, Listener, Measured, Owner};
 use crate::api::{Errand, Outcome, View};
+use crate::clients::{Clients, Connection, LITTLE_BYTES, Server};
 use crate::http::{Body, Event, Request, StreamId};
 
-/// How many events of one connection a turn takes.
-const EVENTS_PER_TURN: usize = 64;
-/// And how much work, in bytes of what is asked: a short transaction may be a hundred operations.
-const WORK_PER_TURN: usize = 64 << 10;
-/// For how many bytes an event counts beside its own.
-const EVENT_WORK: usize = 256;
 /// For how many bytes a key counts that a read has looked at.
 const KEY_WORK: usize = 64;
 /// For how many bytes each lease counts when all of them are told.
@@ -36,129 +30,31 @@ const LAST_PULL_BYTES_MIN: usize = 1 << 10;
 /// How long a read may wait for the leader's confirmation before that is worth a number (etcd).
 const SLOW_READ: Duration = Duration::from_millis(500);
 
+impl Server for Host {
+    type Call = Waiting;
+
+    fn parts(&mut self) -> (&mut Clients<Waiting>, &mut VecDeque<Action>) {
+        (&mut self.clients, &mut self.actions)
+    }
+
+    fn serve(&mut self, now: Now, id: ConnectionId, event: Event) -> usize {
+        let visited_before = self.visited();
+        self.on_event(now, id, event);
+        self.drain(now);
+        let visited = self.visited().saturating_sub(visited_before);
+        let visited = usize::try_from(visited).unwrap_or(usize::MAX / 2 / KEY_WORK);
+        std::mem::take(&mut self.asked_work) + visited * KEY_WORK
+    }
+
+    fn abandon(&mut self, now: Now, id: ConnectionId, stream: StreamId) {
+        self.end_call(now, id, stream);
+    }
+}
+
 impl Host {
-    /// Takes what a connection has: as many events as a turn allows it. How much work they were.
-    pub(super) fn advance(&mut self, now: Now, id: ConnectionId) -> usize {
-        let mut work = 0;
-        self.advancing = Some(id);
-        let goes_on = self.take_events(now, id, &mut work);
-        self.advancing = None;
-        if goes_on {
-            self.settle(now, id);
-        }
-        work
-    }
-
-    /// Whether the connection is still there afterwards, and open.
-    fn take_events(&mut self, now: Now, id: ConnectionId, work: &mut usize) -> bool {
-        for _ in 0..EVENTS_PER_TURN {
-            if *work >= WORK_PER_TURN {
-                break;
-            }
-            let Some(connection) = self.connections.get_mut(&id) else { return false };
-            if connection.closing {
-                return false;
-            }
-            let Some(protocol) = connection.protocol() else { return true };
-            let Some(event) = protocol.next_event(now) else {
-                // What was read until now made no event, and nobody else would have it read on.
-                if protocol.has_event() {
-                    self.enqueue(id);
-                }
-                return true;
-            };
-            *work += EVENT_WORK + event.bytes();
-            let visited_before = self.visited();
-            self.on_event(now, id, event);
-            self.drain(now);
-            let visited = self.visited().saturating_sub(visited_before);
-            *work += std::mem::take(&mut self.asked_work);
-            *work += usize::try_from(visited).unwrap_or(usize::MAX / 2 / KEY_WORK) * KEY_WORK;
-        }
-        self.enqueue(id);
-        true
-    }
-
     /// Keys that were visited until now, for whatever was asked.
     fn visited(&self) -> u64 {
         self.replica.state().v3().visited() + self.statistics.requests.looked.get()
-    }
-
-    /// Has a connection that holds more events looked at again, in this turn's flush or in the
-    /// next turn.
-    pub(super) fn enqueue(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.connections.get_mut(&id)
-            && !connection.queued
-            && !connection.closing
-            && connection.protocol().is_some_and(|protocol| protocol.has_event())
-        {
-            connection.queued = true;
-            self.ready.push_back(id);
-        }
-    }
-
-    /// After anything that may have changed a connection: names its output to the driver, pauses
-    /// it, closes it, sets its timer.
-    pub(super) fn settle(&mut self, now: Now, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let Some(protocol) = connection.protocol() else { return };
-        let standing = protocol.standing();
-        if standing.has_output && !connection.writable {
-            connection.writable = true;
-            connection.output_waits(now);
-            self.writable.push(id);
-        }
-        if standing.pulls && !connection.pullable && !connection.closing {
-            connection.pullable = true;
-            self.pullable.push_back(id);
-        }
-        if standing.is_done && !connection.closing {
-            return self.close(now, id);
-        }
-        if standing.is_full != connection.paused && !connection.closing {
-            connection.paused = standing.is_full;
-            self.actions.push_back(Action::Pause(id, standing.is_full));
-        }
-        set_timer(&mut self.timers, id, connection);
-        self.budget.weigh(now, id, connection, &standing);
-    }
-
-    /// Closes a connection once its output is written. Its calls are over.
-    pub(super) fn close(&mut self, now: Now, id: ConnectionId) {
-        self.end_calls(now, id);
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.closing = true;
-        self.actions.push_back(Action::Close { connection: id, at_once: false });
-        if connection.output().is_empty() {
-            self.remove(now, id);
-        } else {
-            connection.output_waits(now);
-            set_timer(&mut self.timers, id, connection);
-        }
-    }
-
-    /// Closes a connection and drops its output.
-    pub(super) fn close_at_once(&mut self, now: Now, id: ConnectionId) {
-        self.remove(now, id);
-        self.actions.push_back(Action::Close { connection: id, at_once: true });
-    }
-
-    /// Forgets a connection: nothing of it stays behind, here or in the replica.
-    pub(super) fn remove(&mut self, now: Now, id: ConnectionId) {
-        self.end_calls(now, id);
-        let Some(mut gone) = self.connections.remove(&id) else { return };
-        self.budget.forget(now, id, &mut gone);
-        if let Some(timer) = gone.timer {
-            self.timers.remove(&(timer, id));
-        }
-    }
-
-    fn end_calls(&mut self, now: Now, id: ConnectionId) {
-        while let Some(stream) =
-            self.connections.get(&id).and_then(|c| c.calls.keys().next().copied())
-        {
-            self.end_call(now, id, stream);
-        }
     }
 
     fn on_event(&mut self, now: Now, id: ConnectionId, event: Event) {
@@ -177,7 +73,7 @@ impl Host {
     }
 
     fn begin(&mut self, now: Now, id: ConnectionId, stream: StreamId, request: &Request) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let view = View {
             replica: &self.replica,
             options: &self.options,
@@ -234,7 +130,7 @@ impl Host {
         stream: StreamId,
         tell: impl FnOnce(&mut Waiting, View<'_>) -> Outcome,
     ) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let asker = connection.asker(id);
         let Some(call) = connection.calls.get_mut(&stream) else { return };
         let view = View {
@@ -264,7 +160,7 @@ impl Host {
     }
 
     fn carry_out(&mut self, now: Now, id: ConnectionId, stream: StreamId, outcome: Outcome) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(protocol) = connection.protocol() else { return };
         match outcome {
             Outcome::Respond(response) => {
@@ -279,7 +175,7 @@ impl Host {
             }
             Outcome::Data(bytes) => {
                 protocol.data(stream, bytes);
-                if protocol.backlog(stream) > self.limits.output_bytes {
+                if protocol.backlog(stream) > self.clients.limits.output_bytes {
                     self.give_up_watcher(now, id);
                 }
             }
@@ -305,7 +201,7 @@ impl Host {
             Outcome::Ask(request) => {
                 let reads_since = request.is_linearizable().then_some(now.monotonic);
                 let request = self.ask(now, Owner::Call(id, stream), *request);
-                let connection = self.connections.get_mut(&id);
+                let connection = self.clients.connections.get_mut(&id);
                 if let Some(call) = connection.and_then(|found| found.calls.get_mut(&stream)) {
                     call.questions.add(request, reads_since);
                 }
@@ -352,8 +248,7 @@ impl Host {
         self.statistics.measured = measured;
         for (id, stream) in std::mem::take(&mut self.measuring) {
             self.tell(now, id, stream, |call, view| call.call.on_errand(view));
-            self.enqueue(id);
-            self.settle(now, id);
+            self.look_after(now, id);
         }
         self.statistics.page.take();
     }
@@ -401,7 +296,7 @@ impl Host {
         stream: StreamId,
         reply: Reply,
     ) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         match &reply.outcome {
             Ok(Response::Authenticated(right)) => connection.remember_login(*right),
             Ok(Response::V3Auth(auth::Information::Token(_))) => connection.remember_login(true),
@@ -421,7 +316,7 @@ impl Host {
         }
         let (is_watch, reads_since) = (question.is_watch, question.reads_since);
         let is_event = matches!(reply.outcome, Ok(Response::V2Event(_)));
-        if is_event && connection.held_bytes > LITTLE_BYTES && self.budget.is_exceeded() {
+        if is_event && connection.held_bytes > LITTLE_BYTES && self.clients.budget.is_exceeded() {
             return self.give_up_watcher(now, id);
         }
         match (reads_since, reply.outcome.is_err()) {
@@ -446,9 +341,8 @@ impl Host {
         }
         self.tell(now, id, stream, |call, view| call.call.on_reply_to(number, reply, view));
         // A request behind it may go on now, and its answer joins this turn's batch.
-        if self.advancing != Some(id) {
-            self.enqueue(id);
-            self.settle(now, id);
+        if self.clients.advancing != Some(id) {
+            self.look_after(now, id);
         }
     }
 
@@ -457,17 +351,16 @@ impl Host {
     pub(super) fn pull_answers(&mut self, now: Now) {
         let mut bytes = 0;
         while bytes < PULLED_BYTES_PER_TURN
-            && let Some(id) = self.pullable.pop_front()
+            && let Some(id) = self.clients.pullable.pop_front()
         {
             bytes += self.pull_answer(now, id);
-            self.enqueue(id);
-            self.settle(now, id);
+            self.look_after(now, id);
         }
     }
 
     /// Asks for one piece; for how many bytes it counts.
     fn pull_answer(&mut self, now: Now, id: ConnectionId) -> usize {
-        let Some(connection) = self.connections.get_mut(&id) else { return 0 };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return 0 };
         connection.pullable = false;
         let room = connection.protocol().and_then(|protocol| protocol.next_pull());
         let Some((stream, room)) = room else { return 0 };
@@ -482,7 +375,7 @@ impl Host {
             }
             outcome
         });
-        let connection = self.connections.get_mut(&id).filter(|_| sleeps);
+        let connection = self.clients.connections.get_mut(&id).filter(|_| sleeps);
         if let Some(protocol) = connection.and_then(Connection::protocol) {
             protocol.sleep(stream);
             self.keep_call(id, stream);
@@ -501,7 +394,7 @@ impl Host {
                 call.deadline = call.call.deadline().filter(|next| *next > at);
                 outcome
             });
-            let connection = self.connections.get(&id);
+            let connection = self.clients.connections.get(&id);
             match connection.and_then(|found| found.calls.get(&stream)) {
                 Some(Waiting { deadline: None, .. }) => {
                     self.close_at_once(now, id);
@@ -512,25 +405,7 @@ impl Host {
                 }
                 None => {}
             }
-            self.enqueue(id);
-            self.settle(now, id);
+            self.look_after(now, id);
         }
-    }
-}
-
-/// Makes sure that a connection's next deadline is seen. A timer that comes too early costs less
-/// than moving it with every byte: it is set again then.
-pub(super) fn set_timer(
-    timers: &mut BTreeSet<(Instant, ConnectionId)>,
-    id: ConnectionId,
-    connection: &mut Connection<Waiting>,
-) {
-    if let Some(deadline) = connection.deadline()
-        && connection.timer.is_none_or(|timer| deadline < timer)
-    {
-        if let Some(timer) = connection.timer.replace(deadline) {
-            timers.remove(&(timer, id));
-        }
-        timers.insert((deadline, id));
     }
 }

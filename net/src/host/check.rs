@@ -1,22 +1,23 @@
 //! What holds between a host's parts, whatever came in.
 
-use super::connection::{Connection, Waiting};
+use super::waiting::Waiting;
 use super::{Host, Owner};
+use crate::clients::Connection;
 
 impl Host {
     /// Panics if an invariant is broken; for the simulator and the fuzzer.
     pub fn check(&self) {
         self.replica.check();
         let sum = |bytes: fn(&Connection<Waiting>) -> usize| {
-            self.connections.values().map(bytes).sum::<usize>()
+            self.clients.connections.values().map(bytes).sum::<usize>()
         };
         let held = (sum(|it| it.held_bytes), sum(|it| it.due_bytes));
-        assert_eq!(held, self.budget.bytes(), "what is held is counted");
+        assert_eq!(held, self.clients.budget.bytes(), "what is held is counted");
         let calls = sum(|it| it.calls.values().map(Waiting::weight).sum());
         assert_eq!((calls, calls), (sum(|it| it.calls_bytes), self.calls_bytes), "so are calls");
         for (request, owner) in &self.owners {
             let Owner::Call(connection, stream) = owner else { continue };
-            let call = self.connections.get(connection).and_then(|c| c.calls.get(stream));
+            let call = self.clients.connections.get(connection).and_then(|c| c.calls.get(stream));
             let asked = call.into_iter().flat_map(|call| call.questions.iter());
             let is_asked = asked.into_iter().any(|question| question.request == *request);
             assert!(is_asked, "a request is owned by a call that waits for it");

@@ -8,8 +8,9 @@
 use quorra_core::limits::OPEN_CALLS_BYTES_MAX;
 use quorra_core::time::Now;
 
-use super::connection::Waiting;
+use super::waiting::Waiting;
 use super::{ConnectionId, Host, Level};
+use crate::clients::Server;
 use crate::http::StreamId;
 
 /// What such a call takes beside its path: here, in its connection and in the store.
@@ -27,7 +28,7 @@ impl Waiting {
 impl Host {
     /// A call goes on when something happens. May be said again.
     pub(super) fn keep_call(&mut self, id: ConnectionId, stream: StreamId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(call) = connection.calls.get_mut(&stream).filter(|call| !call.stays) else {
             return;
         };
@@ -38,7 +39,7 @@ impl Host {
     /// Counts what a call holds now. What has grown counts whether or not its client has taken any of
     /// the answer: who takes nothing can make a stream of watches as large as anybody.
     pub(super) fn weigh_call(&mut self, id: ConnectionId, stream: StreamId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(call) = connection.calls.get_mut(&stream) else { return };
         let after = call.weight();
         let before = std::mem::replace(&mut call.counted_bytes, after);
@@ -52,11 +53,11 @@ impl Host {
         if self.calls_bytes <= OPEN_CALLS_BYTES_MAX {
             return;
         }
-        let holders = self.connections.values().filter(|it| it.calls_bytes > 0).count();
+        let holders = self.clients.connections.values().filter(|it| it.calls_bytes > 0).count();
         let share = self.calls_bytes / holders;
         let mut excess = self.calls_bytes - (OPEN_CALLS_BYTES_MAX - FREED_BYTES);
         let mut leaving: Vec<ConnectionId> = Vec::new();
-        for (id, connection) in self.connections.iter().rev() {
+        for (id, connection) in self.clients.connections.iter().rev() {
             if connection.calls_bytes > share / 2 {
                 leaving.push(*id);
                 excess = excess.saturating_sub(connection.calls_bytes);

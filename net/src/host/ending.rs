@@ -8,6 +8,7 @@ use quorra_core::replica::{self, StopReason};
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Action, ConnectionId, Host, Level};
+use crate::clients::Server;
 
 /// How long requests that are under way may take.
 const FINISH_TIME: Duration = Duration::from_millis(400);
@@ -48,13 +49,16 @@ impl Host {
         }
         let until = now.monotonic + FINISH_TIME;
         self.ending = Ending::Finishing { until, look: now.monotonic };
-        let connections: Vec<ConnectionId> = self.connections.keys().copied().collect();
+        let connections: Vec<ConnectionId> = self.clients.connections.keys().copied().collect();
         for id in connections {
-            let calls = self.connections.get(&id).into_iter().flat_map(|it| it.calls.keys());
+            let calls =
+                self.clients.connections.get(&id).into_iter().flat_map(|it| it.calls.keys());
             for stream in calls.copied().collect::<Vec<_>>() {
                 self.tell(now, id, stream, |call, view| call.call.on_stop(view));
             }
-            if let Some(protocol) = self.connections.get_mut(&id).and_then(|it| it.protocol()) {
+            if let Some(protocol) =
+                self.clients.connections.get_mut(&id).and_then(|it| it.protocol())
+            {
                 protocol.shut_down();
                 self.settle(now, id);
             }
@@ -81,7 +85,7 @@ impl Host {
     /// who has gone. A watcher's may not.
     fn is_busy(&mut self) -> bool {
         !self.left.is_empty()
-            || self.connections.values_mut().any(|connection| {
+            || self.clients.connections.values_mut().any(|connection| {
                 let questions = connection.calls.values().flat_map(|call| call.questions.iter());
                 let waits = questions.into_iter().any(|question| !question.is_watch);
                 waits || !connection.output().is_empty()

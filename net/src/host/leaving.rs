@@ -15,7 +15,7 @@ impl Host {
     /// A call is over: what it asked and was not answered for good is cancelled, but for what it has
     /// to hear to know what is left to be done.
     pub(super) fn end_call(&mut self, now: Now, id: ConnectionId, stream: StreamId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(mut over) = connection.calls.remove(&stream) else { return };
         connection.calls_bytes -= over.counted_bytes;
         self.calls_bytes -= over.counted_bytes;

@@ -33,11 +33,9 @@
 //! - A connection holds a bounded number of bytes: what does not fit is not read ([`Action::Pause`]).
 
 mod anteroom;
-pub(crate) mod budget;
 mod calls;
 mod check;
 mod complaints;
-pub(crate) mod connection;
 mod crowd;
 mod ending;
 mod key;
@@ -45,23 +43,23 @@ mod leaving;
 mod observing;
 mod publish;
 mod shortage;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorra_core::limits;
 use quorra_core::raft::Notice;
 use quorra_core::replica::{self, Effect, Effects, Replica, RequestId, StopReason};
 use quorra_core::time::{Instant, Now};
 
 use self::anteroom::Anteroom;
-use self::budget::{Budget, LITTLE_BYTES};
 use self::complaints::Complaints;
-use self::connection::{Connection, Sniffed, Waiting};
 use self::ending::Ending;
 use self::observing::Observer;
 use self::publish::Publish;
 use self::shortage::Shortage;
+use self::waiting::Waiting;
 use crate::api::{Call, Service};
+use crate::clients::{Clients, Connection, Server, Sniffed};
 use crate::http::{Limits, StreamId};
 pub use crate::machine::{Action, ConnectionId, Input, Level, Listener, Machine, Security};
 pub use crate::options::{Options, Ui, V3Options};
@@ -74,12 +72,6 @@ pub use crate::statistics::{
 pub use crate::tls::Identity;
 use crate::trace::Tracer;
 
-/// How much of what earlier turns have left over a turn works off, as `calls` counts it: of a thousand
-/// connections that ask for much at once each has its turn, but not in the same one.
-const LEFT_OVER_WORK_MAX: usize = 256 << 10;
-/// For how much each of them counts at least.
-const LEFT_OVER_WORK_MIN: usize = 2 << 10;
-
 /// Connections beyond the flags' number that a peer listener still takes: clients cannot lock the
 /// other members out.
 pub const PEER_CONNECTIONS_RESERVED: usize = 96;
@@ -88,14 +80,12 @@ pub const PEER_CONNECTIONS_RESERVED: usize = 96;
 pub struct Host {
     options: Options,
     service: Service,
-    limits: Limits,
-    budget: Budget,
     shortage: Shortage,
     statistics: Statistics,
     replica: Replica,
     effects: Effects,
     links: Links,
-    connections: BTreeMap<ConnectionId, Connection<Waiting>>,
+    clients: Clients<Waiting>,
     /// What the calls of all connections hold that stay, or grow.
     calls_bytes: usize,
     owners: BTreeMap<RequestId, Owner>,
@@ -104,17 +94,8 @@ pub struct Host {
     requests: u64,
     /// The replica was asked something since its last batch began: the next one is due at once.
     has_asked: bool,
-    /// Connections that have more to do than a turn allowed, or may go on with what they hold.
-    ready: VecDeque<ConnectionId>,
-    /// Connections that have room for more of an answer.
-    pullable: VecDeque<ConnectionId>,
-    /// Connections that have output since they were last named to the driver.
-    writable: Vec<ConnectionId>,
-    /// The connection whose events are being taken: it is looked after once they are.
-    advancing: Option<ConnectionId>,
     /// What was asked since events were counted last takes this much work more than its bytes tell.
     asked_work: usize,
-    timers: BTreeSet<(Instant, ConnectionId)>,
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
     anteroom: Anteroom,
@@ -150,12 +131,11 @@ impl Host {
         links.set_members(now.monotonic, replica.membership());
         let mut host = Self {
             service: Service::new(&options),
-            limits: Limits {
+            clients: Clients::new(Limits {
                 streams_max: options.v3.streams_max,
                 pings: options.v3.pings,
                 ..Limits::new(options.request_bytes_max)
-            },
-            budget: Budget::new(limits::CONNECTIONS_BYTES_MAX),
+            }),
             shortage: Shortage::default(),
             statistics: Statistics {
                 started: now.wall,
@@ -166,18 +146,12 @@ impl Host {
             replica,
             effects: Effects::new(),
             links,
-            connections: BTreeMap::new(),
             calls_bytes: 0,
             owners: BTreeMap::new(),
             left: BTreeMap::new(),
             requests: 0,
             has_asked: false,
-            ready: VecDeque::new(),
-            pullable: VecDeque::new(),
-            writable: Vec::new(),
-            advancing: None,
             asked_work: 0,
-            timers: BTreeSet::new(),
             call_deadlines: BTreeSet::new(),
             publish: Publish::Waiting(now.monotonic),
             anteroom: Anteroom::default(),
@@ -211,9 +185,8 @@ impl Machine for Host {
         match input {
             Input::Accepted { connection, listener, remote, security } => {
                 if self.has_room(now, connection, listener, remote) {
-                    let mut accepted = Connection::new(listener, remote, security, now);
-                    calls::set_timer(&mut self.timers, connection, &mut accepted);
-                    self.connections.insert(connection, accepted);
+                    self.clients
+                        .accept(connection, Connection::new(listener, remote, security, now));
                 }
             }
             Input::Connected(id) => {
@@ -248,56 +221,34 @@ impl Machine for Host {
     }
 
     fn deadline(&self) -> Instant {
-        if !self.ready.is_empty() || !self.pullable.is_empty() || self.has_asked {
+        if self.clients.have_work() || self.has_asked {
             return Instant(0);
         }
-        let timer = self.timers.first().map(|(at, _)| *at);
+        let timer = self.clients.deadline();
         let call = self.call_deadlines.first().map(|(at, ..)| *at);
-        let (room, look) = (self.budget.deadline(), Some(self.observer.deadline()));
-        [
-            look,
-            self.links.deadline(),
-            timer,
-            call,
-            self.publish.deadline(),
-            self.ending.deadline(),
-            room,
-        ]
-        .into_iter()
-        .flatten()
-        .fold(self.replica.deadline(), Instant::min)
+        let look = Some(self.observer.deadline());
+        [look, self.links.deadline(), timer, call, self.publish.deadline(), self.ending.deadline()]
+            .into_iter()
+            .flatten()
+            .fold(self.replica.deadline(), Instant::min)
     }
 
     fn output(&mut self, connection: ConnectionId) -> &[u8] {
-        match self.connections.get_mut(&connection) {
+        match self.clients.connections.get_mut(&connection) {
             Some(found) => found.output(),
             None => self.links.output(connection),
         }
     }
 
     fn written(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        let Some(found) = self.connections.get_mut(&connection) else {
-            if let Some(peer) = self.links.peer_of(connection) {
-                self.statistics.peers.entry(peer).or_default().sent_bytes += bytes as u64;
-            }
-            return self.links.written(now.monotonic, connection, bytes);
-        };
-        found.written(now, bytes);
-        self.statistics.client_sent += bytes as u64;
-        if found.held_bytes > LITTLE_BYTES {
-            self.budget.moved(now, connection, bytes);
-            if let Some(standing) = found.protocol().map(|protocol| protocol.standing()) {
-                self.budget.weigh(now, connection, found, &standing);
-            }
+        if self.on_written(now, connection, bytes) {
+            self.statistics.client_sent += bytes as u64;
+            return;
         }
-        if found.closing {
-            if found.output().is_empty() {
-                self.remove(now, connection);
-            }
-        } else if found.output().is_empty() || found.paused {
-            self.enqueue(connection);
-            self.settle(now, connection);
+        if let Some(peer) = self.links.peer_of(connection) {
+            self.statistics.peers.entry(peer).or_default().sent_bytes += bytes as u64;
         }
+        self.links.written(now.monotonic, connection, bytes);
     }
 }
 
@@ -323,7 +274,7 @@ impl Host {
     }
 
     fn on_received(&mut self, now: Now, id: ConnectionId, bytes: &[u8]) {
-        let Some(connection) = self.connections.get_mut(&id) else {
+        let Some(sniffed) = self.clients.receive(now, id, bytes) else {
             let replica = &self.replica;
             let mark = |peer| replica.acknowledged_by(peer);
             self.links.receive(now.monotonic, id, bytes, &mark);
@@ -332,21 +283,15 @@ impl Host {
             }
             return;
         };
-        if connection.closing {
-            return;
-        }
         self.statistics.client_received += bytes.len() as u64;
-        if connection.held_bytes > LITTLE_BYTES {
-            self.budget.moved(now, id, bytes.len());
-        }
-        match connection.receive(now, &self.limits, self.budget.room(id), bytes) {
+        match sniffed {
             Sniffed::Stays => _ = self.advance(now, id),
             Sniffed::Tls(line) => {
                 self.complain(now, "refused connections", line);
                 self.advance(now, id);
             }
             Sniffed::Peer(beginning) => {
-                self.connections.remove(&id);
+                self.clients.connections.remove(&id);
                 self.links.accept(now.monotonic, id);
                 self.on_received(now, id, &beginning);
             }
@@ -360,12 +305,7 @@ impl Host {
             self.actions.push_back(Action::Close { connection: id, at_once: true });
             return;
         }
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.half_closed = true;
-        match connection.protocol() {
-            Some(protocol) => protocol.half_closed(),
-            None => return self.close(now, id),
-        }
+        let Some(connection) = self.clients.connections.get(&id) else { return };
         // Nobody would notice that a watcher has gone: Go's server takes this for its leaving, too.
         // A stream that hears no more asks nothing, and would otherwise stay for ever.
         let measuring = |stream| self.measuring.contains(&(id, stream));
@@ -374,10 +314,7 @@ impl Host {
             let is_silent = questions.peek().is_none() && !measuring(*stream);
             is_silent || questions.any(|question| question.is_watch)
         };
-        if connection.calls.iter().any(leaves) {
-            return self.close(now, id);
-        }
-        self.advance(now, id);
+        self.on_input_ended(now, id, connection.calls.iter().any(leaves));
     }
 
     fn on_closed(&mut self, now: Now, id: ConnectionId) {
@@ -392,12 +329,7 @@ impl Host {
         self.step(now, replica::Input::Tick);
         self.links.tick(now.monotonic);
         self.expire_calls(now);
-        while let Some((at, id)) =
-            self.timers.first().copied().filter(|(at, _)| *at <= now.monotonic)
-        {
-            self.timers.remove(&(at, id));
-            self.on_timer(now, id);
-        }
+        self.expire_connections(now);
         let has_leader = self.replica.status().leader.is_some();
         if self.publish.is_due(now.monotonic, has_leader, self.replica.has_log()) {
             self.publish = Publish::Asked;
@@ -408,37 +340,9 @@ impl Host {
         self.observe(now);
     }
 
-    fn on_timer(&mut self, now: Now, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.timer = None;
-        if connection.has_stalled(now) {
-            return self.close_at_once(now, id);
-        }
-        let closing = connection.closing;
-        if let Some(protocol) = connection.protocol().filter(|_| !closing)
-            && protocol.deadline().is_some_and(|deadline| deadline <= now.monotonic)
-        {
-            protocol.expire(now);
-        }
-        self.settle(now, id);
-    }
-
     fn on_flush(&mut self, now: Now) {
         self.drain(now);
-        let mut work = 0;
-        for _ in 0..self.ready.len() {
-            if work >= LEFT_OVER_WORK_MAX {
-                break;
-            }
-            let Some(id) = self.ready.pop_front() else { break };
-            if let Some(connection) = self.connections.get_mut(&id) {
-                connection.queued = false;
-                if let Some(protocol) = connection.protocol() {
-                    protocol.read_on(now);
-                }
-                work += LEFT_OVER_WORK_MIN + self.advance(now, id);
-            }
-        }
+        self.advance_ready(now);
         self.end_if_idle(now);
         self.has_asked = false;
         self.step(now, replica::Input::Flush);
@@ -446,7 +350,7 @@ impl Host {
         self.drain(now);
         self.pull_answers(now);
         self.drain(now);
-        self.make_room(now);
+        self.make_room(now, self.replica.state().v3().is_starved());
         self.limit_calls(now);
         if !self.links.has_key() {
             self.look_for_key(now);
@@ -463,12 +367,7 @@ impl Host {
         while let Some(id) = self.links.next_writable() {
             self.actions.push_back(Action::Write(id));
         }
-        for id in std::mem::take(&mut self.writable) {
-            if let Some(connection) = self.connections.get_mut(&id) {
-                connection.writable = false;
-                self.actions.push_back(Action::Write(id));
-            }
-        }
+        self.clients.name_writable(&mut self.actions);
     }
 
     /// Carries out what the replica and the links want, until they want nothing more.

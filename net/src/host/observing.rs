@@ -118,7 +118,7 @@ impl Host {
             sync_micros: last.map_or(0, |sample| (sample.sync * 1e6) as u64),
             state_bytes: status.counted_bytes,
             quota_bytes: self.options.quota_bytes.unwrap_or(0),
-            clients: self.connections.len() as u64,
+            clients: self.clients.connections.len() as u64,
             watchers: self.replica.state().v3().watchers() as u64,
             leads_since: match self.statistics.story.reigns.back() {
                 Some(last) if status.leader == Some(status.member) => last.from.0,

@@ -4,6 +4,11 @@
 //! before more is taken from the system. So a shortage is over when the system counts less, or when
 //! enough was deleted: then there is room again until the process grows beyond what it took.
 
+use quorra_core::replica;
+use quorra_core::time::Now;
+
+use super::{Host, Level};
+
 /// The part of the stores, or of the limit, that must be free again: a twentieth.
 const FREED_PART: u64 = 20;
 
@@ -29,6 +34,25 @@ impl Shortage {
             self.full_bytes = Some(stored_bytes);
         }
         self.full_bytes.is_some()
+    }
+}
+
+impl Host {
+    /// The process was measured. While memory is short, nothing grows.
+    pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
+        let stored_bytes = self.replica.state().bytes();
+        let is_short = self.shortage.is_there(resident_bytes, bytes_max, stored_bytes);
+        if is_short == self.clients.budget.is_short {
+            return;
+        }
+        self.clients.budget.is_short = is_short;
+        self.step(now, replica::Input::Memory { is_short });
+        let (level, line) = match is_short {
+            true => (Level::Warn, "the limit of memory is reached: reads and deletions only"),
+            false => (Level::Info, "there is memory again"),
+        };
+        let figures = format!("{line} ({resident_bytes} of {bytes_max} bytes are in use)");
+        self.log(level, figures);
     }
 }
 

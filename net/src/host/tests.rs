@@ -300,7 +300,7 @@ proptest! {
 #[test]
 fn a_client_that_vanishes_leaves_nothing_behind() {
     let mut driver = Driver::new();
-    let timers = driver.host.timers.len();
+    let timers = driver.host.clients.timers.len();
     for (round, request) in [
         get("/v2/keys/w?wait=true"),
         get("/v2/keys/w?wait=true&stream=true&recursive=true"),
@@ -317,10 +317,10 @@ fn a_client_that_vanishes_leaves_nothing_behind() {
         driver.input(Input::Closed(id));
         driver.settle();
     }
-    assert!(driver.host.connections.is_empty());
+    assert!(driver.host.clients.connections.is_empty());
     assert!(driver.host.owners.is_empty(), "{:?}", driver.host.owners);
     assert!(driver.host.call_deadlines.is_empty());
-    assert_eq!(driver.host.timers.len(), timers);
+    assert_eq!(driver.host.clients.timers.len(), timers);
     driver.open(ConnectionId(100));
     driver.send(ConnectionId(100), get("/v2/stats/store").as_bytes());
     driver.settle();
@@ -344,7 +344,7 @@ fn a_watcher_that_half_closes_has_left_and_a_reader_has_not() {
     driver.settle();
     assert!(driver.text(reader).starts_with("HTTP/1.1 201 "));
     assert_eq!(driver.closed.get(&reader), Some(&false));
-    assert!(driver.host.connections.is_empty() && driver.host.owners.is_empty());
+    assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
 /// Only the first of the writes was executed, and a scrape was not answered at all.
@@ -362,7 +362,7 @@ fn what_came_before_a_half_close_is_done_and_answered() {
     driver.settle();
     assert!(driver.text(C).starts_with("HTTP/1.1 200 "));
     assert_eq!(driver.closed.get(&C), Some(&false));
-    assert!(driver.host.connections.is_empty() && driver.host.owners.is_empty());
+    assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
 /// A stream that began in the history hears one event and then nothing (as in etcd), so it was no
@@ -379,7 +379,7 @@ fn a_stream_that_hears_no_more_goes_with_its_client() {
     driver.input(Input::HalfClosed(C));
     driver.settle();
     assert_eq!(driver.closed.get(&C), Some(&false));
-    assert!(driver.host.connections.is_empty() && driver.host.owners.is_empty());
+    assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
 #[test]
@@ -447,7 +447,7 @@ fn who_sends_or_reads_too_slowly_is_given_up_and_who_is_idle_is_not() {
     assert_eq!(driver.closed.get(&reader), Some(&true));
     driver.run(Duration::from_secs(3_600));
     assert_eq!(driver.closed.get(&idle), None);
-    assert_eq!(driver.host.connections.len(), 1);
+    assert_eq!(driver.host.clients.connections.len(), 1);
 }
 
 /// Beyond its limit of memory a member refuses what makes it grow, until something was deleted.

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use quorra_core::limits;
 use quorra_core::time::Now;
 
-use super::client::Client;
 use super::front::{Begun, error, with_origin};
 use super::metrics::Dropped;
 use super::upstream::{Task, Upstream};
 use super::{Action, ExchangeId, Proxy, fields, refresh};
+use crate::clients::{Connection, Server};
 use crate::http::{Body, Headers, Method, Request, Response, StreamId};
 use crate::http1::client::{Event, Head, Question};
 use crate::machine::{ConnectionId, Level};
@@ -83,16 +83,16 @@ impl Proxy {
             let response = error(503, "too many requests are under way");
             return self.respond(now, id, stream, with_origin(response, origin.as_ref()));
         }
-        let Some(client) = self.clients.get_mut(&id) else { return };
+        let Some(client) = self.clients.connections.get_mut(&id) else { return };
         self.exchanges_begun += 1;
         let exchange = ExchangeId(self.exchanges_begun);
-        client.connection.calls.insert(stream, exchange);
-        let remote = client.address.as_deref();
+        client.calls.insert(stream, exchange);
+        let remote = fields::address(&client.remote);
         let entry = Exchange {
             client: id,
             stream,
             place: Place::Waiting(first.clone()),
-            headers: fields::of_request(&request, remote, refresh::authority(first)),
+            headers: fields::of_request(&request, remote.as_deref(), refresh::authority(first)),
             method: request.method,
             path: request.path,
             query: request.query,
@@ -174,7 +174,7 @@ impl Proxy {
                 if let Some(protocol) = self.client_protocol(exchange.client) {
                     protocol.abort(exchange.stream);
                 }
-                self.settle_client(now, exchange.client);
+                self.look_after(now, exchange.client);
             }
         }
     }
@@ -212,7 +212,7 @@ impl Proxy {
     fn on_answer_data(&mut self, now: Now, id: ExchangeId, bytes: Bytes) {
         let Some(exchange) = self.exchanges.get_mut(&id) else { return };
         let (client, stream) = (exchange.client, exchange.stream);
-        let protocol = self.clients.get_mut(&client).and_then(Client::protocol);
+        let protocol = self.clients.connections.get_mut(&client).and_then(Connection::protocol);
         let Some(protocol) = protocol else { return };
         if let Progress::Head(head) = std::mem::replace(&mut exchange.progress, Progress::Body) {
             let body = head.length.map_or(Body::Stream, Body::Sized);
@@ -222,7 +222,7 @@ impl Proxy {
         if protocol.backlog(stream) >= BACKLOG_BYTES_MAX {
             self.pause(id);
         }
-        self.settle_client(now, client);
+        self.look_after(now, client);
     }
 
     /// The endpoint has answered in full; its connection has gone on already.
@@ -240,7 +240,7 @@ impl Proxy {
             }
             _ => protocol.end(exchange.stream, Vec::new()),
         }
-        self.settle_client(now, exchange.client);
+        self.look_after(now, exchange.client);
     }
 
     /// The client wants no answer any more.
@@ -260,8 +260,8 @@ impl Proxy {
         if let Place::Waiting(url) = &exchange.place {
             self.lines.leave(url, id);
         }
-        if let Some(client) = self.clients.get_mut(&exchange.client) {
-            client.connection.calls.remove(&exchange.stream);
+        if let Some(client) = self.clients.connections.get_mut(&exchange.client) {
+            client.calls.remove(&exchange.stream);
         }
         Some(exchange)
     }

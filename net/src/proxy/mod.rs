@@ -43,7 +43,6 @@ use quorra_core::random::Random;
 use quorra_core::replica::StopReason;
 use quorra_core::time::{Duration, Instant, Now};
 
-use self::client::Client;
 use self::endpoints::Endpoints;
 use self::exchange::{Exchange, Place};
 use self::front::Front;
@@ -51,7 +50,7 @@ use self::lines::Lines;
 use self::metrics::Metrics;
 use self::refresh::Refresh;
 use self::upstream::{Patience, Task, Upstream};
-use crate::host::budget::Budget;
+use crate::clients::{Clients, Server};
 use crate::http::Limits;
 use crate::machine::{Action, ConnectionId, Input, Level, Machine};
 
@@ -85,21 +84,12 @@ impl Options {
 
 /// Counts exchanges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ExchangeId(u64);
-
-/// What a timer is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Timer {
-    Client(ConnectionId),
-    Upstream(ConnectionId),
-}
+pub(crate) struct ExchangeId(u64);
 
 /// A running proxy.
 #[derive(Debug)]
 pub struct Proxy {
     options: Options,
-    limits: Limits,
-    budget: Budget,
     random: Random,
     front: Front,
     metrics: Metrics,
@@ -108,7 +98,7 @@ pub struct Proxy {
     /// The peer URLs that were told by [`Self::news`] last, and whether they are to be told.
     kept: Option<Vec<String>>,
     news: bool,
-    clients: BTreeMap<ConnectionId, Client>,
+    clients: Clients<ExchangeId>,
     exchanges: BTreeMap<ExchangeId, Exchange>,
     exchanges_begun: u64,
     /// What the requests of all exchanges hold.
@@ -118,11 +108,10 @@ pub struct Proxy {
     dials: u64,
     /// Exchanges whose endpoints wait for their clients.
     paused: BTreeSet<(ConnectionId, ExchangeId)>,
-    /// Clients that have more to do.
-    ready: VecDeque<ConnectionId>,
-    /// Connections of both sides that have output since they were last named to the driver.
+    /// Upstreams that have output since they were last named to the driver.
     writable: Vec<ConnectionId>,
-    timers: BTreeSet<(Instant, Timer)>,
+    /// Of upstreams.
+    timers: BTreeSet<(Instant, ConnectionId)>,
     actions: VecDeque<Action>,
     stopping: bool,
 }
@@ -132,8 +121,10 @@ impl Proxy {
     #[must_use]
     pub fn new(options: Options, peer_urls: Vec<String>, now: Now) -> Self {
         Self {
-            limits: Limits { sockets: false, ..Limits::new(limits::REQUEST_BYTES_DEFAULT) },
-            budget: Budget::new(limits::CONNECTIONS_BYTES_MAX),
+            clients: Clients::new(Limits {
+                sockets: false,
+                ..Limits::new(limits::REQUEST_BYTES_DEFAULT)
+            }),
             random: Random::new(options.seed),
             front: Front::new(&options.cors, options.read_only),
             metrics: Metrics::default(),
@@ -141,7 +132,6 @@ impl Proxy {
             refresh: Refresh::new(peer_urls, options.refresh_interval, now.monotonic),
             kept: None,
             news: false,
-            clients: BTreeMap::new(),
             exchanges: BTreeMap::new(),
             exchanges_begun: 0,
             held_bytes: 0,
@@ -149,7 +139,6 @@ impl Proxy {
             upstreams: BTreeMap::new(),
             dials: 0,
             paused: BTreeSet::new(),
-            ready: VecDeque::new(),
             writable: Vec::new(),
             timers: BTreeSet::new(),
             actions: VecDeque::from([Action::Ready]),
@@ -167,8 +156,9 @@ impl Proxy {
     /// Panics if an invariant is broken; for tests and the fuzzer.
     pub fn check(&self) {
         for (id, exchange) in &self.exchanges {
-            let client = self.clients.get(&exchange.client).expect("an exchange has a client");
-            let listed = client.connection.calls.get(&exchange.stream);
+            let client =
+                self.clients.connections.get(&exchange.client).expect("an exchange has a client");
+            let listed = client.calls.get(&exchange.stream);
             assert_eq!(listed, Some(id), "its client knows an exchange");
             if let Place::Asking(connection) = exchange.place {
                 let task = self.upstreams.get(&connection).map(|upstream| upstream.task);
@@ -182,33 +172,21 @@ impl Proxy {
                 assert!(asks, "a connection asks for an exchange that stands there");
             }
         }
-        let calls = self.clients.values().map(|client| client.connection.calls.len());
+        let calls = self.clients.connections.values().map(|client| client.calls.len());
         assert_eq!(calls.sum::<usize>(), self.exchanges.len(), "a call is an exchange");
         let held = self.exchanges.values().map(Exchange::bytes).sum::<usize>();
         assert_eq!(held, self.held_bytes, "what exchanges hold is counted");
     }
 
     fn on_flush(&mut self, now: Now) {
-        for _ in 0..self.ready.len() {
-            let Some(id) = self.ready.pop_front() else { break };
-            if let Some(client) = self.clients.get_mut(&id) {
-                client.connection.queued = false;
-                if let Some(protocol) = client.protocol() {
-                    protocol.read_on(now);
-                }
-                self.advance(now, id);
-            }
-        }
-        self.make_room(now);
-        for id in std::mem::take(&mut self.writable) {
-            if let Some(client) = self.clients.get_mut(&id) {
-                client.connection.writable = false;
-            } else if let Some(upstream) = self.upstreams.get_mut(&id) {
+        self.advance_ready(now);
+        self.make_room(now, false);
+        self.clients.name_writable(&mut self.actions);
+        for id in self.writable.drain(..) {
+            if let Some(upstream) = self.upstreams.get_mut(&id) {
                 upstream.writable = false;
-            } else {
-                continue;
+                self.actions.push_back(Action::Write(id));
             }
-            self.actions.push_back(Action::Write(id));
         }
         if self.stopping && self.exchanges.is_empty() {
             self.actions.push_back(Action::Stop(StopReason::Asked));
@@ -216,14 +194,12 @@ impl Proxy {
     }
 
     fn on_tick(&mut self, now: Now) {
-        while let Some((at, timer)) =
-            self.timers.first().copied().filter(|(at, _)| *at <= now.monotonic)
+        self.expire_connections(now);
+        while let Some(&(at, id)) = self.timers.first()
+            && at <= now.monotonic
         {
-            self.timers.remove(&(at, timer));
-            match timer {
-                Timer::Client(id) => self.on_client_timer(now, id),
-                Timer::Upstream(id) => self.on_upstream_timer(now, id),
-            }
+            self.timers.pop_first();
+            self.on_upstream_timer(now, id);
         }
         if self.refresh.deadline() <= now.monotonic {
             self.on_refresh_due(now);
@@ -233,11 +209,11 @@ impl Proxy {
     /// Takes no more requests; those under way have as long as the driver gives.
     fn on_stop(&mut self, now: Now) {
         self.stopping = true;
-        for id in self.clients.keys().copied().collect::<Vec<_>>() {
+        for id in self.clients.connections.keys().copied().collect::<Vec<_>>() {
             if let Some(protocol) = self.client_protocol(id) {
                 protocol.shut_down();
             }
-            self.settle_client(now, id);
+            self.look_after(now, id);
         }
     }
 
@@ -258,7 +234,7 @@ impl Machine for Proxy {
             Input::Received(id, bytes) => self.on_upstream_received(now, id, bytes),
             Input::HalfClosed(id) if is_client(id) => self.on_client_half_closed(now, id),
             Input::HalfClosed(id) => self.on_upstream_half_closed(now, id),
-            Input::Closed(id) if is_client(id) => self.remove_client(now, id),
+            Input::Closed(id) if is_client(id) => self.remove(now, id),
             Input::Closed(id) => self.fail_upstream(now, id, "the connection broke"),
             Input::Tick => self.on_tick(now),
             Input::Flush => self.on_flush(now),
@@ -277,23 +253,23 @@ impl Machine for Proxy {
     }
 
     fn deadline(&self) -> Instant {
-        if !self.ready.is_empty() {
+        if self.clients.have_work() {
             return Instant(0);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        timer.into_iter().chain(self.budget.deadline()).fold(self.refresh.deadline(), Instant::min)
+        timer.into_iter().chain(self.clients.deadline()).fold(self.refresh.deadline(), Instant::min)
     }
 
     fn output(&mut self, connection: ConnectionId) -> &[u8] {
-        if let Some(client) = self.clients.get_mut(&connection) {
-            return client.connection.output();
+        if let Some(client) = self.clients.connections.get_mut(&connection) {
+            return client.output();
         }
         self.upstreams.get_mut(&connection).map_or(&[], |upstream| upstream.wire.output())
     }
 
     fn written(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
-        match is_client(connection) {
-            true => self.client_written(now, connection, bytes),
+        match self.on_written(now, connection, bytes) {
+            true => self.resume(connection),
             false => self.upstream_written(now, connection, bytes),
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorra_core::time::WallTime;
 
 use super::*;
+use crate::clients::Budget;
 use crate::machine::{Listener, Security};
 
 const A: &str = "http://a:1";
@@ -492,7 +493,7 @@ fn half_a_head_is_no_work() {
 #[test]
 fn unfinished_bodies_share_one_budget() {
     let mut world = World::with_endpoints(&[A]);
-    world.proxy.budget = Budget::new(1 << 20);
+    world.proxy.clients.budget = Budget::new(1 << 20);
     let head = "PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 9000000\r\n\r\n";
     let clients: Vec<_> = (0..10).map(|_| world.ask(head)).collect();
     for _ in 0..100 {
@@ -502,7 +503,7 @@ fn unfinished_bodies_share_one_budget() {
             }
         }
     }
-    let (held, _) = world.proxy.budget.bytes();
+    let (held, _) = world.proxy.clients.budget.bytes();
     assert!((1 << 20..3 << 20).contains(&held), "{held}");
     (0..20).for_each(|_| world.pass(1));
     assert!(world.closed.len() > 1, "who does not go on keeps nothing from the others");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Buf;
 use quorra_core::time::{Duration, Instant, Now};
 
-use super::{Action, ExchangeId, Proxy, Timer};
+use super::{Action, ExchangeId, Proxy};
 use crate::http1::client::{self, Event};
 use crate::machine::ConnectionId;
 
@@ -209,7 +209,7 @@ impl Proxy {
             Task::Exchange(_) | Task::Refresh => {}
         }
         if let Some(timer) = upstream.timer {
-            self.timers.remove(&(timer, Timer::Upstream(id)));
+            self.timers.remove(&(timer, id));
         }
         Some(upstream)
     }
@@ -239,9 +239,9 @@ impl Proxy {
             && upstream.timer.is_none_or(|timer| deadline < timer)
         {
             if let Some(timer) = upstream.timer.replace(deadline) {
-                self.timers.remove(&(timer, Timer::Upstream(id)));
+                self.timers.remove(&(timer, id));
             }
-            self.timers.insert((deadline, Timer::Upstream(id)));
+            self.timers.insert((deadline, id));
         }
     }
 

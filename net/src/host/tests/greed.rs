@@ -1,6 +1,7 @@
 //! Clients that make a member keep much with little effort, and those who come beside them.
 
 use super::*;
+use crate::clients::Budget;
 use crate::{http2, proto};
 
 /// A frame of HTTP/2.
@@ -60,7 +61,7 @@ fn greedy_watchers_go_and_everybody_else_finds_room() {
 #[test]
 fn who_does_not_take_what_he_hears_hears_no_more() {
     let mut driver = Driver::new();
-    driver.host.budget = Budget::new(8 << 20);
+    driver.host.clients.budget = Budget::new(8 << 20);
     let path = b"/v2/keys/a?wait=true&stream=true";
     let length = u8::try_from(path.len()).expect("it is short");
     let head = [&[0x82, 0x86, 0x04, length], &path[..], b"\x01\x01h"].concat();
@@ -68,13 +69,17 @@ fn who_does_not_take_what_he_hears_hears_no_more() {
     driver.open(C);
     driver.send(C, &greeting().into_iter().chain(watches).collect::<Vec<_>>());
     driver.settle();
-    assert_eq!(driver.host.connections[&C].calls.len(), 100);
+    assert_eq!(driver.host.clients.connections[&C].calls.len(), 100);
     driver.takes = false;
     let writer = ConnectionId(2);
     driver.open(writer);
     driver.send(writer, put("a", &"x".repeat(300_000)).as_bytes());
     while driver.turn() {
-        assert!(driver.host.budget.bytes().0 < 9 << 20, "{:?}", driver.host.budget.bytes());
+        assert!(
+            driver.host.clients.budget.bytes().0 < 9 << 20,
+            "{:?}",
+            driver.host.clients.budget.bytes()
+        );
     }
     assert_eq!(driver.closed, [(C, true)].into());
     assert!(driver.host.output(writer).starts_with(b"HTTP/1.1 201 "));
@@ -87,9 +92,9 @@ fn a_request_counts_until_it_is_answered() {
     let mut driver = Driver::new();
     driver.open(C);
     driver.send(C, put("a", &"x".repeat(300_000)).as_bytes());
-    assert!(driver.host.budget.bytes().1 > 300_000, "it is being written");
+    assert!(driver.host.clients.budget.bytes().1 > 300_000, "it is being written");
     driver.settle();
-    assert_eq!(driver.host.budget.bytes(), (0, 0));
+    assert_eq!(driver.host.clients.budget.bytes(), (0, 0));
 }
 
 /// A turn answered 64 requests of each connection that had more, however many connections there were.

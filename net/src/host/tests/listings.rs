@@ -89,7 +89,7 @@ fn a_reader_that_vanishes_leaves_no_listing_behind() {
         driver.settle();
         assert_eq!(driver.host.replica.state().v2().listings(), 0);
     }
-    assert!(driver.host.owners.is_empty() && driver.host.pullable.is_empty());
+    assert!(driver.host.owners.is_empty() && driver.host.clients.pullable.is_empty());
 }
 
 /// Nobody reads what HEAD does not tell, so nothing is listed for it.

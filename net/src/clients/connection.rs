@@ -1,15 +1,14 @@
 //! One client's connection: its protocol, once that is known, and the calls that wait on it.
-//! What a call is is up to the machine: a host's are [`Waiting`].
+//! What a call is is up to the machine.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BytesMut};
-use quorra_core::replica::{Asker, RequestId};
+use quorra_core::replica::Asker;
 use quorra_core::time::{Duration, Instant, Now};
 
-use super::{ConnectionId, Listener, Security};
-use crate::api::Call;
 use crate::http::{Limits, Protocol, StreamId, give_back};
+use crate::machine::{ConnectionId, Listener, Security};
 use crate::{http1, http2, peer, websocket};
 
 /// How long a client may take nothing of what waits for it.
@@ -25,19 +24,19 @@ const TLS_RECORD: u8 = 22;
 #[derive(Debug)]
 pub(crate) struct Connection<C> {
     pub(crate) listener: Listener,
-    /// Where from, for logs.
-    remote: Box<str>,
+    /// Where from.
+    pub(crate) remote: Box<str>,
     pub(crate) security: Security,
     pub(crate) calls: BTreeMap<StreamId, C>,
     pub(crate) half_closed: bool,
     /// The driver was told to stop reading.
-    pub(crate) paused: bool,
+    pub(super) paused: bool,
     /// It stands in the queue of those that have more to do.
-    pub(crate) queued: bool,
+    pub(super) queued: bool,
     /// It stands in the queue of those that have room for more of an answer.
     pub(crate) pullable: bool,
     /// It stands in the list of those that have output.
-    pub(crate) writable: bool,
+    pub(super) writable: bool,
     /// The driver was told to close it: only its output matters.
     pub(crate) closing: bool,
     /// What it held when it was counted last.
@@ -47,89 +46,17 @@ pub(crate) struct Connection<C> {
     /// What its calls hold that stay, or grow.
     pub(crate) calls_bytes: usize,
     /// It stands in the queue of those that wait for room.
-    pub(crate) waits: bool,
+    pub(super) waits: bool,
     /// It could use more room than it has.
-    pub(crate) wants_room: bool,
+    pub(super) wants_room: bool,
     /// Passwords in a row that were wrong.
     wrong_passwords: u32,
     /// For when a timer is set.
-    pub(crate) timer: Option<Instant>,
+    pub(super) timer: Option<Instant>,
     state: State,
     opened: Instant,
     /// When output was taken last, or began to wait; none while none waits.
     taken: Option<Instant>,
-}
-
-/// A call that is not over.
-#[derive(Debug)]
-pub(super) struct Waiting {
-    pub(super) call: Call,
-    pub(super) questions: Questions,
-    pub(super) deadline: Option<Instant>,
-    /// Its client's further messages wait.
-    pub(super) is_held: bool,
-    /// What it takes by itself; that counts once it stays.
-    pub(super) bytes: usize,
-    /// For how much it was counted last, see `crowd`.
-    pub(super) counted_bytes: usize,
-    /// It goes on when something happens.
-    pub(super) stays: bool,
-}
-
-/// What a call asked the replica and has not been answered for good. Most ask one thing at a time,
-/// which takes no allocation.
-#[derive(Debug, Default)]
-pub(super) struct Questions {
-    asked: u32,
-    first: Option<Question>,
-    others: Vec<Question>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Question {
-    pub(super) request: RequestId,
-    /// Its place among all that the call has asked, from zero.
-    pub(super) number: u32,
-    /// A watch: it is answered more than once.
-    pub(super) is_watch: bool,
-    /// Since when a read waits for its round; none for what needs no round.
-    pub(super) reads_since: Option<Instant>,
-}
-
-impl Questions {
-    pub(super) fn add(&mut self, request: RequestId, reads_since: Option<Instant>) {
-        let number = self.asked;
-        let question = Question { request, number, is_watch: false, reads_since };
-        self.asked = self.asked.wrapping_add(1);
-        match &mut self.first {
-            None => self.first = Some(question),
-            Some(_) => self.others.push(question),
-        }
-    }
-
-    pub(super) fn find(&mut self, request: RequestId) -> Option<&mut Question> {
-        let all = self.first.iter_mut().chain(&mut self.others);
-        all.into_iter().find(|question| question.request == request)
-    }
-
-    pub(super) fn close(&mut self, request: RequestId) {
-        self.first.take_if(|question| question.request == request);
-        self.others.retain(|question| question.request != request);
-    }
-
-    /// The request of the oldest one that is open.
-    pub(super) fn oldest(&self) -> Option<RequestId> {
-        self.iter().min_by_key(|question| question.request).map(|question| question.request)
-    }
-
-    /// The request that was asked last, if it is open.
-    pub(super) fn newest(&self) -> Option<RequestId> {
-        self.iter().map(|question| question.request).max()
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Question> {
-        self.first.iter().chain(&self.others)
-    }
 }
 
 #[derive(Debug)]
@@ -180,12 +107,12 @@ impl<C> Connection<C> {
     }
 
     /// Who waits when its client is asked for a password.
-    pub(super) fn asker(&self, id: ConnectionId) -> Asker {
+    pub(crate) fn asker(&self, id: ConnectionId) -> Asker {
         Asker { connection: id.0, wrong: self.wrong_passwords }
     }
 
     /// A password was right, or wrong.
-    pub(super) fn remember_login(&mut self, right: bool) {
+    pub(crate) fn remember_login(&mut self, right: bool) {
         self.wrong_passwords = if right { 0 } else { self.wrong_passwords.saturating_add(1) };
     }
 

@@ -12,12 +12,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorra_core::replica;
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::connection::Connection;
-use super::{ConnectionId, Host, Level};
 use crate::http::Standing;
+use crate::machine::ConnectionId;
 
 /// Who holds less is never asked to go, and may always hold so much.
 pub(crate) const LITTLE_BYTES: usize = 16 << 10;
@@ -31,9 +30,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PATIENCE_BEYOND: Duration = Duration::from_millis(250);
 /// How often it is looked for them.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// Connections above which no client is let in while the process has no memory to spare. Below it
-/// they are: somebody has to delete something.
-pub(super) const CONNECTIONS_WHEN_SHORT: usize = 1_000;
 /// How many of those who wait are given room in one turn.
 const SERVED_PER_TURN: usize = 64;
 
@@ -55,7 +51,7 @@ pub(crate) struct Budget {
     /// Something was given back since those who wait were looked at.
     is_freed: bool,
     /// The process has no memory to spare: nobody gets more than the least.
-    pub(super) is_short: bool,
+    pub(crate) is_short: bool,
     next_look: Option<Instant>,
 }
 
@@ -148,7 +144,7 @@ impl Budget {
     }
 
     /// A connection holds `after` bytes now, and held `before`.
-    pub(super) fn changed(&mut self, now: Now, id: ConnectionId, before: usize, after: usize) {
+    pub(crate) fn changed(&mut self, now: Now, id: ConnectionId, before: usize, after: usize) {
         self.held_bytes = self.held_bytes + after - before;
         self.is_freed |= after < before;
         self.favourite.take_if(|it| it.id == id && it.is_over(after));
@@ -230,7 +226,7 @@ impl Budget {
     }
 
     /// Whether more is held than there should be: what is told to watchers asks for no room.
-    pub(super) fn is_exceeded(&self) -> bool {
+    pub(crate) fn is_exceeded(&self) -> bool {
         self.held_bytes > self.bytes_max
     }
 
@@ -275,47 +271,10 @@ impl Budget {
     }
 }
 
-impl Host {
-    /// The process was measured. While memory is short, nothing grows.
-    pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
-        let stored_bytes = self.replica.state().bytes();
-        let is_short = self.shortage.is_there(resident_bytes, bytes_max, stored_bytes);
-        if is_short == self.budget.is_short {
-            return;
-        }
-        self.budget.is_short = is_short;
-        self.step(now, replica::Input::Memory { is_short });
-        let (level, line) = match is_short {
-            true => (Level::Warn, "the limit of memory is reached: reads and deletions only"),
-            false => (Level::Info, "there is memory again"),
-        };
-        let figures = format!("{line} ({resident_bytes} of {bytes_max} bytes are in use)");
-        self.log(level, figures);
-    }
-
-    /// Gives room to those who wait for it, and takes it from those who keep it from them.
-    pub(super) fn make_room(&mut self, now: Now) {
-        for id in self.budget.next_served(self.limits.longest_body()) {
-            if self.budget.serve(now, id, self.connections.get_mut(&id)) {
-                self.settle(now, id);
-            }
-        }
-        let is_wanted = self.budget.is_wanted() || self.replica.state().v3().is_starved();
-        let unmoving = self.budget.unmoving(now, is_wanted);
-        if unmoving.is_empty() {
-            return;
-        }
-        let count = unmoving.len();
-        let line = format!("closed {count} connections that kept memory which others wait for");
-        self.log(Level::Warn, line);
-        unmoving.into_iter().for_each(|id| self.close_at_once(now, id));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::{Listener, Security};
+    use crate::machine::{Listener, Security};
 
     const MIB: usize = 1 << 20;
 

@@ -1,0 +1,338 @@
+//! The life of a client's connection, from its first byte to its end: the same on a member and on a
+//! proxy.
+//!
+//! A machine keeps its [`Clients`] and says what an event means to it ([`Server`]). When a connection
+//! is read, paused, named to the driver, timed out and closed is decided here.
+//!
+//! # Invariants
+//! - A connection stands in each queue at most once, and has at most one timer.
+//! - One that is closing has no calls, and is forgotten when its output is written.
+
+mod budget;
+mod connection;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use quorra_core::limits::CONNECTIONS_BYTES_MAX;
+use quorra_core::time::{Instant, Now};
+
+pub(crate) use self::budget::{Budget, LITTLE_BYTES};
+pub(crate) use self::connection::{Connection, Sniffed};
+use crate::http::{Event, Limits, StreamId};
+use crate::machine::{Action, ConnectionId, Level};
+
+/// How many events of one connection a turn takes.
+const EVENTS_PER_TURN: usize = 64;
+/// And how much work, in bytes of what is asked: a short transaction may be a hundred operations.
+const WORK_PER_TURN: usize = 64 << 10;
+/// For how many bytes an event counts beside its own.
+const EVENT_WORK: usize = 256;
+/// How much of what earlier turns have left over a turn works off: of a thousand
+/// connections that ask for much at once each has its turn, but not in the same one.
+const LEFT_OVER_WORK_MAX: usize = 256 << 10;
+/// For how much each of them counts at least.
+const LEFT_OVER_WORK_MIN: usize = 2 << 10;
+
+/// All connections of clients; `C` is what the machine keeps of a call.
+#[derive(Debug)]
+pub(crate) struct Clients<C> {
+    pub(crate) connections: BTreeMap<ConnectionId, Connection<C>>,
+    pub(crate) limits: Limits,
+    pub(crate) budget: Budget,
+    /// Those that have more to do than a turn allowed, or may go on with what they hold.
+    ready: VecDeque<ConnectionId>,
+    /// Those that have room for more of an answer.
+    pub(crate) pullable: VecDeque<ConnectionId>,
+    /// Those that have output since they were last named to the driver.
+    writable: Vec<ConnectionId>,
+    /// The one whose events are being taken: it is looked after once they are.
+    pub(crate) advancing: Option<ConnectionId>,
+    pub(crate) timers: BTreeSet<(Instant, ConnectionId)>,
+}
+
+impl<C> Clients<C> {
+    pub(crate) fn new(limits: Limits) -> Self {
+        Self {
+            connections: BTreeMap::new(),
+            limits,
+            budget: Budget::new(CONNECTIONS_BYTES_MAX),
+            ready: VecDeque::new(),
+            pullable: VecDeque::new(),
+            writable: Vec::new(),
+            advancing: None,
+            timers: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn accept(&mut self, id: ConnectionId, mut connection: Connection<C>) {
+        set_timer(&mut self.timers, id, &mut connection);
+        self.connections.insert(id, connection);
+    }
+
+    /// Bytes came in; [`Server::advance`] is due. None if they are no client's.
+    pub(crate) fn receive(&mut self, now: Now, id: ConnectionId, bytes: &[u8]) -> Option<Sniffed> {
+        let connection = self.connections.get_mut(&id)?;
+        if connection.closing {
+            return Some(Sniffed::Stays);
+        }
+        if connection.held_bytes > LITTLE_BYTES {
+            self.budget.moved(now, id, bytes.len());
+        }
+        Some(connection.receive(now, &self.limits, self.budget.room(id), bytes))
+    }
+
+    /// Has a connection that holds more events looked at again, in this turn's flush or in the
+    /// next turn.
+    pub(crate) fn enqueue(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(&id)
+            && !connection.queued
+            && !connection.closing
+            && connection.protocol().is_some_and(|protocol| protocol.has_event())
+        {
+            connection.queued = true;
+            self.ready.push_back(id);
+        }
+    }
+
+    /// Names the connections that have output to the driver.
+    pub(crate) fn name_writable(&mut self, actions: &mut VecDeque<Action>) {
+        for id in self.writable.drain(..) {
+            if let Some(connection) = self.connections.get_mut(&id) {
+                connection.writable = false;
+                actions.push_back(Action::Write(id));
+            }
+        }
+    }
+
+    /// Whether the next turn is due at once.
+    pub(crate) fn have_work(&self) -> bool {
+        !self.ready.is_empty() || !self.pullable.is_empty()
+    }
+
+    /// When it is due otherwise, if ever.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.budget.deadline()).min()
+    }
+}
+
+/// A machine that has clients. It says the first three things; the others follow.
+pub(crate) trait Server {
+    /// What it keeps of a call.
+    type Call;
+
+    /// Its clients, and what it has to tell its driver.
+    fn parts(&mut self) -> (&mut Clients<Self::Call>, &mut VecDeque<Action>);
+
+    /// Acts on an event. How much work that was, beside the event's own bytes.
+    fn serve(&mut self, now: Now, id: ConnectionId, event: Event) -> usize;
+
+    /// Ends a call that nobody will hear, and takes it from its connection.
+    fn abandon(&mut self, now: Now, id: ConnectionId, stream: StreamId);
+
+    fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection<Self::Call>> {
+        self.parts().0.connections.get_mut(&id)
+    }
+
+    /// Takes what a connection has: as many events as a turn allows it. How much work they were.
+    fn advance(&mut self, now: Now, id: ConnectionId) -> usize {
+        let (mut events, mut work) = (0, 0);
+        self.parts().0.advancing = Some(id);
+        // None if the connection has gone meanwhile.
+        let holds_more = loop {
+            if events == EVENTS_PER_TURN || work >= WORK_PER_TURN {
+                break Some(true);
+            }
+            let open = self.connection(id).filter(|connection| !connection.closing);
+            let Some(protocol) = open.and_then(Connection::protocol) else { break None };
+            // What was read may have made no event, and nobody else would have it read on.
+            let Some(event) = protocol.next_event(now) else { break Some(protocol.has_event()) };
+            events += 1;
+            work += EVENT_WORK + event.bytes() + self.serve(now, id, event);
+        };
+        self.parts().0.advancing = None;
+        match holds_more {
+            Some(true) => self.look_after(now, id),
+            Some(false) => self.settle(now, id),
+            None => {}
+        }
+        work
+    }
+
+    /// Goes on with the connections that earlier turns have left, as far as this one allows.
+    fn advance_ready(&mut self, now: Now) {
+        let mut work = 0;
+        for _ in 0..self.parts().0.ready.len() {
+            if work >= LEFT_OVER_WORK_MAX {
+                break;
+            }
+            let Some(id) = self.parts().0.ready.pop_front() else { break };
+            if let Some(connection) = self.connection(id) {
+                connection.queued = false;
+                if let Some(protocol) = connection.protocol() {
+                    protocol.read_on(now);
+                }
+                work += LEFT_OVER_WORK_MIN + self.advance(now, id);
+            }
+        }
+    }
+
+    /// [`Self::settle`], after something that may have made way for a request that waited.
+    fn look_after(&mut self, now: Now, id: ConnectionId) {
+        self.parts().0.enqueue(id);
+        self.settle(now, id);
+    }
+
+    /// After anything that may have changed a connection: names its output to the driver, pauses
+    /// it, closes it, sets its timer.
+    fn settle(&mut self, now: Now, id: ConnectionId) {
+        let (clients, actions) = self.parts();
+        let Some(connection) = clients.connections.get_mut(&id) else { return };
+        let Some(protocol) = connection.protocol() else { return };
+        let standing = protocol.standing();
+        if standing.has_output && !connection.writable {
+            connection.writable = true;
+            connection.output_waits(now);
+            clients.writable.push(id);
+        }
+        if standing.pulls && !connection.pullable && !connection.closing {
+            connection.pullable = true;
+            clients.pullable.push_back(id);
+        }
+        if standing.is_done && !connection.closing {
+            return self.close(now, id);
+        }
+        if standing.is_full != connection.paused && !connection.closing {
+            connection.paused = standing.is_full;
+            actions.push_back(Action::Pause(id, standing.is_full));
+        }
+        set_timer(&mut clients.timers, id, connection);
+        clients.budget.weigh(now, id, connection, &standing);
+    }
+
+    /// The driver has taken so much of the output. False if it is no client's.
+    fn on_written(&mut self, now: Now, id: ConnectionId, bytes: usize) -> bool {
+        let (clients, _) = self.parts();
+        let Some(connection) = clients.connections.get_mut(&id) else { return false };
+        connection.written(now, bytes);
+        if connection.held_bytes > LITTLE_BYTES {
+            clients.budget.moved(now, id, bytes);
+            if let Some(standing) = connection.protocol().map(|protocol| protocol.standing()) {
+                clients.budget.weigh(now, id, connection, &standing);
+            }
+        }
+        let is_drained = connection.output().is_empty();
+        match connection.closing {
+            true if is_drained => self.remove(now, id),
+            false if is_drained || connection.paused => self.look_after(now, id),
+            _ => {}
+        }
+        true
+    }
+
+    /// A client sends no more. It still gets its answers, unless that means that it `has_left`.
+    fn on_input_ended(&mut self, now: Now, id: ConnectionId, has_left: bool) {
+        let Some(connection) = self.connection(id) else { return };
+        connection.half_closed = true;
+        let Some(protocol) = connection.protocol() else { return self.close(now, id) };
+        protocol.half_closed();
+        if has_left {
+            return self.close(now, id);
+        }
+        self.advance(now, id);
+    }
+
+    /// Looks at the connections whose timers have run out.
+    fn expire_connections(&mut self, now: Now) {
+        while let Some(&(at, id)) = self.parts().0.timers.first()
+            && at <= now.monotonic
+        {
+            self.parts().0.timers.pop_first();
+            let Some(connection) = self.connection(id) else { continue };
+            connection.timer = None;
+            if connection.has_stalled(now) {
+                self.close_at_once(now, id);
+                continue;
+            }
+            if !connection.closing
+                && let Some(protocol) = connection.protocol()
+                && protocol.deadline().is_some_and(|deadline| deadline <= now.monotonic)
+            {
+                protocol.expire(now);
+            }
+            self.look_after(now, id);
+        }
+    }
+
+    /// Gives room to those who wait for it, and takes it from those who keep it from them, or from a
+    /// machine that `is_starved` itself.
+    fn make_room(&mut self, now: Now, is_starved: bool) {
+        let (clients, _) = self.parts();
+        for id in clients.budget.next_served(clients.limits.longest_body()) {
+            let (clients, _) = self.parts();
+            if clients.budget.serve(now, id, clients.connections.get_mut(&id)) {
+                self.look_after(now, id);
+            }
+        }
+        let (clients, actions) = self.parts();
+        let unmoving = clients.budget.unmoving(now, is_starved || clients.budget.is_wanted());
+        if let count @ 1.. = unmoving.len() {
+            let line = format!("closed {count} connections that kept memory which others wait for");
+            actions.push_back(Action::Log(Level::Warn, line));
+        }
+        unmoving.into_iter().for_each(|id| self.close_at_once(now, id));
+    }
+
+    /// Closes a connection once its output is written. Its calls are over.
+    fn close(&mut self, now: Now, id: ConnectionId) {
+        self.abandon_all(now, id);
+        let (clients, actions) = self.parts();
+        let Some(connection) = clients.connections.get_mut(&id) else { return };
+        connection.closing = true;
+        actions.push_back(Action::Close { connection: id, at_once: false });
+        if connection.output().is_empty() {
+            return self.remove(now, id);
+        }
+        connection.output_waits(now);
+        set_timer(&mut clients.timers, id, connection);
+    }
+
+    /// Closes a connection and drops its output.
+    fn close_at_once(&mut self, now: Now, id: ConnectionId) {
+        self.remove(now, id);
+        self.parts().1.push_back(Action::Close { connection: id, at_once: true });
+    }
+
+    /// Forgets a connection: nothing of it stays behind.
+    fn remove(&mut self, now: Now, id: ConnectionId) {
+        self.abandon_all(now, id);
+        let (clients, _) = self.parts();
+        let Some(mut gone) = clients.connections.remove(&id) else { return };
+        clients.budget.forget(now, id, &mut gone);
+        if let Some(timer) = gone.timer {
+            clients.timers.remove(&(timer, id));
+        }
+    }
+
+    fn abandon_all(&mut self, now: Now, id: ConnectionId) {
+        while let Some(&stream) = self.connection(id).and_then(|it| it.calls.keys().next()) {
+            self.abandon(now, id, stream);
+        }
+    }
+}
+
+/// Makes sure that a connection's next deadline is seen. A timer that comes too early costs less
+/// than moving it with every byte: it is set again then.
+fn set_timer<C>(
+    timers: &mut BTreeSet<(Instant, ConnectionId)>,
+    id: ConnectionId,
+    connection: &mut Connection<C>,
+) {
+    if let Some(deadline) = connection.deadline()
+        && connection.timer.is_none_or(|timer| deadline < timer)
+    {
+        if let Some(timer) = connection.timer.replace(deadline) {
+            timers.remove(&(timer, id));
+        }
+        timers.insert((deadline, id));
+    }
+}

@@ -1,0 +1,78 @@
+//! What a host keeps of a call that is not over.
+
+use quorra_core::replica::RequestId;
+use quorra_core::time::Instant;
+
+use crate::api::Call;
+
+/// A call that is not over.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(super) call: Call,
+    pub(super) questions: Questions,
+    pub(super) deadline: Option<Instant>,
+    /// Its client's further messages wait.
+    pub(super) is_held: bool,
+    /// What it takes by itself; that counts once it stays.
+    pub(super) bytes: usize,
+    /// For how much it was counted last, see `crowd`.
+    pub(super) counted_bytes: usize,
+    /// It goes on when something happens.
+    pub(super) stays: bool,
+}
+
+/// What a call asked the replica and has not been answered for good. Most ask one thing at a time,
+/// which takes no allocation.
+#[derive(Debug, Default)]
+pub(super) struct Questions {
+    asked: u32,
+    first: Option<Question>,
+    others: Vec<Question>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Question {
+    pub(super) request: RequestId,
+    /// Its place among all that the call has asked, from zero.
+    pub(super) number: u32,
+    /// A watch: it is answered more than once.
+    pub(super) is_watch: bool,
+    /// Since when a read waits for its round; none for what needs no round.
+    pub(super) reads_since: Option<Instant>,
+}
+
+impl Questions {
+    pub(super) fn add(&mut self, request: RequestId, reads_since: Option<Instant>) {
+        let number = self.asked;
+        let question = Question { request, number, is_watch: false, reads_since };
+        self.asked = self.asked.wrapping_add(1);
+        match &mut self.first {
+            None => self.first = Some(question),
+            Some(_) => self.others.push(question),
+        }
+    }
+
+    pub(super) fn find(&mut self, request: RequestId) -> Option<&mut Question> {
+        let all = self.first.iter_mut().chain(&mut self.others);
+        all.into_iter().find(|question| question.request == request)
+    }
+
+    pub(super) fn close(&mut self, request: RequestId) {
+        self.first.take_if(|question| question.request == request);
+        self.others.retain(|question| question.request != request);
+    }
+
+    /// The request of the oldest one that is open.
+    pub(super) fn oldest(&self) -> Option<RequestId> {
+        self.iter().min_by_key(|question| question.request).map(|question| question.request)
+    }
+
+    /// The request that was asked last, if it is open.
+    pub(super) fn newest(&self) -> Option<RequestId> {
+        self.iter().map(|question| question.request).max()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Question> {
+        self.first.iter().chain(&self.others)
+    }
+}
