@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use prost::Message;
-use quorra_net::grpc::{self, MessageReader, Refusal};
+use quorra_net::grpc::{self, MessageError, MessageReader};
 use quorra_net::proto;
 
 use crate::pieces;
@@ -32,7 +32,7 @@ pub fn run(bytes: &[u8]) {
     std::hint::black_box(grpc::timeout(bytes));
 }
 
-fn read(pieces: &[&[u8]]) -> (Vec<Bytes>, Option<Refusal>) {
+fn read(pieces: &[&[u8]]) -> (Vec<Bytes>, Option<MessageError>) {
     let (mut reader, mut messages) = (MessageReader::default(), Vec::new());
     for piece in pieces {
         let told = reader.read(piece, MESSAGE_BYTES_MAX, |message| messages.push(message));

@@ -123,9 +123,9 @@ mod tests {
 
     /// Writes down what it is told.
     #[derive(Default)]
-    struct Told(Vec<String>);
+    struct Recorder(Vec<String>);
 
-    impl Machine for Told {
+    impl Machine for Recorder {
         fn input(&mut self, _now: Now, input: Input<'_>) {
             self.0.push(format!("{input:?}"));
         }
@@ -148,7 +148,7 @@ mod tests {
     /// Reads so many bytes from each connection.
     #[derive(Default)]
     struct Reader {
-        told: Told,
+        told: Recorder,
         ready: Ready,
         bytes: usize,
     }

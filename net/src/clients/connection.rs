@@ -53,14 +53,14 @@ pub(crate) struct Connection<C> {
     wrong_passwords: u32,
     /// For when a timer is set.
     pub(super) timer: Option<Instant>,
-    state: State,
+    state: Spoken,
     opened: Instant,
     /// When output was taken last, or began to wait; none while none waits.
     taken: Option<Instant>,
 }
 
 #[derive(Debug)]
-enum State {
+enum Spoken {
     /// The first bytes decide.
     Sniffing(BytesMut),
     Http1(Box<http1::Connection>),
@@ -100,7 +100,7 @@ impl<C> Connection<C> {
             wants_room: false,
             wrong_passwords: 0,
             timer: None,
-            state: State::Sniffing(BytesMut::new()),
+            state: Spoken::Sniffing(BytesMut::new()),
             opened: now.monotonic,
             taken: None,
         }
@@ -124,7 +124,7 @@ impl<C> Connection<C> {
         room: usize,
         bytes: &[u8],
     ) -> Sniffed {
-        let State::Sniffing(seen) = &mut self.state else {
+        let Spoken::Sniffing(seen) = &mut self.state else {
             if let Some(protocol) = self.protocol() {
                 protocol.allow(now, room);
                 protocol.receive(now, bytes);
@@ -151,9 +151,9 @@ impl<C> Connection<C> {
             limits.pings.interval_min = Duration::ZERO;
         }
         self.state = if is_http2 {
-            State::Http2(Box::new(http2::Connection::new(limits, secure, now)))
+            Spoken::Http2(Box::new(http2::Connection::new(limits, secure, now)))
         } else {
-            State::Http1(Box::new(http1::Connection::new(limits, secure)))
+            Spoken::Http1(Box::new(http1::Connection::new(limits, secure)))
         };
         if let Some(protocol) = self.protocol() {
             protocol.receive(now, &seen);
@@ -166,16 +166,16 @@ impl<C> Connection<C> {
 
     /// The protocol, once it is known.
     pub(crate) fn protocol(&mut self) -> Option<&mut dyn Protocol> {
-        if let State::Http1(connection) = &mut self.state
+        if let Spoken::Http1(connection) = &mut self.state
             && let Some(next) = connection.upgraded()
         {
-            self.state = State::WebSocket(Box::new(next));
+            self.state = Spoken::WebSocket(Box::new(next));
         }
         match &mut self.state {
-            State::Sniffing(_) => None,
-            State::Http1(connection) => Some(&mut **connection),
-            State::Http2(connection) => Some(&mut **connection),
-            State::WebSocket(connection) => Some(&mut **connection),
+            Spoken::Sniffing(_) => None,
+            Spoken::Http1(connection) => Some(&mut **connection),
+            Spoken::Http2(connection) => Some(&mut **connection),
+            Spoken::WebSocket(connection) => Some(&mut **connection),
         }
     }
 
@@ -205,7 +205,7 @@ impl<C> Connection<C> {
     /// When something is due, if anything is.
     pub(crate) fn deadline(&mut self) -> Option<Instant> {
         let stall = self.taken.map(|taken| taken + STALL_MAX);
-        if matches!(self.state, State::Sniffing(_)) {
+        if matches!(self.state, Spoken::Sniffing(_)) {
             let peer = self.listener == Listener::Peer;
             return peer.then(|| self.opened + PEER_SILENCE_MAX);
         }
@@ -216,7 +216,7 @@ impl<C> Connection<C> {
 
     /// Whether its reader has taken nothing, or a member has said nothing, for too long.
     pub(crate) fn has_stalled(&self, now: Now) -> bool {
-        let silent = matches!(self.state, State::Sniffing(_))
+        let silent = matches!(self.state, Spoken::Sniffing(_))
             && self.listener == Listener::Peer
             && self.opened + PEER_SILENCE_MAX <= now.monotonic;
         silent || self.taken.is_some_and(|taken| taken + STALL_MAX <= now.monotonic)
@@ -239,10 +239,10 @@ mod tests {
             }
         }
         let state = match connection.state {
-            State::Sniffing(_) => "sniffing",
-            State::Http1(_) => "http1",
-            State::Http2(_) => "http2",
-            State::WebSocket(_) => "websocket",
+            Spoken::Sniffing(_) => "sniffing",
+            Spoken::Http1(_) => "http1",
+            Spoken::Http2(_) => "http2",
+            Spoken::WebSocket(_) => "websocket",
         };
         (sniffed, state)
     }

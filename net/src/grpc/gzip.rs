@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 
-use super::message::Refusal;
+use super::error::MessageError;
 use crate::http::Request;
 
 /// Its name in `grpc-encoding`.
@@ -24,17 +24,17 @@ pub fn is_spoken_by(request: &Request) -> bool {
 }
 
 /// Unpacks a message, as far as it may be long.
-pub(super) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Bytes, Refusal> {
+pub(super) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Bytes, MessageError> {
     let allowed = Cell::new(BARREN_BYTES_MAX);
     let mut decoder = GzDecoder::new(Rationed { rest: packed, allowed: &allowed });
     let (mut message, mut piece) = (Vec::new(), [0; 8 << 10]);
     loop {
-        let bytes = decoder.read(&mut piece).map_err(|_| Refusal::Damaged)?;
+        let bytes = decoder.read(&mut piece).map_err(|_| MessageError::Damaged)?;
         if bytes == 0 {
             return Ok(message.into());
         }
         if message.len() + bytes > bytes_max {
-            return Err(Refusal::UnpackedTooLong { bytes_max });
+            return Err(MessageError::UnpackedTooLong { bytes_max });
         }
         message.extend_from_slice(&piece[..bytes]);
         allowed.update(|allowed| allowed + bytes);
@@ -85,7 +85,7 @@ pub(crate) mod tests {
         out.freeze()
     }
 
-    fn read(bytes: &[u8], most: usize) -> Result<Vec<Bytes>, Refusal> {
+    fn read(bytes: &[u8], most: usize) -> Result<Vec<Bytes>, MessageError> {
         let mut read = Vec::new();
         MessageReader::packed().read(bytes, most, |message| read.push(message)).map(|()| read)
     }
@@ -110,15 +110,15 @@ pub(crate) mod tests {
         let zeros = packed(&[0; 60_000]);
         assert_eq!(read(&zeros, 60_000).map(|read| read.len()), Ok(1));
         let refused = read(&zeros, 59_999);
-        assert_eq!(refused, Err(Refusal::UnpackedTooLong { bytes_max: 59_999 }));
+        assert_eq!(refused, Err(MessageError::UnpackedTooLong { bytes_max: 59_999 }));
         for place in [PREFIX_BYTES, zeros.len() - 1] {
             let mut damaged = zeros.to_vec();
             damaged[place] ^= 1;
-            assert_eq!(read(&damaged, 60_000), Err(Refusal::Damaged), "{place}");
+            assert_eq!(read(&damaged, 60_000), Err(MessageError::Damaged), "{place}");
         }
         // Empty blocks without end: a head, and then `stored, of length 0` again and again.
         let head = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
         let barren = framed(&[&head[..], &[0, 0, 0, 0xff, 0xff].repeat(200_000)].concat());
-        assert_eq!(read(&barren, 2_000_000), Err(Refusal::Damaged));
+        assert_eq!(read(&barren, 2_000_000), Err(MessageError::Damaged));
     }
 }

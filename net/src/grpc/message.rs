@@ -2,7 +2,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Code, Status, gzip};
+use super::error::MessageError;
+use super::gzip;
 
 /// What stands in front of each message: a flag, and the length.
 pub const PREFIX_BYTES: usize = 5;
@@ -12,61 +13,6 @@ pub const PREFIX_BYTES: usize = 5;
 pub fn put_prefix(out: &mut BytesMut, bytes: usize) {
     out.put_u8(0);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
-}
-
-/// Why a message is not read. The call ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// The compressed flag is set, but no encoding was agreed on.
-    Compressed,
-    /// The flag is neither set nor clear.
-    Flag(u8),
-    /// It is packed, and what is in it is not readable.
-    Damaged,
-    /// It is longer than allowed when it is unpacked.
-    UnpackedTooLong {
-        /// The bound.
-        bytes_max: usize,
-    },
-    /// The message is longer than allowed.
-    TooLong {
-        /// Its length.
-        bytes: usize,
-        /// The bound.
-        bytes_max: usize,
-    },
-    /// The client ended the call before its first message.
-    Missing,
-    /// The client ended the call within a message.
-    Truncated,
-}
-
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Compressed => Self::new(
-                Code::Internal,
-                "grpc: compressed flag set with identity or empty encoding",
-            ),
-            Refusal::TooLong { bytes, bytes_max } => Self::new(
-                Code::ResourceExhausted,
-                format!("grpc: received message larger than max ({bytes} vs. {bytes_max})"),
-            ),
-            Refusal::Damaged => {
-                Self::new(Code::Internal, "grpc: failed to decompress the received message")
-            }
-            Refusal::UnpackedTooLong { bytes_max } => Self::new(
-                Code::ResourceExhausted,
-                format!("grpc: received message after decompression larger than max {bytes_max}"),
-            ),
-            Refusal::Flag(flag) => Self::new(
-                Code::Internal,
-                format!("grpc: received unexpected payload format {flag}"),
-            ),
-            Refusal::Missing => Self::new(Code::Unknown, "EOF"),
-            Refusal::Truncated => Self::new(Code::Unknown, "unexpected EOF"),
-        }
-    }
 }
 
 /// Cuts a stream of bytes into messages.
@@ -118,7 +64,7 @@ impl MessageReader {
         mut bytes: &[u8],
         bytes_max: usize,
         mut message: impl FnMut(Bytes),
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MessageError> {
         while self.pending.is_empty() {
             let Some(prefix) = Prefix::read(bytes, bytes_max, self.packed)? else { break };
             let Some(whole) = bytes.get(PREFIX_BYTES..prefix.end()) else { break };
@@ -147,7 +93,7 @@ impl MessageReader {
         Ok(())
     }
 
-    fn unpack(&mut self, whole: &[u8], bytes_max: usize) -> Result<Bytes, Refusal> {
+    fn unpack(&mut self, whole: &[u8], bytes_max: usize) -> Result<Bytes, MessageError> {
         let unpacked = gzip::unpack(whole, bytes_max);
         self.unpacked_bytes += whole.len() + unpacked.as_ref().map_or(bytes_max, Bytes::len);
         unpacked
@@ -162,19 +108,19 @@ struct Prefix {
 
 impl Prefix {
     /// None if it is not all there.
-    fn read(bytes: &[u8], bytes_max: usize, packs: bool) -> Result<Option<Self>, Refusal> {
+    fn read(bytes: &[u8], bytes_max: usize, packs: bool) -> Result<Option<Self>, MessageError> {
         let Some([flag, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
         let bytes = u32::from_be_bytes(*length) as usize;
         if bytes > bytes_max {
-            return Err(Refusal::TooLong { bytes, bytes_max });
+            return Err(MessageError::TooLong { bytes, bytes_max });
         }
         match *flag {
             0 => Ok(Some(Self { packed: false, bytes })),
             1 if packs => Ok(Some(Self { packed: true, bytes })),
-            1 => Err(Refusal::Compressed),
-            flag => Err(Refusal::Flag(flag)),
+            1 => Err(MessageError::Compressed),
+            flag => Err(MessageError::Flag(flag)),
         }
     }
 
@@ -189,6 +135,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::grpc::{Code, Status};
 
     proptest! {
         #[test]
@@ -218,7 +165,7 @@ mod tests {
     fn a_message_is_compressed_or_not() {
         let refusal = |flag| MessageReader::default().read(&[flag, 0, 0, 0, 0], 8, |_| {}).err();
         assert_eq!(refusal(0), None);
-        assert_eq!(refusal(1), Some(Refusal::Compressed));
+        assert_eq!(refusal(1), Some(MessageError::Compressed));
         let text = "grpc: received unexpected payload format 255";
         assert_eq!(refusal(255).map(Status::from), Some(Status::new(Code::Internal, text)));
     }
@@ -226,9 +173,9 @@ mod tests {
     #[test]
     fn a_long_message_is_refused_at_its_prefix() {
         let refused = MessageReader::default().read(&[0, 0, 0, 0, 9], 8, |_| {});
-        assert_eq!(refused, Err(Refusal::TooLong { bytes: 9, bytes_max: 8 }));
+        assert_eq!(refused, Err(MessageError::TooLong { bytes: 9, bytes_max: 8 }));
         assert_eq!(
-            Status::from(Refusal::TooLong { bytes: 2_200_010, bytes_max: 2_097_152 }).message,
+            Status::from(MessageError::TooLong { bytes: 2_200_010, bytes_max: 2_097_152 }).message,
             "grpc: received message larger than max (2200010 vs. 2097152)",
         );
     }

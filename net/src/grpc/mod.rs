@@ -4,12 +4,14 @@
 //! bytes: a flag for compression and the length. The answer's HTTP status is always 200; what came
 //! of the call stands in the trailers. Messages may be packed with gzip; any other encoding is refused by name.
 
+mod error;
 pub mod gzip;
 mod message;
 mod status;
 mod timeout;
 
-pub use message::{MessageReader, PREFIX_BYTES, Refusal, put_prefix};
+pub use error::MessageError;
+pub use message::{MessageReader, PREFIX_BYTES, put_prefix};
 pub use status::{Code, Status};
 pub use timeout::timeout;
 

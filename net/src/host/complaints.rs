@@ -14,10 +14,10 @@ const LINES_MAX: u64 = 5;
 
 /// What was said about each thing.
 #[derive(Debug, Default)]
-pub(super) struct Complaints(BTreeMap<&'static str, Told>);
+pub(super) struct Complaints(BTreeMap<&'static str, Tally>);
 
 #[derive(Debug)]
-struct Told {
+struct Tally {
     since: Instant,
     lines: u64,
 }
@@ -25,14 +25,14 @@ struct Told {
 impl Complaints {
     /// Whether one more line about this is told.
     fn tells(&mut self, now: Instant, about: &'static str) -> bool {
-        let told = self.0.entry(about).or_insert(Told { since: now, lines: 0 });
+        let told = self.0.entry(about).or_insert(Tally { since: now, lines: 0 });
         told.lines += 1;
         told.lines <= LINES_MAX
     }
 
     /// What was counted and not told, once its time is over.
     fn summary(&mut self, now: Instant) -> Option<String> {
-        let is_over = |told: &Told| told.since + WHILE <= now;
+        let is_over = |told: &Tally| told.since + WHILE <= now;
         let about = self.0.iter().find(|(_, told)| is_over(told)).map(|(about, _)| *about)?;
         let untold = self.0.remove(about)?.lines.saturating_sub(LINES_MAX);
         Some(match untold {

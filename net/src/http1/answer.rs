@@ -4,7 +4,7 @@ use super::write::Delimiter;
 use crate::http::{Body, LazyBody};
 
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Answering {
     /// HEAD: no body is sent.
     pub(super) head_only: bool,
     /// HTTP/1.0
@@ -42,7 +42,7 @@ impl Content {
     }
 }
 
-impl Answer {
+impl Answering {
     /// How the end of a body is told, by what is known of it.
     pub(super) fn delimiter(&mut self, status: u16, body: &Body) -> Delimiter {
         let known = match body {

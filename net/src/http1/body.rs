@@ -7,7 +7,7 @@
 
 use bytes::{Buf, BytesMut};
 
-use super::head::{Framing, Refusal};
+use super::head::{BadRequest, Framing};
 
 /// The longest line that announces a chunk, extensions included.
 const CHUNK_LINE_BYTES_MAX: usize = 1_024;
@@ -18,12 +18,12 @@ const TRAILER_BYTES_MAX: usize = 8_192;
 #[derive(Debug)]
 pub(super) struct Body {
     bytes: BytesMut,
-    state: State,
+    state: Expected,
     limit: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum Expected {
     /// So many bytes are missing, and then it is over.
     Length(u64),
     /// A chunk's announcement comes next.
@@ -56,9 +56,9 @@ impl Body {
     /// One whose bytes are taken as they come.
     pub(super) fn unbounded(framing: Framing) -> Self {
         let state = match framing {
-            Framing::Length(0) => State::Complete,
-            Framing::Length(length) => State::Length(length),
-            Framing::Chunked => State::ChunkSize,
+            Framing::Length(0) => Expected::Complete,
+            Framing::Length(length) => Expected::Length(length),
+            Framing::Chunked => Expected::ChunkSize,
         };
         Self { bytes: BytesMut::new(), state, limit: None }
     }
@@ -78,29 +78,30 @@ impl Body {
     }
 
     /// Takes what belongs to the body off the front of `input`.
-    pub(super) fn advance(&mut self, input: &mut BytesMut) -> Result<Progress, Refusal> {
+    pub(super) fn advance(&mut self, input: &mut BytesMut) -> Result<Progress, BadRequest> {
         loop {
             let before = (self.state, input.len());
             match self.state {
-                State::Complete => return Ok(Progress::Complete),
-                State::Length(missing) => {
+                Expected::Complete => return Ok(Progress::Complete),
+                Expected::Length(missing) => {
                     if self.exceeds(missing) {
                         return Ok(Progress::Oversized);
                     }
                     let missing = self.take(input, missing);
                     self.state =
-                        if missing == 0 { State::Complete } else { State::Length(missing) };
+                        if missing == 0 { Expected::Complete } else { Expected::Length(missing) };
                 }
-                State::ChunkSize => self.chunk_size(input)?,
-                State::Chunk(missing) => {
+                Expected::ChunkSize => self.chunk_size(input)?,
+                Expected::Chunk(missing) => {
                     if self.exceeds(missing) {
                         return Ok(Progress::Oversized);
                     }
                     let missing = self.take(input, missing);
-                    self.state = if missing == 0 { State::ChunkEnd } else { State::Chunk(missing) };
+                    self.state =
+                        if missing == 0 { Expected::ChunkEnd } else { Expected::Chunk(missing) };
                 }
-                State::ChunkEnd => self.chunk_end(input)?,
-                State::Trailer(length) => self.trailer(input, length)?,
+                Expected::ChunkEnd => self.chunk_end(input)?,
+                Expected::Trailer(length) => self.trailer(input, length)?,
             }
             if before == (self.state, input.len()) {
                 return Ok(Progress::Partial);
@@ -125,7 +126,7 @@ impl Body {
         missing.saturating_sub(u64::try_from(wanted).unwrap_or(u64::MAX))
     }
 
-    fn chunk_size(&mut self, input: &mut BytesMut) -> Result<(), Refusal> {
+    fn chunk_size(&mut self, input: &mut BytesMut) -> Result<(), BadRequest> {
         let Some(line) = line(input, CHUNK_LINE_BYTES_MAX)? else { return Ok(()) };
         let digits = line
             .as_ref()
@@ -136,28 +137,29 @@ impl Body {
         let valid = matches!(digits.len(), 1..=16) && digits.iter().all(u8::is_ascii_hexdigit);
         let text = std::str::from_utf8(digits).ok().filter(|_| valid);
         let size = text.and_then(|text| u64::from_str_radix(text, 16).ok());
-        self.state = match size.ok_or(Refusal::bad("malformed chunked encoding"))? {
-            0 => State::Trailer(0),
-            size => State::Chunk(size),
+        self.state = match size.ok_or(BadRequest::bad("malformed chunked encoding"))? {
+            0 => Expected::Trailer(0),
+            size => Expected::Chunk(size),
         };
         Ok(())
     }
 
-    fn chunk_end(&mut self, input: &mut BytesMut) -> Result<(), Refusal> {
+    fn chunk_end(&mut self, input: &mut BytesMut) -> Result<(), BadRequest> {
         if let Some(line) = line(input, 2)? {
             if !line.is_empty() {
-                return Err(Refusal::bad("malformed chunked encoding"));
+                return Err(BadRequest::bad("malformed chunked encoding"));
             }
-            self.state = State::ChunkSize;
+            self.state = Expected::ChunkSize;
         }
         Ok(())
     }
 
-    fn trailer(&mut self, input: &mut BytesMut, before: usize) -> Result<(), Refusal> {
+    fn trailer(&mut self, input: &mut BytesMut, before: usize) -> Result<(), BadRequest> {
         let room = TRAILER_BYTES_MAX.saturating_sub(before);
         if let Some(line) = line(input, room.max(2))? {
             let length = before.saturating_add(line.len()).saturating_add(2);
-            self.state = if line.is_empty() { State::Complete } else { State::Trailer(length) };
+            self.state =
+                if line.is_empty() { Expected::Complete } else { Expected::Trailer(length) };
         }
         Ok(())
     }
@@ -165,14 +167,18 @@ impl Body {
 
 /// Takes a line of at most `longest` bytes, its CRLF included, off the input and returns it
 /// without; none while it has not ended.
-fn line(input: &mut BytesMut, longest: usize) -> Result<Option<BytesMut>, Refusal> {
+fn line(input: &mut BytesMut, longest: usize) -> Result<Option<BytesMut>, BadRequest> {
     let Some(newline) = input.iter().take(longest).position(|byte| *byte == b'\n') else {
         let too_long = input.len() >= longest;
-        return if too_long { Err(Refusal::bad("malformed chunked encoding")) } else { Ok(None) };
+        return if too_long {
+            Err(BadRequest::bad("malformed chunked encoding"))
+        } else {
+            Ok(None)
+        };
     };
     let mut line = input.split_to(newline.saturating_add(1));
     if !line.ends_with(b"\r\n") {
-        return Err(Refusal::bad("line feed without carriage return"));
+        return Err(BadRequest::bad("line feed without carriage return"));
     }
     line.truncate(newline.saturating_sub(1));
     Ok(Some(line))
@@ -182,7 +188,7 @@ fn line(input: &mut BytesMut, longest: usize) -> Result<Option<BytesMut>, Refusa
 mod tests {
     use super::*;
 
-    fn read(framing: Framing, limit: usize, text: &str) -> Result<(Progress, String), Refusal> {
+    fn read(framing: Framing, limit: usize, text: &str) -> Result<(Progress, String), BadRequest> {
         let mut body = Body::new(framing, limit);
         let progress = body.advance(&mut BytesMut::from(text))?;
         Ok((progress, String::from_utf8_lossy(&body.into_bytes()).into_owned()))

@@ -12,7 +12,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 
 use super::body::{Body, Progress};
-use super::head::{self, Framing, Refusal};
+use super::head::{self, BadRequest, Framing};
 use super::write;
 pub use super::write::Question;
 use crate::http::{Headers, Method};
@@ -56,8 +56,8 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-impl From<Refusal> for Malformed {
-    fn from(refusal: Refusal) -> Self {
+impl From<BadRequest> for Malformed {
+    fn from(refusal: BadRequest) -> Self {
         Self(if refusal.detail.is_empty() { "bad head" } else { refusal.detail })
     }
 }
@@ -65,7 +65,7 @@ impl From<Refusal> for Malformed {
 /// The client's side of one connection.
 #[derive(Debug)]
 pub struct Connection {
-    state: State,
+    state: Awaited,
     input: BytesMut,
     /// How much of the input was searched for the end of a head.
     scanned: usize,
@@ -77,7 +77,7 @@ pub struct Connection {
 }
 
 #[derive(Debug)]
-enum State {
+enum Awaited {
     /// No answer is due.
     Idle,
     /// An answer's head is due; whether the request was HEAD.
@@ -106,7 +106,7 @@ impl Connection {
     #[must_use]
     pub fn new() -> Self {
         Self {
-            state: State::Idle,
+            state: Awaited::Idle,
             input: BytesMut::new(),
             scanned: 0,
             informational: 0,
@@ -126,7 +126,7 @@ impl Connection {
     pub fn expect_answer(&mut self, head_only: bool) {
         assert!(self.is_idle(), "a connection carries one request at a time");
         self.informational = 0;
-        self.state = State::Head(head_only);
+        self.state = Awaited::Head(head_only);
     }
 
     /// Bytes came in; [`Self::next_event`] is called until there is none.
@@ -139,13 +139,13 @@ impl Connection {
     /// # Errors
     /// The connection is to be closed.
     pub fn next_event(&mut self) -> Result<Option<Event>, Malformed> {
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::Idle if self.input.is_empty() => Ok(None),
-            State::Idle => Err(Malformed("bytes that nobody asked for")),
-            State::Head(head_only) => self.next_head(head_only),
-            State::Body(body) => self.next_piece(body),
-            State::Rest => {
-                self.state = State::Rest;
+        match std::mem::replace(&mut self.state, Awaited::Idle) {
+            Awaited::Idle if self.input.is_empty() => Ok(None),
+            Awaited::Idle => Err(Malformed("bytes that nobody asked for")),
+            Awaited::Head(head_only) => self.next_head(head_only),
+            Awaited::Body(body) => self.next_piece(body),
+            Awaited::Rest => {
+                self.state = Awaited::Rest;
                 let rest = self.input.split().freeze();
                 Ok((!rest.is_empty()).then_some(Event::Data(rest)))
             }
@@ -159,12 +159,12 @@ impl Connection {
     pub fn ended(&mut self) -> Result<Option<Event>, Malformed> {
         self.keep_alive = false;
         match self.state {
-            State::Idle => Ok(None),
-            State::Rest => {
-                self.state = State::Idle;
+            Awaited::Idle => Ok(None),
+            Awaited::Rest => {
+                self.state = Awaited::Idle;
                 Ok(Some(Event::End))
             }
-            State::Head(_) | State::Body(_) => Err(Malformed("the answer ends too early")),
+            Awaited::Head(_) | Awaited::Body(_) => Err(Malformed("the answer ends too early")),
         }
     }
 
@@ -176,13 +176,13 @@ impl Connection {
     /// Whether no answer is due.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        matches!(self.state, State::Idle)
+        matches!(self.state, Awaited::Idle)
     }
 
     /// Whether nothing of an answer that is due has come yet.
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
-        matches!(self.state, State::Head(_)) && self.input.is_empty() && self.informational == 0
+        matches!(self.state, Awaited::Head(_)) && self.input.is_empty() && self.informational == 0
     }
 
     /// Whether another request may follow on this connection.
@@ -200,16 +200,16 @@ impl Connection {
             let room = HEAD_BYTES_MAX.saturating_sub(self.informational);
             let within = self.input.get(..room).unwrap_or(&self.input);
             let Some(length) = head::find_end(within, &mut self.scanned)? else {
-                self.state = State::Head(head_only);
+                self.state = Awaited::Head(head_only);
                 let too_large = self.input.len() >= room;
                 return if too_large { Err(Malformed("the head is too large")) } else { Ok(None) };
             };
             let bytes = self.input.split_to(length);
             if let Some((head, end)) = self.parse(&bytes, head_only)? {
                 self.state = match end {
-                    End::None => State::Body(Body::unbounded(Framing::Length(0))),
-                    End::Told(framing) => State::Body(Body::unbounded(framing)),
-                    End::WithConnection => State::Rest,
+                    End::None => Awaited::Body(Body::unbounded(Framing::Length(0))),
+                    End::Told(framing) => Awaited::Body(Body::unbounded(framing)),
+                    End::WithConnection => Awaited::Rest,
                 };
                 return Ok(Some(Event::Head(head)));
             }
@@ -252,13 +252,13 @@ impl Connection {
         let progress = body.advance(&mut self.input)?;
         let piece = body.take_bytes();
         if !piece.is_empty() {
-            self.state = State::Body(body);
+            self.state = Awaited::Body(body);
             return Ok(Some(Event::Data(piece.freeze())));
         }
         match progress {
             Progress::Complete => Ok(Some(Event::End)),
             Progress::Partial => {
-                self.state = State::Body(body);
+                self.state = Awaited::Body(body);
                 Ok(None)
             }
             Progress::Oversized => unreachable!("this body has no limit"),

@@ -19,12 +19,12 @@ const FIELDS_MAX: usize = 4_096;
 
 /// Why a request is not served, as a status and Go's few words behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct BadRequest {
     pub(super) status: u16,
     pub(super) detail: &'static str,
 }
 
-impl Refusal {
+impl BadRequest {
     pub(super) const HEAD_TOO_LARGE: Self = Self { status: 431, detail: "" };
     pub(super) const TIMEOUT: Self = Self { status: 408, detail: "" };
 
@@ -60,7 +60,7 @@ pub(super) struct Head {
 /// moved on; it always stands at the start of a line or inside the last, unended one.
 ///
 /// Returns the head's length with the empty line, if it is there.
-pub(super) fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, Refusal> {
+pub(super) fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, BadRequest> {
     let mut from = *scanned;
     while let Some(rest) = input.get(from..) {
         let Some(length) = memchr::memchr(b'\n', rest) else {
@@ -70,7 +70,7 @@ pub(super) fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize
         let newline = from.saturating_add(length);
         let before = input.get(..newline).unwrap_or_default();
         if !before.ends_with(b"\r") {
-            return Err(Refusal::bad("line feed without carriage return"));
+            return Err(BadRequest::bad("line feed without carriage return"));
         }
         from = newline.saturating_add(1);
         if before.ends_with(b"\r\n\r") {
@@ -83,12 +83,12 @@ pub(super) fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize
 }
 
 /// Parses a head that [`find_end`] found.
-pub(super) fn parse(bytes: &[u8]) -> Result<Head, Refusal> {
+pub(super) fn parse(bytes: &[u8]) -> Result<Head, BadRequest> {
     let mut fields = [const { MaybeUninit::uninit() }; FIELDS_USUAL];
     let mut request = httparse::Request::new(&mut []);
     match request.parse_with_uninit_headers(bytes, &mut fields) {
         Ok(httparse::Status::Complete(_)) => head_of(&request),
-        Ok(httparse::Status::Partial) => Err(Refusal::bad("")),
+        Ok(httparse::Status::Partial) => Err(BadRequest::bad("")),
         Err(httparse::Error::TooManyHeaders) => parse_many(bytes),
         Err(httparse::Error::Token) => match with_escaped_target(bytes) {
             Some(head) => parse(&head),
@@ -118,34 +118,36 @@ fn with_escaped_target(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-fn parse_many(bytes: &[u8]) -> Result<Head, Refusal> {
+fn parse_many(bytes: &[u8]) -> Result<Head, BadRequest> {
     let mut fields = vec![httparse::EMPTY_HEADER; FIELDS_MAX];
     let mut request = httparse::Request::new(&mut fields);
     match request.parse(bytes) {
         Ok(httparse::Status::Complete(_)) => head_of(&request),
-        Ok(httparse::Status::Partial) => Err(Refusal::bad("")),
+        Ok(httparse::Status::Partial) => Err(BadRequest::bad("")),
         Err(error) => Err(refusal_of(error)),
     }
 }
 
-fn refusal_of(error: httparse::Error) -> Refusal {
+fn refusal_of(error: httparse::Error) -> BadRequest {
     match error {
-        httparse::Error::TooManyHeaders => Refusal::HEAD_TOO_LARGE,
-        httparse::Error::Version => Refusal { status: 505, detail: "unsupported protocol version" },
-        _ => Refusal::bad(""),
+        httparse::Error::TooManyHeaders => BadRequest::HEAD_TOO_LARGE,
+        httparse::Error::Version => {
+            BadRequest { status: 505, detail: "unsupported protocol version" }
+        }
+        _ => BadRequest::bad(""),
     }
 }
 
-fn head_of(request: &httparse::Request<'_, '_>) -> Result<Head, Refusal> {
+fn head_of(request: &httparse::Request<'_, '_>) -> Result<Head, BadRequest> {
     let (Some(method), Some(target), Some(version)) =
         (request.method, request.path, request.version)
     else {
-        return Err(Refusal::bad(""));
+        return Err(BadRequest::bad(""));
     };
     let target = Target::of(target.as_bytes())?;
     let meaning = Meaning::of(request.headers, version == 0)?;
     if !meaning.has_host && version == 1 {
-        return Err(Refusal::bad("missing required Host header"));
+        return Err(BadRequest::bad("missing required Host header"));
     }
     let text = request.headers.iter().map(|field| field.name.len() + field.value.len()).sum();
     let mut headers = Headers::with_capacity(request.headers.len(), text);
@@ -176,7 +178,7 @@ struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    fn of(target: &'a [u8]) -> Result<Self, Refusal> {
+    fn of(target: &'a [u8]) -> Result<Self, BadRequest> {
         let absolute =
             [&b"http://"[..], b"https://"].iter().find_map(|scheme| target.strip_prefix(*scheme));
         let (authority, rest) = match absolute {
@@ -191,7 +193,7 @@ impl<'a> Target<'a> {
         let (path, query) = rest.split_at(question.unwrap_or(rest.len()));
         let path = if path.is_empty() && authority.is_some() { b"/" } else { path };
         if !path.starts_with(b"/") && path != b"*" {
-            return Err(Refusal::bad("malformed request target"));
+            return Err(BadRequest::bad("malformed request target"));
         }
         Ok(Self { authority, path, query: query.strip_prefix(b"?") })
     }
@@ -208,7 +210,7 @@ struct Meaning {
 }
 
 impl Meaning {
-    fn of(fields: &[httparse::Header<'_>], old: bool) -> Result<Self, Refusal> {
+    fn of(fields: &[httparse::Header<'_>], old: bool) -> Result<Self, BadRequest> {
         let mut meaning = Self {
             old,
             keep_alive: !old,
@@ -227,11 +229,11 @@ impl Meaning {
         Ok(meaning)
     }
 
-    fn read(&mut self, field: &httparse::Header<'_>) -> Result<(), Refusal> {
+    fn read(&mut self, field: &httparse::Header<'_>) -> Result<(), BadRequest> {
         let is = |name: &str| field.name.eq_ignore_ascii_case(name);
         if is("host") {
             if self.has_host {
-                return Err(Refusal::bad("too many Host headers"));
+                return Err(BadRequest::bad("too many Host headers"));
             }
             self.has_host = true;
         } else if is("content-length") {
@@ -246,30 +248,30 @@ impl Meaning {
                 return Ok(());
             }
             if !field.value.eq_ignore_ascii_case(b"100-continue") {
-                return Err(Refusal { status: 417, detail: "" });
+                return Err(BadRequest { status: 417, detail: "" });
             }
             self.expects_continue = !self.old;
         }
         Ok(())
     }
 
-    fn read_length(&mut self, value: &[u8]) -> Result<(), Refusal> {
+    fn read_length(&mut self, value: &[u8]) -> Result<(), BadRequest> {
         if self.length.is_some() {
-            return Err(Refusal::bad("too many Content-Length headers"));
+            return Err(BadRequest::bad("too many Content-Length headers"));
         }
         self.length = Some(length(value)?);
         Ok(())
     }
 
-    fn read_encoding(&mut self, value: &[u8]) -> Result<(), Refusal> {
+    fn read_encoding(&mut self, value: &[u8]) -> Result<(), BadRequest> {
         if self.chunked {
-            return Err(Refusal::bad("too many transfer encodings"));
+            return Err(BadRequest::bad("too many transfer encodings"));
         }
         if self.old {
-            return Err(Refusal::bad("transfer encoding in an HTTP/1.0 request"));
+            return Err(BadRequest::bad("transfer encoding in an HTTP/1.0 request"));
         }
         if !value.eq_ignore_ascii_case(b"chunked") {
-            return Err(Refusal { status: 501, detail: "unsupported transfer encoding" });
+            return Err(BadRequest { status: 501, detail: "unsupported transfer encoding" });
         }
         self.chunked = true;
         Ok(())
@@ -285,9 +287,9 @@ impl Meaning {
         }
     }
 
-    fn framing(&self) -> Result<Framing, Refusal> {
+    fn framing(&self) -> Result<Framing, BadRequest> {
         match (self.chunked, self.length) {
-            (true, Some(_)) => Err(Refusal::bad("both Content-Length and Transfer-Encoding")),
+            (true, Some(_)) => Err(BadRequest::bad("both Content-Length and Transfer-Encoding")),
             (true, None) => Ok(Framing::Chunked),
             (false, length) => Ok(Framing::Length(length.unwrap_or(0))),
         }
@@ -295,10 +297,10 @@ impl Meaning {
 }
 
 /// A body's length as a field tells it: decimal digits and nothing else.
-pub(super) fn length(value: &[u8]) -> Result<u64, Refusal> {
+pub(super) fn length(value: &[u8]) -> Result<u64, BadRequest> {
     let digits = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
     let text = std::str::from_utf8(value).ok().filter(|_| digits);
-    text.and_then(|text| text.parse().ok()).ok_or(Refusal::bad("bad Content-Length"))
+    text.and_then(|text| text.parse().ok()).ok_or(BadRequest::bad("bad Content-Length"))
 }
 
 #[cfg(test)]

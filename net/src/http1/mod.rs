@@ -16,10 +16,10 @@ mod write;
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::time::{Duration, Instant, Now};
 
-use self::answer::{Answer, Content};
+use self::answer::{Answering, Content};
 use self::body::Progress;
 use self::date::Date;
-use self::head::{Framing, Head, Refusal};
+use self::head::{BadRequest, Framing, Head};
 use self::write::{Delimiter, HeadLine};
 use crate::http::{Body, Event, Limits, Method, Protocol, Request, Response, StreamId, give_back};
 use crate::websocket;
@@ -49,7 +49,7 @@ pub struct Connection {
     /// All that has come was looked at, and makes no request yet.
     is_exhausted: bool,
     output: BytesMut,
-    state: State,
+    state: RequestPhase,
     streams: u32,
     /// By when the client must have gone on.
     deadline: Option<Instant>,
@@ -63,13 +63,13 @@ pub struct Connection {
 }
 
 #[derive(Debug)]
-enum State {
+enum RequestPhase {
     /// Between requests, or inside a head.
     Head,
     /// Inside a body.
     Body(Box<Incoming>),
     /// A request was handed out, and its answer is due or under way.
-    Answer(Answer),
+    Answer(Answering),
     /// The client goes on in another protocol, behind this request: see [`Connection::upgraded`].
     Upgraded(Box<Request>),
     /// Refused: input is dropped until the deadline.
@@ -96,7 +96,7 @@ impl Connection {
             scanned: 0,
             is_exhausted: false,
             output: BytesMut::new(),
-            state: State::Head,
+            state: RequestPhase::Head,
             streams: 0,
             deadline: None,
             closing: false,
@@ -106,23 +106,23 @@ impl Connection {
         }
     }
 
-    fn refuse(&mut self, now: Now, refusal: Refusal) {
+    fn refuse(&mut self, now: Now, refusal: BadRequest) {
         write::put_refusal(&mut self.output, refusal);
         self.linger(now);
     }
 
     fn linger(&mut self, now: Now) {
         self.input = BytesMut::new();
-        self.state = State::Linger;
+        self.state = RequestPhase::Linger;
         self.deadline = Some(now.monotonic + LINGER);
     }
 
-    fn next_head(&mut self, now: Now) -> Result<Option<Event>, Refusal> {
+    fn next_head(&mut self, now: Now) -> Result<Option<Event>, BadRequest> {
         // What lies beyond the limit is not looked at: it is too large before it is anything else.
         let within = &self.input[..self.input.len().min(self.limits.head_bytes)];
         let Some(end) = head::find_end(within, &mut self.scanned)? else {
             if self.input.len() >= self.limits.head_bytes {
-                return Err(Refusal::HEAD_TOO_LARGE);
+                return Err(BadRequest::HEAD_TOO_LARGE);
             }
             if self.input.is_empty() {
                 self.deadline = None;
@@ -140,7 +140,7 @@ impl Connection {
             && websocket::is_wanted(&head.method, &head.path, &head.headers)
         {
             self.deadline = None;
-            self.state = State::Upgraded(Box::new(self.request(head, Bytes::new())));
+            self.state = RequestPhase::Upgraded(Box::new(self.request(head, Bytes::new())));
             return Ok(None);
         }
         let limit = self.limits.body_bytes(&head.path);
@@ -151,9 +151,9 @@ impl Connection {
     /// The protocol that follows, once a client has asked for another.
     pub fn upgraded(&mut self) -> Option<websocket::Connection> {
         // Asked before every use of a connection: nothing is moved for it.
-        let State::Upgraded(_) = self.state else { return None };
-        let upgraded = std::mem::replace(&mut self.state, State::Done);
-        let State::Upgraded(request) = upgraded else { return None };
+        let RequestPhase::Upgraded(_) = self.state else { return None };
+        let upgraded = std::mem::replace(&mut self.state, RequestPhase::Done);
+        let RequestPhase::Upgraded(request) = upgraded else { return None };
         let limits = Limits { room: self.room, ..self.limits };
         let (input, output) = (std::mem::take(&mut self.input), std::mem::take(&mut self.output));
         Some(websocket::Connection::new(*request, limits, input, output))
@@ -164,7 +164,7 @@ impl Connection {
         now: Now,
         mut incoming: Incoming,
         first: bool,
-    ) -> Result<Option<Event>, Refusal> {
+    ) -> Result<Option<Event>, BadRequest> {
         let had = self.input.len();
         match incoming.body.advance(&mut self.input)? {
             Progress::Complete => Ok(Some(self.hand_out(incoming, false))),
@@ -177,7 +177,7 @@ impl Connection {
                     let pause_end = now.monotonic + BODY_PAUSE_MAX;
                     self.deadline = Some(pause_end.min(incoming.started + BODY_TIMEOUT));
                 }
-                self.state = State::Body(Box::new(incoming));
+                self.state = RequestPhase::Body(Box::new(incoming));
                 Ok(None)
             }
         }
@@ -191,7 +191,7 @@ impl Connection {
         give_back(&mut self.input);
         self.deadline = None;
         self.streams = self.streams.wrapping_add(1);
-        self.state = State::Answer(Answer {
+        self.state = RequestPhase::Answer(Answering {
             head_only: request.method == Method::Head,
             old,
             keep_alive: keep_alive && !oversized && !self.closing,
@@ -205,10 +205,10 @@ impl Connection {
         Request { query, body, secure: self.secure, ..Request::new(method, path, headers) }
     }
 
-    fn answer(&mut self, stream: StreamId) -> &mut Answer {
+    fn answer(&mut self, stream: StreamId) -> &mut Answering {
         assert_eq!(stream.0, self.streams, "only the present request is answered");
         match &mut self.state {
-            State::Answer(answer) => answer,
+            RequestPhase::Answer(answer) => answer,
             state => panic!("an answer to no request, in state {state:?}"),
         }
     }
@@ -216,7 +216,7 @@ impl Connection {
     /// What is sent to a stream, while it is the present one.
     fn content(&mut self, stream: StreamId) -> Option<&mut Content> {
         match &mut self.state {
-            State::Answer(answer) if stream.0 == self.streams => Some(&mut answer.content),
+            RequestPhase::Answer(answer) if stream.0 == self.streams => Some(&mut answer.content),
             _ => None,
         }
     }
@@ -224,7 +224,7 @@ impl Connection {
     /// What has come of requests that are not handed out.
     fn requests_bytes(&self) -> usize {
         match &self.state {
-            State::Body(incoming) => self.input.len() + incoming.bytes(),
+            RequestPhase::Body(incoming) => self.input.len() + incoming.bytes(),
             _ => self.input.len(),
         }
     }
@@ -232,12 +232,15 @@ impl Connection {
     /// The client could not go on, for it was read no further: its time begins anew.
     fn begin_anew(&mut self, now: Now) {
         let time = match &mut self.state {
-            State::Head => HEAD_TIMEOUT,
-            State::Body(incoming) => {
+            RequestPhase::Head => HEAD_TIMEOUT,
+            RequestPhase::Body(incoming) => {
                 incoming.started = now.monotonic;
                 BODY_PAUSE_MAX
             }
-            State::Answer(_) | State::Upgraded(_) | State::Linger | State::Done => return,
+            RequestPhase::Answer(_)
+            | RequestPhase::Upgraded(_)
+            | RequestPhase::Linger
+            | RequestPhase::Done => return,
         };
         self.deadline = Some(now.monotonic + time);
     }
@@ -245,7 +248,7 @@ impl Connection {
     /// Nothing more comes, and nothing is due.
     fn give_up(&mut self) {
         self.deadline = None;
-        self.state = State::Done;
+        self.state = RequestPhase::Done;
     }
 
     /// Whether the present request is the last one.
@@ -255,9 +258,13 @@ impl Connection {
 
     /// The answer is complete: what comes next depends on how it was delimited.
     fn finish(&mut self, now: Option<Now>) {
-        let State::Answer(answer) = &self.state else { return };
+        let RequestPhase::Answer(answer) = &self.state else { return };
         let unread = answer.unread;
-        self.state = if answer.keep_alive && !self.is_last() { State::Head } else { State::Done };
+        self.state = if answer.keep_alive && !self.is_last() {
+            RequestPhase::Head
+        } else {
+            RequestPhase::Done
+        };
         if let (true, Some(now)) = (unread, now) {
             self.linger(now);
         }
@@ -273,7 +280,7 @@ impl Incoming {
 
 impl Protocol for Connection {
     fn receive(&mut self, _now: Now, bytes: &[u8]) {
-        if !matches!(self.state, State::Linger | State::Done) {
+        if !matches!(self.state, RequestPhase::Linger | RequestPhase::Done) {
             self.input.extend_from_slice(bytes);
             self.is_exhausted = false;
         }
@@ -283,9 +290,9 @@ impl Protocol for Connection {
         if self.output.len() >= self.limits.output_bytes {
             return None;
         }
-        let found = match std::mem::replace(&mut self.state, State::Head) {
-            State::Head => self.next_head(now),
-            State::Body(incoming) => self.next_body(now, *incoming, false),
+        let found = match std::mem::replace(&mut self.state, RequestPhase::Head) {
+            RequestPhase::Head => self.next_head(now),
+            RequestPhase::Body(incoming) => self.next_body(now, *incoming, false),
             state => {
                 self.state = state;
                 Ok(None)
@@ -295,7 +302,7 @@ impl Protocol for Connection {
             self.refuse(now, refusal);
             None
         });
-        if matches!(self.state, State::Head | State::Body(_)) {
+        if matches!(self.state, RequestPhase::Head | RequestPhase::Body(_)) {
             self.is_exhausted = true;
             if self.ended {
                 // What has come of a request is not all of it, and never will be.
@@ -306,10 +313,10 @@ impl Protocol for Connection {
     }
 
     fn has_event(&self) -> bool {
-        let reads = matches!(self.state, State::Head | State::Body(_));
+        let reads = matches!(self.state, RequestPhase::Head | RequestPhase::Body(_));
         let has_input = !self.input.is_empty() && !self.is_exhausted;
         let has_room = self.output.len() < self.limits.output_bytes;
-        (reads && has_input && has_room) || matches!(self.state, State::Upgraded(_))
+        (reads && has_input && has_room) || matches!(self.state, RequestPhase::Upgraded(_))
     }
 
     fn respond(&mut self, now: Now, stream: StreamId, response: Response) {
@@ -343,7 +350,7 @@ impl Protocol for Connection {
     }
 
     fn next_pull(&mut self) -> Option<(StreamId, usize)> {
-        let State::Answer(Answer { content: Content::Pulled(_), .. }) = self.state else {
+        let RequestPhase::Answer(Answering { content: Content::Pulled(_), .. }) = self.state else {
             return None;
         };
         let waiting = self.output.len();
@@ -387,13 +394,14 @@ impl Protocol for Connection {
     }
 
     fn abort(&mut self, stream: StreamId) {
-        if stream.0 == self.streams && matches!(self.state, State::Answer(_)) {
-            self.state = State::Done;
+        if stream.0 == self.streams && matches!(self.state, RequestPhase::Answer(_)) {
+            self.state = RequestPhase::Done;
         }
     }
 
     fn pump(&mut self) {
-        let State::Answer(Answer { content: Content::Lazy(lazy, delimiter), .. }) = &mut self.state
+        let RequestPhase::Answer(Answering { content: Content::Lazy(lazy, delimiter), .. }) =
+            &mut self.state
         else {
             return;
         };
@@ -423,14 +431,18 @@ impl Protocol for Connection {
 
     fn backlog(&self, _stream: StreamId) -> usize {
         match &self.state {
-            State::Answer(Answer { content: Content::Stream(_), .. }) => self.output.len(),
+            RequestPhase::Answer(Answering { content: Content::Stream(_), .. }) => {
+                self.output.len()
+            }
             _ => 0,
         }
     }
 
     fn held_bytes(&self) -> usize {
         let lazy = match &self.state {
-            State::Answer(Answer { content: Content::Lazy(lazy, _), .. }) => lazy.held_bytes(),
+            RequestPhase::Answer(Answering { content: Content::Lazy(lazy, _), .. }) => {
+                lazy.held_bytes()
+            }
             _ => 0,
         };
         self.requests_bytes() + self.output.len() + lazy
@@ -438,7 +450,7 @@ impl Protocol for Connection {
 
     fn due_bytes(&self) -> usize {
         match self.state {
-            State::Answer(Answer { content: Content::Due(bytes), .. }) => bytes,
+            RequestPhase::Answer(Answering { content: Content::Due(bytes), .. }) => bytes,
             _ => 0,
         }
     }
@@ -452,16 +464,18 @@ impl Protocol for Connection {
     }
 
     fn wants_room(&self) -> bool {
-        matches!(self.state, State::Head | State::Body(_)) && self.requests_bytes() > self.room
+        matches!(self.state, RequestPhase::Head | RequestPhase::Body(_))
+            && self.requests_bytes() > self.room
     }
 
     fn is_full(&self) -> bool {
-        let waits = matches!(self.state, State::Answer(_)) && self.input.len() >= INPUT_BYTES_MAX;
+        let waits =
+            matches!(self.state, RequestPhase::Answer(_)) && self.input.len() >= INPUT_BYTES_MAX;
         waits || self.wants_room() || self.output.len() >= self.limits.output_bytes
     }
 
     fn is_done(&self) -> bool {
-        matches!(self.state, State::Done)
+        matches!(self.state, RequestPhase::Done)
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -473,27 +487,29 @@ impl Protocol for Connection {
             return;
         }
         match self.state {
-            State::Linger => {
+            RequestPhase::Linger => {
                 self.deadline = None;
-                self.state = State::Done;
+                self.state = RequestPhase::Done;
             }
-            State::Head | State::Body(_) if self.wants_room() => self.begin_anew(now),
-            State::Head | State::Body(_) => self.refuse(now, Refusal::TIMEOUT),
-            State::Answer(_) | State::Upgraded(_) | State::Done => self.deadline = None,
+            RequestPhase::Head | RequestPhase::Body(_) if self.wants_room() => self.begin_anew(now),
+            RequestPhase::Head | RequestPhase::Body(_) => self.refuse(now, BadRequest::TIMEOUT),
+            RequestPhase::Answer(_) | RequestPhase::Upgraded(_) | RequestPhase::Done => {
+                self.deadline = None;
+            }
         }
     }
 
     fn half_closed(&mut self) {
         self.ended = true;
-        if self.input.is_empty() && !matches!(self.state, State::Answer(_)) {
+        if self.input.is_empty() && !matches!(self.state, RequestPhase::Answer(_)) {
             self.give_up();
         }
     }
 
     fn shut_down(&mut self) {
         self.closing = true;
-        if matches!(self.state, State::Head) && self.input.is_empty() {
-            self.state = State::Done;
+        if matches!(self.state, RequestPhase::Head) && self.input.is_empty() {
+            self.state = RequestPhase::Done;
         }
     }
 }

@@ -238,7 +238,7 @@ fn a_lazy_body_is_made_as_the_output_drains() {
             connection.pump();
         }
         assert_eq!(total, 500_000);
-        assert!(matches!(connection.state, State::Head));
+        assert!(matches!(connection.state, RequestPhase::Head));
     }
 }
 
@@ -318,5 +318,5 @@ fn a_pulled_body_that_sleeps_is_asked_for_once_it_wakes() {
     connection.sleep(stream);
     connection.end(stream, Vec::new());
     assert!(connection.output().ends_with(b"\r\n\r\n1\r\nx\r\n0\r\n\r\n"));
-    assert!(matches!(connection.state, State::Head));
+    assert!(matches!(connection.state, RequestPhase::Head));
 }

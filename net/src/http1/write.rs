@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::head::Refusal;
+use super::head::BadRequest;
 use crate::http::{Headers, Method};
 
 /// A request; it is written at once and in full.
@@ -100,8 +100,8 @@ pub(super) fn put_question(out: &mut BytesMut, question: Question<'_>) {
 }
 
 /// Go's answer to a request that it cannot serve. The connection closes behind it.
-pub(super) fn put_refusal(out: &mut BytesMut, refusal: Refusal) {
-    let Refusal { status, detail } = refusal;
+pub(super) fn put_refusal(out: &mut BytesMut, refusal: BadRequest) {
+    let BadRequest { status, detail } = refusal;
     let separator = if detail.is_empty() { "" } else { ": " };
     let body = format!("{status} {}{separator}{detail}", reason(status));
     let head = format!(

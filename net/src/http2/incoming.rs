@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::STREAM_BYTES;
-use crate::grpc::{MessageReader, Refusal, gzip};
+use crate::grpc::{MessageError, MessageReader, gzip};
 use crate::http::{Event, Request, StreamId};
 
 /// What a stream has received, and what may still come.
@@ -107,7 +107,7 @@ impl Incoming {
         bytes: &[u8],
         message_bytes_max: usize,
         mut tell: impl FnMut(Told),
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), MessageError> {
         match self {
             Self::Body { head, body, bytes_max } => {
                 head.oversized |= body.len() + bytes.len() > *bytes_max;
@@ -132,16 +132,16 @@ impl Incoming {
     }
 
     /// The client has ended its side.
-    pub(super) fn end(&mut self, mut tell: impl FnMut(Told)) -> Result<(), Refusal> {
+    pub(super) fn end(&mut self, mut tell: impl FnMut(Told)) -> Result<(), MessageError> {
         match std::mem::replace(self, Self::Ended) {
             Self::Body { mut head, body, .. } => {
                 head.body = body.freeze();
                 tell(Told::Request(*head));
             }
             Self::Call { reader, .. } if reader.pending_bytes() > 0 => {
-                return Err(Refusal::Truncated);
+                return Err(MessageError::Truncated);
             }
-            Self::Call { head: Some(_), .. } => return Err(Refusal::Missing),
+            Self::Call { head: Some(_), .. } => return Err(MessageError::Missing),
             Self::Call { .. } => tell(Told::End),
             Self::Ignored | Self::Ended => {}
         }

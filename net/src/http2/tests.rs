@@ -122,12 +122,18 @@ impl<F: FnMut(&Request) -> Response> Pair<F> {
     }
 
     /// Sends a request and its body; gives the answer, its body and its trailers.
-    fn call(&mut self, path: &str, rpc: bool, body: &[u8]) -> Answer {
+    fn call(&mut self, path: &str, rpc: bool, body: &[u8]) -> Received {
         self.call_with(&[], path, rpc, body)
     }
 
     /// The same with further fields.
-    fn call_with(&mut self, fields: &[(&str, &str)], path: &str, rpc: bool, body: &[u8]) -> Answer {
+    fn call_with(
+        &mut self,
+        fields: &[(&str, &str)],
+        path: &str,
+        rpc: bool,
+        body: &[u8],
+    ) -> Received {
         let mut request = http::Request::post(format!("http://member:2379{path}"));
         for (name, value) in fields {
             request = request.header(*name, *value);
@@ -141,7 +147,7 @@ impl<F: FnMut(&Request) -> Response> Pair<F> {
         if !body.is_empty() {
             stream.send_data(Bytes::copy_from_slice(body), true).expect("an open stream");
         }
-        let mut answer = Answer::default();
+        let mut answer = Received::default();
         let mut reading = None;
         for _ in 0..100_000 {
             self.turn();
@@ -172,14 +178,14 @@ impl<F: FnMut(&Request) -> Response> Pair<F> {
 }
 
 #[derive(Default, Debug)]
-struct Answer {
+struct Received {
     status: u16,
     fields: http::HeaderMap,
     body: BytesMut,
     trailers: http::HeaderMap,
 }
 
-impl Answer {
+impl Received {
     fn trailer(&self, name: &str) -> Option<&[u8]> {
         self.trailers.get(name).map(http::HeaderValue::as_bytes)
     }

@@ -66,7 +66,7 @@ pub struct Welcome {
 
 /// Or it does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum Rejection {
     /// It speaks only this version.
     Version(u32),
     /// It belongs to this cluster.
@@ -83,7 +83,7 @@ pub enum Refusal {
     Stranger,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Version(version) => write!(f, "only protocol version {version} is spoken"),
@@ -135,21 +135,21 @@ impl Hello {
         me: MemberId,
         membership: &Membership,
         seen: Option<Incarnation>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if self.cluster != membership.cluster {
-            return Err(Refusal::Cluster(membership.cluster));
+            return Err(Rejection::Cluster(membership.cluster));
         }
         if self.to != me || self.from == me {
-            return Err(Refusal::Member(me));
+            return Err(Rejection::Member(me));
         }
         if membership.removed.contains(&self.from) {
-            return Err(Refusal::Removed);
+            return Err(Rejection::Removed);
         }
         if !membership.members.contains_key(&self.from) {
-            return Err(Refusal::Unknown);
+            return Err(Rejection::Unknown);
         }
         match seen {
-            Some(seen) if seen > self.incarnation => Err(Refusal::Incarnation(seen)),
+            Some(seen) if seen > self.incarnation => Err(Rejection::Incarnation(seen)),
             _ => Ok(()),
         }
     }
@@ -163,15 +163,15 @@ impl Welcome {
     }
 }
 
-/// A [`Welcome`] or a [`Refusal`] as it came: behind it, whoever has a key proves that it is his.
-pub(super) struct Answer<T> {
+/// A [`Welcome`] or a [`Rejection`] as it came: behind it, whoever has a key proves that it is his.
+pub(super) struct Signed<T> {
     pub(super) value: T,
     kind: Kind,
     said: Bytes,
     proof: Option<Proof>,
 }
 
-impl<T: DeserializeOwned> Answer<T> {
+impl<T: DeserializeOwned> Signed<T> {
     pub(super) fn get(frame: &Frame) -> Result<Self, DecodeError> {
         let (value, length) = control::get_front(&frame.content)?;
         let (said, behind) = (frame.content.slice(..length), frame.content.slice(length..));
@@ -180,7 +180,7 @@ impl<T: DeserializeOwned> Answer<T> {
     }
 }
 
-impl<T> Answer<T> {
+impl<T> Signed<T> {
     /// Whether the owner of this key gave the answer to that hello; none if it proves nothing.
     pub(super) fn is_proven(&self, key: &PeerKey, hello: &[u8]) -> Option<bool> {
         let kind = [self.kind.code()];
@@ -267,12 +267,15 @@ mod tests {
         };
         let rows = [
             (valid.clone(), Ok(())),
-            (like(|it| it.cluster = ClusterId(8)), Err(Refusal::Cluster(ClusterId(7)))),
-            (like(|it| it.to = MemberId(9)), Err(Refusal::Member(MemberId(1)))),
-            (like(|it| it.from = MemberId(1)), Err(Refusal::Member(MemberId(1)))),
-            (like(|it| it.from = MemberId(3)), Err(Refusal::Removed)),
-            (like(|it| it.from = MemberId(4)), Err(Refusal::Unknown)),
-            (like(|it| it.incarnation = Incarnation(3)), Err(Refusal::Incarnation(Incarnation(4)))),
+            (like(|it| it.cluster = ClusterId(8)), Err(Rejection::Cluster(ClusterId(7)))),
+            (like(|it| it.to = MemberId(9)), Err(Rejection::Member(MemberId(1)))),
+            (like(|it| it.from = MemberId(1)), Err(Rejection::Member(MemberId(1)))),
+            (like(|it| it.from = MemberId(3)), Err(Rejection::Removed)),
+            (like(|it| it.from = MemberId(4)), Err(Rejection::Unknown)),
+            (
+                like(|it| it.incarnation = Incarnation(3)),
+                Err(Rejection::Incarnation(Incarnation(4))),
+            ),
         ];
         for (hello, expected) in rows {
             let found = hello.check(MemberId(1), &membership, Some(Incarnation(4)));

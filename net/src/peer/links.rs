@@ -31,14 +31,14 @@ use quorra_core::replica::Message;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::{Duration, Instant};
 
-use self::attempt::{Outgoing, RETRY_MAX, State};
+use self::attempt::{Attempt, Outgoing, RETRY_MAX};
 use self::backlog::Span;
 use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
 pub use self::order::Order;
 use super::control;
 use super::frame::{self, Kind};
-use super::handshake::{self, Answer, Hello, Lane, Refusal};
+use super::handshake::{self, Hello, Lane, Rejection, Signed};
 use super::message;
 use crate::machine::{ConnectionId, Level};
 use crate::statistics::Vitals;
@@ -198,7 +198,7 @@ impl Links {
         }
         self.prove(now, connection);
         if let Some(outgoing) = self.outgoing(id, lane) {
-            outgoing.state = State::Greeting(connection, now + OPEN_TIMEOUT);
+            outgoing.state = Attempt::Greeting(connection, now + OPEN_TIMEOUT);
         }
     }
 
@@ -257,7 +257,7 @@ impl Links {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let speaks = [Lane::Control, Lane::Entries]
             .iter()
-            .all(|lane| matches!(peer.outgoing[lane].state, State::Open(_)));
+            .all(|lane| matches!(peer.outgoing[lane].state, Attempt::Open(_)));
         let up = speaks && peer.incoming.contains_key(&Lane::Control);
         if up == peer.up {
             return;
@@ -311,7 +311,7 @@ impl Links {
                     Some(theirs) => {
                         let text = format!("refused a peer that speaks protocol version {theirs}");
                         self.orders.push_back(Order::Complain("refused peers", text));
-                        self.refuse(now, connection, Refusal::Version(handshake::VERSION));
+                        self.refuse(now, connection, Rejection::Version(handshake::VERSION));
                     }
                 }
                 continue;
@@ -345,10 +345,10 @@ impl Links {
                     self.greet(now, connection, frame.content, mark)?;
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
-                    self.welcomed(now, id, lane, connection, &Answer::get(&frame)?)?;
+                    self.welcomed(now, id, lane, connection, &Signed::get(&frame)?)?;
                 }
                 (Role::Outgoing(id, lane), _) => {
-                    self.refused(now, id, lane, connection, &Answer::get(&frame)?);
+                    self.refused(now, id, lane, connection, &Signed::get(&frame)?);
                 }
                 (Role::Stranger | Role::Claimant | Role::Ending, _) => return Ok(()),
             }
@@ -365,7 +365,7 @@ impl Links {
             Message::Forward(command) if command.len() > FORWARD_CONTROL_BYTES_MAX => Lane::Entries,
             _ => Lane::Control,
         };
-        let Some(&Outgoing { state: State::Open(connection), .. }) =
+        let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
             self.outgoing(to, wanted).as_deref()
         else {
             return;
@@ -384,7 +384,7 @@ impl Links {
 
     /// Tells a peer how this member is, unless it has enough to read.
     pub fn tell_vitals(&mut self, now: Instant, to: MemberId, vitals: &Vitals) {
-        let Some(&Outgoing { state: State::Open(connection), .. }) =
+        let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
             self.outgoing(to, Lane::Control).as_deref()
         else {
             return;
@@ -441,10 +441,10 @@ impl Links {
         for id in ids {
             for lane in Lane::ALL {
                 match self.outgoing(id, lane).map(|outgoing| outgoing.state) {
-                    Some(State::Waiting(until)) if until <= now => self.open(now, id, lane),
-                    Some(State::Opening(connection, end) | State::Greeting(connection, end))
-                        if end <= now =>
-                    {
+                    Some(Attempt::Waiting(until)) if until <= now => self.open(now, id, lane),
+                    Some(
+                        Attempt::Opening(connection, end) | Attempt::Greeting(connection, end),
+                    ) if end <= now => {
                         self.abandon(now, connection, "no answer in time");
                     }
                     _ => {}
@@ -459,11 +459,11 @@ impl Links {
         let Some(outgoing) = peer.outgoing.get_mut(&lane) else { return };
         let attempt = usize::try_from(outgoing.failures).unwrap_or(0);
         let Some(url) = attempt.checked_rem(peer.urls.len()).and_then(|i| peer.urls.get(i)) else {
-            outgoing.state = State::Waiting(now + RETRY_MAX);
+            outgoing.state = Attempt::Waiting(now + RETRY_MAX);
             return;
         };
         self.opened += 1;
-        outgoing.state = State::Opening(connection, now + OPEN_TIMEOUT);
+        outgoing.state = Attempt::Opening(connection, now + OPEN_TIMEOUT);
         self.orders.push_back(Order::Connect(connection, url.clone()));
         self.connections.insert(connection, Connection::new(Role::Outgoing(id, lane), now));
     }
@@ -474,9 +474,9 @@ impl Links {
         let attempts =
             self.peers.values().flat_map(|peer| peer.outgoing.values()).filter_map(|outgoing| {
                 match outgoing.state {
-                    State::Waiting(until) => Some(until),
-                    State::Opening(_, end) | State::Greeting(_, end) => Some(end),
-                    State::Open(_) => None,
+                    Attempt::Waiting(until) => Some(until),
+                    Attempt::Opening(_, end) | Attempt::Greeting(_, end) => Some(end),
+                    Attempt::Open(_) => None,
                 }
             });
         attempts.chain(self.connections.values().filter_map(Connection::deadline)).min()

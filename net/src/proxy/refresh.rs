@@ -29,13 +29,13 @@ pub(super) struct Refresh {
     /// The peer URLs of the newest list.
     pub(super) peers: Vec<String>,
     interval: Duration,
-    pub(super) state: State,
+    pub(super) state: Round,
     /// The operator was told that nobody answers.
     complained: bool,
 }
 
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum Round {
     /// Until then.
     Resting(Instant),
     /// A peer is asked.
@@ -59,13 +59,13 @@ pub(super) struct Learned {
 impl Refresh {
     /// A refresh is due at once.
     pub(super) fn new(peers: Vec<String>, interval: Duration, now: Instant) -> Self {
-        Self { peers, interval, state: State::Resting(now), complained: false }
+        Self { peers, interval, state: Round::Resting(now), complained: false }
     }
 
     /// When something is to be done.
     pub(super) fn deadline(&self) -> Instant {
         match &self.state {
-            State::Resting(until) | State::Asking { until, .. } => *until,
+            Round::Resting(until) | Round::Asking { until, .. } => *until,
         }
     }
 
@@ -75,7 +75,7 @@ impl Refresh {
             true => self.interval,
             false => INTERVAL_WITHOUT_ENDPOINTS,
         };
-        self.state = State::Resting(now + interval);
+        self.state = Round::Resting(now + interval);
     }
 }
 
@@ -88,7 +88,7 @@ impl Proxy {
 
     /// A peer did not answer, or not well.
     pub(super) fn ask_next_peer(&mut self, now: Now) {
-        if let State::Asking { others, .. } = &mut self.refresh.state {
+        if let Round::Asking { others, .. } = &mut self.refresh.state {
             let others = std::mem::take(others);
             self.ask_peer(now, others);
         }
@@ -102,7 +102,7 @@ impl Proxy {
         let connection = self.dial(upstream);
         let until = now.monotonic + PEER_TIMEOUT;
         let answer = BytesMut::new();
-        self.refresh.state = State::Asking { connection, until, others, answer };
+        self.refresh.state = Round::Asking { connection, until, others, answer };
     }
 
     pub(super) fn ask_for_members(&mut self, id: ConnectionId) {
@@ -122,7 +122,7 @@ impl Proxy {
 
     /// Something of a peer's answer came in.
     pub(super) fn on_members(&mut self, now: Now, id: ConnectionId, event: Event) {
-        let State::Asking { answer, .. } = &mut self.refresh.state else { return };
+        let Round::Asking { answer, .. } = &mut self.refresh.state else { return };
         let good = match &event {
             Event::Head(head) => {
                 head.status == 200 && head.headers.first("x-etcd-cluster-id").is_some()
@@ -148,8 +148,8 @@ impl Proxy {
     /// A refresh is due, or the peer that was asked takes too long.
     pub(super) fn on_refresh_due(&mut self, now: Now) {
         match self.refresh.state {
-            State::Resting(_) => self.refresh(now),
-            State::Asking { connection, .. } => self.fail_upstream(now, connection, "timed out"),
+            Round::Resting(_) => self.refresh(now),
+            Round::Asking { connection, .. } => self.fail_upstream(now, connection, "timed out"),
         }
     }
 

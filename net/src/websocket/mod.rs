@@ -67,7 +67,7 @@ pub struct Connection {
     /// What has come of a message in several frames.
     message: Option<BytesMut>,
     message_bytes_max: usize,
-    answer: Answer,
+    answer: Sending,
     /// A line of the answer was sent in part.
     is_within_line: bool,
     /// The call takes no further message now.
@@ -78,7 +78,7 @@ pub struct Connection {
 
 /// What is sent of the call's answer.
 #[derive(Debug)]
-enum Answer {
+enum Sending {
     /// It has not begun; its request holds so many bytes.
     Due(usize),
     Lazy(Box<dyn LazyBody>),
@@ -129,7 +129,7 @@ impl Connection {
             head: Some(Box::new(head)),
             message: None,
             message_bytes_max,
-            answer: Answer::Due(0),
+            answer: Sending::Due(0),
             is_within_line: false,
             is_held: false,
             room: limits.room,
@@ -137,11 +137,11 @@ impl Connection {
     }
 
     fn close(&mut self, reason: Reason) {
-        if !matches!(self.answer, Answer::Over) {
+        if !matches!(self.answer, Sending::Over) {
             let code = (reason as u16).to_be_bytes();
             frame::put(&mut self.output, Kind::Close, true, &code);
         }
-        self.answer = Answer::Over;
+        self.answer = Sending::Over;
         self.input = BytesMut::new();
         self.message = None;
     }
@@ -199,7 +199,7 @@ impl Connection {
     }
 
     fn reads(&self) -> bool {
-        let is_over = matches!(self.answer, Answer::Over);
+        let is_over = matches!(self.answer, Sending::Over);
         !is_over && !self.is_held && self.output.len() < self.limits.output_bytes
     }
 
@@ -210,7 +210,7 @@ impl Connection {
 
 impl Protocol for Connection {
     fn receive(&mut self, _now: Now, bytes: &[u8]) {
-        if !matches!(self.answer, Answer::Over) {
+        if !matches!(self.answer, Sending::Over) {
             self.input.extend_from_slice(bytes);
             self.is_exhausted = false;
         }
@@ -236,7 +236,7 @@ impl Protocol for Connection {
                     return Some(match self.head.take() {
                         Some(head) => {
                             let request = Request { body, ..*head };
-                            self.answer = Answer::Due(request.bytes());
+                            self.answer = Sending::Due(request.bytes());
                             Event::Request(CALL, request)
                         }
                         None => Event::Message(CALL, body),
@@ -261,29 +261,29 @@ impl Protocol for Connection {
             }
             Body::Untold => self.finish(),
             Body::Lazy(lazy) => {
-                self.answer = Answer::Lazy(lazy);
+                self.answer = Sending::Lazy(lazy);
                 self.pump();
             }
-            Body::Stream | Body::Sized(_) => self.answer = Answer::Stream,
-            Body::Pulled => self.answer = Answer::Pulled,
+            Body::Stream | Body::Sized(_) => self.answer = Sending::Stream,
+            Body::Pulled => self.answer = Sending::Pulled,
         }
     }
 
     fn next_pull(&mut self) -> Option<(StreamId, usize)> {
         let waiting = self.output.len();
-        let has_room = matches!(self.answer, Answer::Pulled) && waiting < PIECE_BYTES / 2;
+        let has_room = matches!(self.answer, Sending::Pulled) && waiting < PIECE_BYTES / 2;
         has_room.then(|| (CALL, PIECE_BYTES - waiting))
     }
 
     fn sleep(&mut self, _stream: StreamId) {
-        if let Answer::Pulled = self.answer {
-            self.answer = Answer::Asleep;
+        if let Sending::Pulled = self.answer {
+            self.answer = Sending::Asleep;
         }
     }
 
     fn wake(&mut self, _stream: StreamId) {
-        if let Answer::Asleep = self.answer {
-            self.answer = Answer::Pulled;
+        if let Sending::Asleep = self.answer {
+            self.answer = Sending::Pulled;
         }
     }
 
@@ -306,7 +306,7 @@ impl Protocol for Connection {
 
     fn pump(&mut self) {
         while self.output.len() < PIECE_BYTES
-            && let Answer::Lazy(lazy) = &mut self.answer
+            && let Sending::Lazy(lazy) = &mut self.answer
         {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
             let more = lazy.fill(&mut piece, PIECE_BYTES);
@@ -322,17 +322,17 @@ impl Protocol for Connection {
     }
 
     fn backlog(&self, _stream: StreamId) -> usize {
-        if let Answer::Stream = self.answer { self.output.len() } else { 0 }
+        if let Sending::Stream = self.answer { self.output.len() } else { 0 }
     }
 
     fn held_bytes(&self) -> usize {
-        let lazy = if let Answer::Lazy(lazy) = &self.answer { lazy.held_bytes() } else { 0 };
+        let lazy = if let Sending::Lazy(lazy) = &self.answer { lazy.held_bytes() } else { 0 };
         let head = self.head.as_ref().map_or(0, |head| head.bytes());
         self.waiting_bytes() + head + self.output.len() + lazy
     }
 
     fn due_bytes(&self) -> usize {
-        if let Answer::Due(bytes) = self.answer { bytes } else { 0 }
+        if let Sending::Due(bytes) = self.answer { bytes } else { 0 }
     }
 
     fn allow(&mut self, _now: Now, bytes: usize) {
@@ -349,7 +349,7 @@ impl Protocol for Connection {
     }
 
     fn is_done(&self) -> bool {
-        matches!(self.answer, Answer::Over)
+        matches!(self.answer, Sending::Over)
     }
 
     fn deadline(&self) -> Option<Instant> {

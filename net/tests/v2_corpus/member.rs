@@ -17,7 +17,7 @@ use quorra_net::api::{Call, Outcome, Service, View};
 use quorra_net::host;
 use quorra_net::http::{Body, Headers, Method, Request, Response};
 
-use crate::server::{Answer, RequestNumber, Server, Target};
+use crate::server::{Received, RequestNumber, Server, Target};
 
 const PEER_URL: &str = "http://127.0.0.1:2380";
 const CLIENT_URL: &str = "http://127.0.0.1:2379";
@@ -28,7 +28,7 @@ const PATIENCE: u64 = 10_000;
 /// The member, its disk, and the requests that wait.
 pub(crate) struct Member {
     now: Now,
-    answers: BTreeMap<RequestId, Answer>,
+    answers: BTreeMap<RequestId, Received>,
     replica: Replica,
     service: Service,
     options: host::Options,
@@ -98,7 +98,7 @@ impl Member {
     }
 
     /// Lets time pass until an answer is as far as it should be; false if it never is.
-    fn wait(&mut self, number: RequestNumber, until: impl Fn(&Answer) -> bool) -> bool {
+    fn wait(&mut self, number: RequestNumber, until: impl Fn(&Received) -> bool) -> bool {
         for _ in 0..PATIENCE {
             if until(self.answer(number)) {
                 return true;
@@ -226,7 +226,7 @@ impl Server for Member {
         let number = RequestNumber(self.next);
         let id = RequestId(self.next);
         self.next += 1;
-        self.answers.insert(id, Answer::default());
+        self.answers.insert(id, Received::default());
         let (outcome, call) = self.service.begin(request, self.view());
         if let Some(call) = call {
             self.calls.insert(id, call);
@@ -239,11 +239,11 @@ impl Server for Member {
         number
     }
 
-    fn answer(&self, number: RequestNumber) -> &Answer {
+    fn answer(&self, number: RequestNumber) -> &Received {
         &self.answers[&RequestId(number.0)]
     }
 
-    fn take(&mut self, number: RequestNumber) -> Answer {
+    fn take(&mut self, number: RequestNumber) -> Received {
         self.answers.remove(&RequestId(number.0)).expect("it was asked")
     }
 
@@ -265,7 +265,7 @@ impl Server for Member {
 }
 
 /// Begins an answer.
-fn begin(answer: &mut Answer, response: Response) {
+fn begin(answer: &mut Received, response: Response) {
     assert!(!answer.begun, "a request is answered once");
     answer.begun = true;
     answer.status = response.status;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorra_net::http::{Headers, Method, Request};
 
 use crate::json::Json;
-use crate::server::{Answer, RequestNumber, Server, Target};
+use crate::server::{Received, RequestNumber, Server, Target};
 
 const SECOND: i64 = 1_000_000_000;
 /// Fields whose texts are relative to the base index.
@@ -126,12 +126,12 @@ impl<'a, S: Server> Replay<'a, S> {
         self.base = base.parse().expect("an index is a number");
     }
 
-    fn get(&mut self, path: &str) -> Answer {
+    fn get(&mut self, path: &str) -> Received {
         self.ask_now(&format!(r#"{{"method":"GET","path":"{path}"}}"#))
     }
 
     /// Asks the server behind the one under test, and waits for its whole answer.
-    fn ask_now(&mut self, step: &str) -> Answer {
+    fn ask_now(&mut self, step: &str) -> Received {
         let step = Json::parse(step.as_bytes()).expect("it is JSON");
         let request = self.request(&step);
         let number = self.server.ask(Target::Direct, &request);
@@ -281,7 +281,7 @@ impl<'a, S: Server> Replay<'a, S> {
         }
     }
 
-    fn check_head(&mut self, expected: &Json, answer: &Answer) {
+    fn check_head(&mut self, expected: &Json, answer: &Received) {
         let status = expected.field("status").and_then(Json::integer);
         if status != Some(i64::from(answer.status)) {
             let body = String::from_utf8_lossy(&answer.body).into_owned();

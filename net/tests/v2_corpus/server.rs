@@ -20,7 +20,7 @@ pub(crate) enum Target<'a> {
 
 /// What was answered so far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct Received {
     pub(crate) status: u16,
     pub(crate) headers: Headers,
     pub(crate) body: Vec<u8>,
@@ -28,7 +28,7 @@ pub(crate) struct Answer {
     pub(crate) ended: bool,
 }
 
-impl Answer {
+impl Received {
     pub(crate) fn header(&self, name: &str) -> Option<String> {
         self.headers.first(name).map(|value| String::from_utf8_lossy(value).into_owned())
     }
@@ -40,10 +40,10 @@ pub(crate) trait Server {
     fn ask(&mut self, target: Target<'_>, request: &Request) -> RequestNumber;
 
     /// What was answered so far.
-    fn answer(&self, number: RequestNumber) -> &Answer;
+    fn answer(&self, number: RequestNumber) -> &Received;
 
     /// The same; the request is over.
-    fn take(&mut self, number: RequestNumber) -> Answer;
+    fn take(&mut self, number: RequestNumber) -> Received;
 
     /// Waits for the head of an answer.
     fn settle(&mut self, number: RequestNumber);

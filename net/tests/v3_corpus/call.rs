@@ -115,7 +115,7 @@ pub(crate) fn grpc(
 }
 
 /// What a call was answered.
-struct Answer {
+struct Received {
     fields: http::HeaderMap,
     body: BytesMut,
     trailers: http::HeaderMap,
@@ -150,7 +150,13 @@ impl Client {
         self.pipe.0.borrow_mut().received.extend_from_slice(&input);
     }
 
-    fn call(mut self, member: &mut Member, path: &str, metadata: &Value, message: Bytes) -> Answer {
+    fn call(
+        mut self,
+        member: &mut Member,
+        path: &str,
+        metadata: &Value,
+        message: Bytes,
+    ) -> Received {
         let request = http::Request::post(format!("http://member{path}"));
         let request = fields(metadata)
             .fold(request, |request, (name, value)| request.header(name, value))
@@ -176,7 +182,7 @@ impl Client {
             }
             if let Poll::Ready(trailers) = content.poll_trailers(&mut context()) {
                 let trailers = trailers.ok().flatten().unwrap_or_default();
-                return Answer { fields: head.headers, body, trailers };
+                return Received { fields: head.headers, body, trailers };
             }
             self.turn(member);
         }

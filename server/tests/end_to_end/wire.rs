@@ -10,7 +10,7 @@ use quorra::urls::Url;
 use quorra_net::http::{Headers, Request};
 use quorra_net::http1::client::{Connection, Event, Question};
 
-use crate::server::{Answer, RequestNumber, Server, Target};
+use crate::server::{Received, RequestNumber, Server, Target};
 
 /// How long an answer may take on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ pub(crate) struct Wire {
 struct Pending {
     stream: TcpStream,
     connection: Connection,
-    answer: Answer,
+    answer: Received,
 }
 
 impl Wire {
@@ -43,7 +43,7 @@ impl Wire {
         std::thread::sleep(PAUSE);
     }
 
-    fn wait(&mut self, number: RequestNumber, until: impl Fn(&Answer) -> bool) -> bool {
+    fn wait(&mut self, number: RequestNumber, until: impl Fn(&Received) -> bool) -> bool {
         let deadline = Instant::now() + PATIENCE;
         while !until(self.answer(number)) {
             if Instant::now() > deadline {
@@ -68,11 +68,11 @@ impl Server for Wire {
         number
     }
 
-    fn answer(&self, number: RequestNumber) -> &Answer {
+    fn answer(&self, number: RequestNumber) -> &Received {
         &self.requests[&number].answer
     }
 
-    fn take(&mut self, number: RequestNumber) -> Answer {
+    fn take(&mut self, number: RequestNumber) -> Received {
         self.requests.remove(&number).expect("it was asked").answer
     }
 
@@ -118,7 +118,7 @@ impl Pending {
         stream.write_all(connection.output()).expect("the server reads");
         connection.output().clear();
         stream.set_nonblocking(true).expect("a socket can be told");
-        Self { stream, connection, answer: Answer::default() }
+        Self { stream, connection, answer: Received::default() }
     }
 
     /// Reads what has come.

@@ -75,14 +75,14 @@ impl Code {
 
 /// An error as it is answered.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct KeysError {
     pub(super) code: Code,
     pub(super) cause: Bytes,
     /// The store's index; 0 if the request did not get to the store.
     pub(super) index: u64,
 }
 
-impl Refusal {
+impl KeysError {
     /// A refusal before the store is asked.
     pub(super) fn early(code: Code, cause: impl Into<Bytes>) -> Self {
         Self { code, cause: cause.into(), index: 0 }

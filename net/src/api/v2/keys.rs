@@ -8,7 +8,7 @@ use quorra_core::store::command;
 use quorra_core::store::v2::{Action, Event, Listing, Path};
 use quorra_core::time::{Instant, WallTime};
 
-use super::errors::{Code, Refusal};
+use super::errors::{Code, KeysError};
 use super::json;
 use super::listing::Printer;
 use super::parameters::Ask;
@@ -57,12 +57,12 @@ fn counted_as(method: &Method, question: &Question) -> KeysMethod {
     }
 }
 
-fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), Refusal> {
+fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), KeysError> {
     let path = Path::clean(key);
     let depth = path.depth();
     let ask = Ask::parse(request, path)?;
     if depth > limits::V2_PATH_DEPTH_MAX {
-        return Err(Refusal::early(Code::INVALID_FORM, "key has too many components"));
+        return Err(KeysError::early(Code::INVALID_FORM, "key has too many components"));
     }
     Ok(match ask {
         Ask::Write { write, brief } => {
@@ -140,10 +140,10 @@ impl KeysExchange {
 impl Kind {
     fn answered(&self, reply: Reply, view: View<'_>) -> Outcome {
         let cluster = view.replica.membership().cluster;
-        let refused = |refusal: Refusal| Outcome::Respond(refusal.response(cluster));
+        let refused = |refusal: KeysError| Outcome::Respond(refusal.response(cluster));
         match (reply.outcome, self) {
-            (Err(failure), _) => refused(Refusal::of_failure(failure)),
-            (Ok(Content::V2(Err(error))), _) => refused(Refusal::of_store(error)),
+            (Err(failure), _) => refused(KeysError::of_failure(failure)),
+            (Ok(Content::V2(Err(error))), _) => refused(KeysError::of_store(error)),
             (Ok(Content::V2(Ok(event))), Self::Answer { brief }) => {
                 let fields = success(&reply.header, event.index, cluster);
                 Outcome::Respond(answer(&event, *brief, view.replica.time(view.now), fields))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorra_core::store::v2::{Condition, Get, Path, Watch, Write};
 
-use super::errors::{Code, Refusal};
+use super::errors::{Code, KeysError};
 use super::form::Form;
 use crate::http::{Method, Request};
 
@@ -45,16 +45,16 @@ impl Ask {
     ///
     /// # Errors
     /// The first parameter that is wrong.
-    pub(super) fn parse(request: &Request, path: Path) -> Result<Self, Refusal> {
+    pub(super) fn parse(request: &Request, path: Path) -> Result<Self, KeysError> {
         let form = Form::parse(request);
-        let form = form.map_err(|text| Refusal::early(Code::INVALID_FORM, text))?;
+        let form = form.map_err(|text| KeysError::early(Code::INVALID_FORM, text))?;
         let parameters = Parameters::parse(&form, &request.method)?;
         Ok(parameters.dispatch(&request.method, path))
     }
 }
 
 impl Parameters {
-    fn parse(form: &Form<'_>, method: &Method) -> Result<Self, Refusal> {
+    fn parse(form: &Form<'_>, method: &Method) -> Result<Self, KeysError> {
         if form.is_empty() {
             return Ok(Self::default());
         }
@@ -71,11 +71,11 @@ impl Parameters {
         };
         if given.wait && *method != Method::Get {
             let cause = "\"wait\" can only be used with GET requests";
-            return Err(Refusal::early(Code::INVALID_FIELD, cause));
+            return Err(KeysError::early(Code::INVALID_FIELD, cause));
         }
         if form.first("prevValue").is_some_and(<[u8]>::is_empty) {
             let cause = "\"prevValue\" cannot be empty";
-            return Err(Refusal::early(Code::PREVIOUS_VALUE_REQUIRED, cause));
+            return Err(KeysError::early(Code::PREVIOUS_VALUE_REQUIRED, cause));
         }
         given.previous_value = bytes(form, "prevValue");
         given.brief = flag(form, "noValueOnSuccess")?;
@@ -87,10 +87,10 @@ impl Parameters {
         given.value = bytes(form, "value");
         if given.refresh && !given.value.is_empty() {
             let cause = "A value was provided on a refresh";
-            return Err(Refusal::early(Code::REFRESH_VALUE, cause));
+            return Err(KeysError::early(Code::REFRESH_VALUE, cause));
         }
         if given.refresh && given.ttl.is_none() {
-            return Err(Refusal::early(Code::REFRESH_TTL_REQUIRED, "No TTL value set"));
+            return Err(KeysError::early(Code::REFRESH_TTL_REQUIRED, "No TTL value set"));
         }
         Ok(given)
     }
@@ -162,28 +162,29 @@ fn bytes(form: &Form<'_>, name: &str) -> Bytes {
 }
 
 /// A decimal number without sign and blanks, if the name is there.
-fn number(form: &Form<'_>, name: &str, code: Code) -> Result<Option<u64>, Refusal> {
+fn number(form: &Form<'_>, name: &str, code: Code) -> Result<Option<u64>, KeysError> {
     let Some(text) = form.first(name) else { return Ok(None) };
     let digits = text.iter().all(u8::is_ascii_digit);
     let parsed = str::from_utf8(text).ok().filter(|_| digits).and_then(|text| text.parse().ok());
     match parsed {
         Some(number) => Ok(Some(number)),
-        None => Err(Refusal::early(code, format!("invalid value for \"{name}\""))),
+        None => Err(KeysError::early(code, format!("invalid value for \"{name}\""))),
     }
 }
 
-fn flag(form: &Form<'_>, name: &str) -> Result<bool, Refusal> {
+fn flag(form: &Form<'_>, name: &str) -> Result<bool, KeysError> {
     let Some(text) = form.first(name) else { return Ok(false) };
-    boolean(text)
-        .ok_or_else(|| Refusal::early(Code::INVALID_FIELD, format!("invalid value for \"{name}\"")))
+    boolean(text).ok_or_else(|| {
+        KeysError::early(Code::INVALID_FIELD, format!("invalid value for \"{name}\""))
+    })
 }
 
 /// A flag whose absence means something, and whose failure etcd tells without quotes.
-fn optional_flag(form: &Form<'_>, name: &str) -> Result<Option<bool>, Refusal> {
+fn optional_flag(form: &Form<'_>, name: &str) -> Result<Option<bool>, KeysError> {
     let Some(text) = form.first(name) else { return Ok(None) };
     match boolean(text) {
         Some(flag) => Ok(Some(flag)),
-        None => Err(Refusal::early(Code::INVALID_FIELD, format!("invalid value for {name}"))),
+        None => Err(KeysError::early(Code::INVALID_FIELD, format!("invalid value for {name}"))),
     }
 }
 
@@ -203,7 +204,7 @@ mod tests {
 
     const FORM: &str = "application/x-www-form-urlencoded";
 
-    fn parse(method: &str, query: &str) -> Result<Ask, Refusal> {
+    fn parse(method: &str, query: &str) -> Result<Ask, KeysError> {
         let request = request(method, "/v2/keys/a", query, FORM, "");
         Ask::parse(&request, Path::clean(b"/a"))
     }
@@ -238,7 +239,7 @@ mod tests {
             } else {
                 format!("{query}&{behind}")
             };
-            let expected = Refusal::early(*code, *cause);
+            let expected = KeysError::early(*code, *cause);
             assert_eq!(parse("PUT", &behind), Err(expected), "{behind}");
         }
     }
@@ -247,7 +248,7 @@ mod tests {
     fn numbers_are_plain_decimals_of_64_bits() {
         for text in ["0x10", "%201", "1_0", "", "-1", "%2b1", "18446744073709551616"] {
             let expected =
-                Refusal::early(Code::INDEX_NOT_A_NUMBER, "invalid value for \"prevIndex\"");
+                KeysError::early(Code::INDEX_NOT_A_NUMBER, "invalid value for \"prevIndex\"");
             assert_eq!(parse("GET", &format!("prevIndex={text}")), Err(expected));
         }
         assert!(parse("GET", "prevIndex=018446744073709551615&ttl=").is_ok());

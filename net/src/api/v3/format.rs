@@ -108,7 +108,7 @@ impl Format {
         let bytes = message.encoded_len();
         let bytes_max = view.options.request_bytes_max + limits::REQUEST_OVERHEAD_BYTES;
         if bytes > bytes_max {
-            return Err(grpc::Refusal::TooLong { bytes, bytes_max }.into());
+            return Err(grpc::MessageError::TooLong { bytes, bytes_max }.into());
         }
         Ok(bytes)
     }

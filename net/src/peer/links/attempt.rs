@@ -2,7 +2,7 @@
 
 use quorra_core::time::{Duration, Instant};
 
-use super::super::handshake::Refusal;
+use super::super::handshake::Rejection;
 use crate::machine::ConnectionId;
 
 /// The pause before the second attempt; it doubles up to [`RETRY_MAX`].
@@ -13,15 +13,15 @@ pub(super) const RETRY_MAX: Duration = Duration::from_secs(1);
 /// What leads to a peer on one lane.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outgoing {
-    pub(super) state: State,
+    pub(super) state: Attempt,
     /// Attempts since the last success; also chooses the URL.
     pub(super) failures: u32,
-    pub(super) refusal: Option<Refusal>,
+    pub(super) refusal: Option<Rejection>,
 }
 
 /// How far an attempt is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum Attempt {
     /// The next one begins then.
     Waiting(Instant),
     /// The driver was asked for a connection; given up then.
@@ -35,10 +35,10 @@ pub(super) enum State {
 impl Outgoing {
     pub(super) fn connection(&self) -> Option<ConnectionId> {
         match self.state {
-            State::Waiting(_) => None,
-            State::Opening(connection, _)
-            | State::Greeting(connection, _)
-            | State::Open(connection) => Some(connection),
+            Attempt::Waiting(_) => None,
+            Attempt::Opening(connection, _)
+            | Attempt::Greeting(connection, _)
+            | Attempt::Open(connection) => Some(connection),
         }
     }
 
@@ -48,6 +48,6 @@ impl Outgoing {
         let pause = doubled.min(RETRY_MAX);
         let jitter = pause * u32::try_from(thousandths).unwrap_or(0) / 2_000;
         self.failures = self.failures.saturating_add(1);
-        self.state = State::Waiting(now + pause + jitter);
+        self.state = Attempt::Waiting(now + pause + jitter);
     }
 }

@@ -39,7 +39,7 @@ use super::channel::{GREETING_TIME, Role};
 use super::{Links, Outgoing};
 use crate::machine::ConnectionId;
 use crate::peer::frame::{self, Kind};
-use crate::peer::handshake::{Answer, Hello, Lane};
+use crate::peer::handshake::{Hello, Lane, Signed};
 
 /// After so long without a key, a member hears others than those whom its log names.
 const KEYLESS_TIME: Duration = Duration::from_secs(15);
@@ -76,7 +76,7 @@ impl Keys {
         &self,
         member: MemberId,
         hello: &[u8],
-        answer: &Answer<T>,
+        answer: &Signed<T>,
     ) -> Result<bool, DecodeError> {
         let Some(key) = self.of(member) else { return Ok(false) };
         match answer.is_proven(&key, hello) {

@@ -7,15 +7,15 @@ use quorra_core::identity::MemberId;
 use quorra_core::time::Instant;
 use serde::Serialize;
 
-use super::attempt::{Outgoing, State};
+use super::attempt::{Attempt, Outgoing};
 use super::channel::Role;
 use super::{Links, Marks, Order};
 use crate::machine::{ConnectionId, Level};
 use crate::peer::frame::Kind;
-use crate::peer::handshake::{self, Answer, Hello, Lane, Refusal, Welcome};
+use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 
 impl Links {
-    pub(super) fn refuse(&mut self, now: Instant, connection: ConnectionId, refusal: Refusal) {
+    pub(super) fn refuse(&mut self, now: Instant, connection: ConnectionId, refusal: Rejection) {
         self.answer(now, connection, Kind::Refused, &refusal);
         if let Some(found) = self.connections.get_mut(&connection) {
             found.role = Role::Ending;
@@ -39,9 +39,9 @@ impl Links {
         if role != Some(Role::Claimant) {
             return self.abandon(now, connection, reason);
         }
-        let text = format!("refused a caller: {}", Refusal::Stranger);
+        let text = format!("refused a caller: {}", Rejection::Stranger);
         self.orders.push_back(Order::Complain("refused peers", text));
-        self.refuse(now, connection, Refusal::Stranger);
+        self.refuse(now, connection, Rejection::Stranger);
     }
 
     /// A caller says who it is. With a key here, it has yet to prove that.
@@ -56,7 +56,7 @@ impl Links {
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         found.hello = content;
         let refusal = self.judge(now, &hello, false).err();
-        let may_belong = matches!(refusal, None | Some(Refusal::Unknown));
+        let may_belong = matches!(refusal, None | Some(Rejection::Unknown));
         if may_belong && self.keys.are_known() {
             if let Some(found) = self.connections.get_mut(&connection) {
                 found.role = Role::Claimant;
@@ -85,17 +85,17 @@ impl Links {
         found.proven = self.keys.accept(hello.from, &found.hello, &proof);
         let refusal = match found.proven {
             true => self.judge(now, &hello, true).err(),
-            false => Some(Refusal::Stranger),
+            false => Some(Rejection::Stranger),
         };
         self.let_in(now, connection, hello, refusal, mark);
         Ok(())
     }
 
     /// Whether a caller may come.
-    fn judge(&self, now: Instant, hello: &Hello, is_proven: bool) -> Result<(), Refusal> {
+    fn judge(&self, now: Instant, hello: &Hello, is_proven: bool) -> Result<(), Rejection> {
         let seen = self.peers.get(&hello.from).and_then(|peer| peer.seen);
         match hello.check(self.me, &self.membership, seen) {
-            Err(Refusal::Unknown) if is_proven || self.hears_anybody(now) => {
+            Err(Rejection::Unknown) if is_proven || self.hears_anybody(now) => {
                 self.check_newcomer(hello, seen)
             }
             checked => checked,
@@ -107,7 +107,7 @@ impl Links {
         now: Instant,
         connection: ConnectionId,
         hello: Hello,
-        refusal: Option<Refusal>,
+        refusal: Option<Rejection>,
         mark: Marks<'_>,
     ) {
         let id = hello.from;
@@ -150,8 +150,8 @@ impl Links {
         peer.heard = Some(hello.incarnation);
         // Who calls can be called: no need to wait for the next attempt.
         for outgoing in peer.outgoing.values_mut() {
-            if matches!(outgoing.state, State::Waiting(_)) {
-                outgoing.state = State::Waiting(now);
+            if matches!(outgoing.state, Attempt::Waiting(_)) {
+                outgoing.state = Attempt::Waiting(now);
             }
         }
         if let Some(older) = peer.incoming.remove(&hello.lane) {
@@ -181,7 +181,7 @@ impl Links {
         id: MemberId,
         lane: Lane,
         connection: ConnectionId,
-        welcome: &Answer<Welcome>,
+        welcome: &Signed<Welcome>,
     ) -> Result<(), DecodeError> {
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         let is_proven = self.keys.examine(id, &found.hello, welcome)?;
@@ -192,7 +192,7 @@ impl Links {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());
         }
         if let Some(outgoing) = peer.outgoing.get_mut(&lane) {
-            *outgoing = Outgoing { state: State::Open(connection), failures: 0, refusal: None };
+            *outgoing = Outgoing { state: Attempt::Open(connection), failures: 0, refusal: None };
         }
         self.introduce(now, connection);
         self.review(id);
@@ -207,7 +207,7 @@ impl Links {
         id: MemberId,
         lane: Lane,
         connection: ConnectionId,
-        answer: &Answer<Refusal>,
+        answer: &Signed<Rejection>,
     ) {
         let hello = self.connections.get(&connection).map(|found| found.hello.clone());
         let Some(peer) = self.peers.get_mut(&id) else { return };
@@ -217,8 +217,8 @@ impl Links {
         };
         let refusal = answer.value;
         match refusal {
-            Refusal::Removed if is_believed => self.orders.push_back(Order::Removed(id)),
-            Refusal::Incarnation(later) if is_believed && later > self.incarnation => {
+            Rejection::Removed if is_believed => self.orders.push_back(Order::Removed(id)),
+            Rejection::Incarnation(later) if is_believed && later > self.incarnation => {
                 self.orders.push_back(Order::Superseded);
             }
             _ => {}

@@ -13,11 +13,11 @@ use quorra_core::identity::Incarnation;
 use quorra_core::raft::Position;
 use quorra_core::time::Instant;
 
-use super::attempt::{Outgoing, State};
+use super::attempt::{Attempt, Outgoing};
 use super::order::Order;
 use super::{Links, Peer};
 use crate::machine::Level;
-use crate::peer::handshake::{Hello, Lane, Refusal};
+use crate::peer::handshake::{Hello, Lane, Rejection};
 
 /// Members that the log does not name (yet).
 pub(super) const NEWCOMERS_MAX: usize = 16;
@@ -26,7 +26,7 @@ const HELLO_URL_BYTES_MAX: usize = 32 << 10;
 
 impl Peer {
     pub(super) fn new(now: Instant) -> Self {
-        let outgoing = Outgoing { state: State::Waiting(now), failures: 0, refusal: None };
+        let outgoing = Outgoing { state: Attempt::Waiting(now), failures: 0, refusal: None };
         Self {
             urls: Vec::new(),
             newcomer: false,
@@ -48,13 +48,13 @@ impl Links {
         &self,
         hello: &Hello,
         seen: Option<Incarnation>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let newcomers = self.peers.values().filter(|peer| peer.newcomer).count();
         let known = self.peers.contains_key(&hello.from);
         match seen {
-            _ if hello.urls.is_empty() => Err(Refusal::Unknown),
-            _ if !known && newcomers >= NEWCOMERS_MAX => Err(Refusal::Unknown),
-            Some(seen) if seen > hello.incarnation => Err(Refusal::Incarnation(seen)),
+            _ if hello.urls.is_empty() => Err(Rejection::Unknown),
+            _ if !known && newcomers >= NEWCOMERS_MAX => Err(Rejection::Unknown),
+            Some(seen) if seen > hello.incarnation => Err(Rejection::Incarnation(seen)),
             _ => Ok(()),
         }
     }

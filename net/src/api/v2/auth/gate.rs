@@ -22,7 +22,7 @@ use quorra_core::store::v2::auth::{Auth, Caller, ChangeError, Claim};
 
 use super::{basic, failed, not_permitted, of_cluster};
 use crate::api::respond;
-use crate::api::v2::errors::{Code, Refusal};
+use crate::api::v2::errors::{Code, KeysError};
 use crate::api::v2::{self, parameters};
 use crate::api::{Begun, Exchange, Outcome, View};
 use crate::http::{Headers, Request, Response};
@@ -38,11 +38,11 @@ enum Behind {
 #[derive(Debug)]
 struct Gate {
     behind: Behind,
-    stage: Stage,
+    stage: Check,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum Check {
     /// This member finds out whether authentication is on. The request begins again then.
     CatchingUp { request: Request, path: Vec<u8> },
     /// The password for a key is being checked; what is asked waits.
@@ -111,12 +111,12 @@ pub(in crate::api::v2) fn guard_key(
         Said::Known(caller) => {
             let claim = claim(caller);
             let outcome = on_behalf(Some(&claim), Outcome::Ask(question));
-            let stage = Stage::Through { claim: Some(claim), exchange };
+            let stage = Check::Through { claim: Some(claim), exchange };
             (outcome, Some(Box::new(Gate { behind, stage })))
         }
         Said::Claimed(user, password) => {
             let claim = claim(Caller::User(user.clone()));
-            let stage = Stage::Key { claim, question, exchange };
+            let stage = Check::Key { claim, question, exchange };
             authenticate(user, password, Gate { behind, stage }, view)
         }
         Said::Nonsense => respond(refused(behind, view)),
@@ -162,7 +162,7 @@ pub(in crate::api::v2) fn guard_administration(
         Said::Claimed(user, password) => {
             let claim = claim(Caller::User(user.clone()));
             let (request, path) = (request.clone(), path.to_vec());
-            let stage = Stage::Administrator { claim, request, path };
+            let stage = Check::Administrator { claim, request, path };
             authenticate(user, password, Gate { behind, stage }, view)
         }
         Said::Nonsense => respond(refused(behind, view)),
@@ -170,7 +170,7 @@ pub(in crate::api::v2) fn guard_administration(
 }
 
 fn catch_up(request: &Request, path: &[u8], behind: Behind) -> Begun {
-    let stage = Stage::CatchingUp { request: request.clone(), path: path.to_vec() };
+    let stage = Check::CatchingUp { request: request.clone(), path: path.to_vec() };
     (Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))), Some(Box::new(Gate { behind, stage })))
 }
 
@@ -190,7 +190,7 @@ fn administer(request: &Request, path: &[u8], claim: Claim, view: View<'_>) -> B
     }
     let (outcome, exchange) = v2::route(request, path, view);
     let outcome = on_behalf(Some(&claim), outcome);
-    let stage = exchange.map(|exchange| Stage::Through { claim: Some(claim), exchange });
+    let stage = exchange.map(|exchange| Check::Through { claim: Some(claim), exchange });
     let gate = |stage| Box::new(Gate { behind: Behind::Administration, stage });
     (outcome, stage.map(|stage| gate(stage) as Box<dyn Exchange>))
 }
@@ -208,7 +208,7 @@ fn on_behalf(claim: Option<&Claim>, outcome: Outcome) -> Outcome {
 fn refused(behind: Behind, view: View<'_>) -> Response {
     match behind {
         Behind::Keys => {
-            let refusal = Refusal::early(Code::UNAUTHORIZED, "Insufficient credentials");
+            let refusal = KeysError::early(Code::UNAUTHORIZED, "Insufficient credentials");
             refusal.response(view.replica.membership().cluster)
         }
         Behind::Administration => not_permitted(),
@@ -219,7 +219,7 @@ impl Gate {
     fn failed(&self, failure: replica::Failure, view: View<'_>) -> Response {
         match self.behind {
             Behind::Keys => {
-                Refusal::of_failure(failure).response(view.replica.membership().cluster)
+                KeysError::of_failure(failure).response(view.replica.membership().cluster)
             }
             Behind::Administration => of_cluster(failed(failure), view),
         }
@@ -228,34 +228,34 @@ impl Gate {
     /// Goes on as what was begun goes on.
     fn follow(&mut self, claim: Option<Claim>, (outcome, exchange): Begun) -> Outcome {
         if let Some(exchange) = exchange {
-            self.stage = Stage::Through { claim, exchange };
+            self.stage = Check::Through { claim, exchange };
         }
         outcome
     }
 
     /// What was held goes on, now that its caller is known.
     fn let_through(&mut self, view: View<'_>) -> Outcome {
-        match std::mem::replace(&mut self.stage, Stage::Over) {
-            Stage::CatchingUp { request, path } => {
+        match std::mem::replace(&mut self.stage, Check::Over) {
+            Check::CatchingUp { request, path } => {
                 let begun = v2::begin(&request, &path, view);
                 self.follow(None, begun)
             }
-            Stage::Key { claim, question, exchange } => {
+            Check::Key { claim, question, exchange } => {
                 let outcome = on_behalf(Some(&claim), Outcome::Ask(question));
                 self.follow(Some(claim), (outcome, Some(exchange)))
             }
-            Stage::Administrator { claim, request, path } => {
+            Check::Administrator { claim, request, path } => {
                 let begun = administer(&request, &path, claim, view);
                 self.follow(None, begun)
             }
-            Stage::Through { .. } | Stage::Over => unreachable!("it is not held any more"),
+            Check::Through { .. } | Check::Over => unreachable!("it is not held any more"),
         }
     }
 }
 
 impl Exchange for Gate {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        if let Stage::Through { claim, exchange } = &mut self.stage {
+        if let Check::Through { claim, exchange } = &mut self.stage {
             if matches!(reply.outcome, Ok(Content::V2Auth(Err(ChangeError::NotPermitted)))) {
                 return Outcome::Respond(not_permitted());
             }
@@ -272,7 +272,7 @@ impl Exchange for Gate {
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         match &mut self.stage {
-            Stage::Through { exchange, .. } => exchange.on_pull(bytes, view),
+            Check::Through { exchange, .. } => exchange.on_pull(bytes, view),
             _ => unreachable!("only what was let through is answered in pieces"),
         }
     }

@@ -62,7 +62,7 @@ struct Contender {
     created: i64,
     /// Of the transaction that did.
     header: Header,
-    stage: Stage,
+    stage: Candidacy,
     /// The replica knows of this call: watches are added to what was asked.
     is_known: bool,
     /// On whose behalf everything is asked.
@@ -70,7 +70,7 @@ struct Contender {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum Candidacy {
     /// A lease is being granted.
     Leasing,
     /// The key is being put.
@@ -133,7 +133,7 @@ fn begin(
         key: Bytes::new(),
         created: 0,
         header: Header::default(),
-        stage: Stage::Leasing,
+        stage: Candidacy::Leasing,
         is_known: false,
         credential,
     };
@@ -186,25 +186,25 @@ impl Exchange for Contender {
     fn on_left(&mut self, reply: Option<Reply>, view: View<'_>) -> Left {
         self.stream.left(view);
         let tries = match (&self.stage, reply.map(|reply| reply.outcome)) {
-            (Stage::Leasing | Stage::Over | Stage::Proclaiming(Entered::HadWon), _) => {
+            (Candidacy::Leasing | Candidacy::Over | Candidacy::Proclaiming(Entered::HadWon), _) => {
                 return Left::Nothing;
             }
             // Whether the key was put, or was there and has won already, is about to be told.
-            (Stage::Entering, None) if !self.has_own_lease => return Left::Hear,
-            (Stage::Entering, Some(Ok(Content::V3(Ok(answer))))) => {
+            (Candidacy::Entering, None) if !self.has_own_lease => return Left::Hear,
+            (Candidacy::Entering, Some(Ok(Content::V3(Ok(answer))))) => {
                 let (_, entered) = self.entered(answer);
                 if entered == Entered::HadWon {
                     return Left::Nothing;
                 }
                 LEAVE_TRIES
             }
-            (Stage::Entering, Some(_)) => return Left::Nothing,
-            (Stage::Leaving(_), Some(Ok(_) | Err(Failure::Stopped))) => return Left::Nothing,
-            (Stage::Leaving(tries), _) => *tries,
+            (Candidacy::Entering, Some(_)) => return Left::Nothing,
+            (Candidacy::Leaving(_), Some(Ok(_) | Err(Failure::Stopped))) => return Left::Nothing,
+            (Candidacy::Leaving(tries), _) => *tries,
             _ => LEAVE_TRIES,
         };
         let Some(tries) = tries.checked_sub(1) else { return Left::Nothing };
-        self.stage = Stage::Leaving(tries);
+        self.stage = Candidacy::Leaving(tries);
         let question = match self.has_own_lease {
             true => replica::Request::Write(command::Body::LeaseRevoke {
                 lease: LeaseId(self.lease),
@@ -230,7 +230,7 @@ enum Entered {
 
 impl Contender {
     fn enter(&mut self, view: View<'_>) -> Outcome {
-        self.stage = Stage::Entering;
+        self.stage = Candidacy::Entering;
         self.key = queue::key(&self.name, self.lease);
         let txn = queue::enter(&self.name, &self.key, &self.value, self.lease);
         ask(&self.credential, write(txn), view)
@@ -266,11 +266,11 @@ impl Contender {
     fn go_on(&mut self, answer: Answer, term: u64, view: View<'_>) -> Outcome {
         let header = Header { revision: answer.revision(), term, ..of_member(view) };
         match (&self.stage, answer) {
-            (Stage::Entering, answer) => {
+            (Candidacy::Entering, answer) => {
                 self.header = header;
                 match self.entered(answer) {
                     (true, entered) => {
-                        self.stage = Stage::Proclaiming(entered);
+                        self.stage = Candidacy::Proclaiming(entered);
                         let Self { key, created, value, lease, .. } = self;
                         let txn = queue::proclaim(key, *created, value, *lease);
                         ask(&self.credential, write(txn), view)
@@ -279,14 +279,14 @@ impl Contender {
                     (false, _) => self.win(header, view),
                 }
             }
-            (Stage::Proclaiming(Entered::Waits), Answer::Txn { succeeded: true, .. }) => {
+            (Candidacy::Proclaiming(Entered::Waits), Answer::Txn { succeeded: true, .. }) => {
                 self.look(view)
             }
-            (Stage::Proclaiming(_), Answer::Txn { succeeded: true, .. }) => {
+            (Candidacy::Proclaiming(_), Answer::Txn { succeeded: true, .. }) => {
                 self.win(self.header, view)
             }
-            (Stage::Proclaiming(_), _) => self.fail(single::not_leader(), view),
-            (Stage::Looking, Answer::Range(RangeAnswer { records, revision, .. })) => {
+            (Candidacy::Proclaiming(_), _) => self.fail(single::not_leader(), view),
+            (Candidacy::Looking, Answer::Range(RangeAnswer { records, revision, .. })) => {
                 match records.first() {
                     Some(record) => {
                         let key = Interval::Key(Bytes::copy_from_slice(record.key()));
@@ -295,7 +295,7 @@ impl Contender {
                     // Nobody who is elected has to prove that he still wants it.
                     None if self.prize == Prize::Leadership => self.win(self.header, view),
                     None => {
-                        self.stage = Stage::Confirming;
+                        self.stage = Candidacy::Confirming;
                         let range = Range::of(Interval::Key(self.key.clone()));
                         ask(
                             &self.credential,
@@ -305,11 +305,11 @@ impl Contender {
                     }
                 }
             }
-            (Stage::Confirming, Answer::Range(range)) if range.records.is_empty() => {
-                self.stage = Stage::Over;
+            (Candidacy::Confirming, Answer::Range(range)) if range.records.is_empty() => {
+                self.stage = Candidacy::Over;
                 self.fail(Status::new(Code::Unknown, "mutex: session is expired"), view)
             }
-            (Stage::Confirming, _) => self.win(header, view),
+            (Candidacy::Confirming, _) => self.win(header, view),
             (stage, answer) => unreachable!("{answer:?} does not answer who is {stage:?}"),
         }
     }
@@ -317,7 +317,7 @@ impl Contender {
     /// Asks who is directly in front. What this member knows is enough: it knows of the own key, and
     /// nobody gets in front of that later.
     fn look(&mut self, view: View<'_>) -> Outcome {
-        self.stage = Stage::Looking;
+        self.stage = Candidacy::Looking;
         let range = queue::before(&self.name, self.created);
         ask(
             &self.credential,
@@ -329,7 +329,7 @@ impl Contender {
     fn watch(&mut self, interval: Interval, from: i64, view: View<'_>) -> Outcome {
         let question =
             replica::Request::Read(Read::V3Watch { number: WATCH, interval: interval.clone() });
-        self.stage = Stage::Waiting(interval, from);
+        self.stage = Candidacy::Waiting(interval, from);
         match std::mem::replace(&mut self.is_known, true) {
             true => Outcome::Add(Box::new(by(&self.credential, question, view))),
             false => ask(&self.credential, question, view),
@@ -338,7 +338,7 @@ impl Contender {
 
     /// Something may have happened to the key in front.
     fn wait(&mut self, view: View<'_>) -> Outcome {
-        let Stage::Waiting(interval, from) = &mut self.stage else { return Outcome::Wait };
+        let Candidacy::Waiting(interval, from) = &mut self.stage else { return Outcome::Wait };
         if !may_have_gone(interval, from, view) {
             return Outcome::Wait;
         }
@@ -347,7 +347,7 @@ impl Contender {
     }
 
     fn win(&mut self, header: Header, view: View<'_>) -> Outcome {
-        self.stage = Stage::Over;
+        self.stage = Candidacy::Over;
         let (format, header, key) = (self.stream.format, header.field(), self.key.clone());
         let body = match self.prize {
             Prize::Lock => format.write(&proto::LockResponse { header, key }),
@@ -361,8 +361,8 @@ impl Contender {
     }
 
     fn fail(&mut self, status: Status, view: View<'_>) -> Outcome {
-        if matches!(self.stage, Stage::Entering) && !self.has_own_lease {
-            self.stage = Stage::Over;
+        if matches!(self.stage, Candidacy::Entering) && !self.has_own_lease {
+            self.stage = Candidacy::Over;
         }
         self.stream.end(Err(errors::without_code(status)), view)
     }

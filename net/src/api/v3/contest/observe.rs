@@ -22,7 +22,7 @@ use crate::proto::{self, Header};
 struct Observer {
     stream: Stream,
     name: Bytes,
-    stage: Stage,
+    stage: Leadership,
     /// Something below the name has changed since it was asked who leads.
     is_stale: bool,
     /// On whose behalf everything is asked.
@@ -30,7 +30,7 @@ struct Observer {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum Leadership {
     /// It is asked who leads.
     Asking,
     /// Nobody does.
@@ -51,7 +51,8 @@ pub(in crate::api::v3) fn begin(stream: Stream, request: &Request, view: View<'_
     };
     let question =
         replica::Request::Read(Read::V3Watch { number: WATCH, interval: queue::all(&name) });
-    let observer = Observer { stream, name, stage: Stage::Asking, is_stale: false, credential };
+    let observer =
+        Observer { stream, name, stage: Leadership::Asking, is_stale: false, credential };
     (ask(&observer.credential, question, view), Some(Box::new(observer)))
 }
 
@@ -60,9 +61,9 @@ impl Exchange for Observer {
         match reply.outcome {
             Ok(Content::V3Watching(_)) => self.look(false, view),
             Ok(Content::V3Hits(_)) => match &self.stage {
-                Stage::Following(..) => self.stream.speak(),
-                Stage::Vacant => self.look(true, view),
-                Stage::Asking | Stage::Found(..) => {
+                Leadership::Following(..) => self.stream.speak(),
+                Leadership::Vacant => self.look(true, view),
+                Leadership::Asking | Leadership::Found(..) => {
                     self.is_stale = true;
                     Outcome::Wait
                 }
@@ -70,12 +71,12 @@ impl Exchange for Observer {
             Ok(Content::V3(Ok(Answer::Range(RangeAnswer { records, revision, .. })))) => {
                 match records.first() {
                     Some(record) => {
-                        self.stage = Stage::Found(record.clone(), revision);
+                        self.stage = Leadership::Found(record.clone(), revision);
                         self.stream.speak()
                     }
                     None if self.is_stale => self.look(true, view),
                     None => {
-                        self.stage = Stage::Vacant;
+                        self.stage = Leadership::Vacant;
                         Outcome::Wait
                     }
                 }
@@ -148,21 +149,21 @@ enum Next {
 
 impl Observer {
     fn look(&mut self, serializable: bool, view: View<'_>) -> Outcome {
-        (self.stage, self.is_stale) = (Stage::Asking, false);
+        (self.stage, self.is_stale) = (Leadership::Asking, false);
         let range = queue::first(&self.name);
         ask(&self.credential, replica::Request::Read(Read::V3Range { range, serializable }), view)
     }
 
     fn next(&mut self, view: View<'_>) -> Next {
         let (key, from) = match &mut self.stage {
-            Stage::Asking | Stage::Vacant => return Next::Nothing,
-            Stage::Found(record, revision) => {
+            Leadership::Asking | Leadership::Vacant => return Next::Nothing,
+            Leadership::Found(record, revision) => {
                 let (record, revision) = (record.clone(), *revision);
                 let key = Interval::Key(Bytes::copy_from_slice(record.key()));
-                self.stage = Stage::Following(key, revision + 1);
+                self.stage = Leadership::Following(key, revision + 1);
                 return Next::Said(record, revision);
             }
-            Stage::Following(key, from) => (key, from),
+            Leadership::Following(key, from) => (key, from),
         };
         let store = view.replica.state().v3();
         if !store.is_whole_from(*from) {

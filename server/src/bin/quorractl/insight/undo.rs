@@ -42,7 +42,7 @@ pub(super) fn command() -> Command {
 
 /// What is to become of a key.
 #[derive(Debug, PartialEq, Eq)]
-struct Step {
+struct Reversal {
     key: Vec<u8>,
     /// The revision of what is there now; zero if nothing is.
     now: i64,
@@ -101,14 +101,14 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 /// What has come of it.
 #[derive(Default)]
 struct Done<'a> {
-    written: Vec<&'a Step>,
+    written: Vec<&'a Reversal>,
     /// Somebody has changed them meanwhile.
-    lost: Vec<&'a Step>,
+    lost: Vec<&'a Reversal>,
     /// Why the others were not tried.
     failure: Option<Failure>,
 }
 
-fn carry_out<'a>(source: &mut Source, steps: &'a [Step]) -> Done<'a> {
+fn carry_out<'a>(source: &mut Source, steps: &'a [Reversal]) -> Done<'a> {
     let mut done = Done::default();
     for batch in batches(steps) {
         match write(source, batch) {
@@ -158,11 +158,11 @@ fn look(source: &mut Source, call: &str, asked: &Value, present: i64) -> Result<
 }
 
 /// Parts of what is to be done that a transaction can hold.
-fn batches(steps: &[Step]) -> Vec<&[Step]> {
+fn batches(steps: &[Reversal]) -> Vec<&[Reversal]> {
     let (mut batches, mut rest) = (Vec::new(), steps);
     while !rest.is_empty() {
         let mut bytes = 0;
-        let fits = |step: &&Step| {
+        let fits = |step: &&Reversal| {
             bytes += step.key.len() * 2 + step.then.as_ref().map_or(0, Vec::len);
             bytes <= BATCH_BYTES
         };
@@ -245,7 +245,7 @@ fn changed_since(
 
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
-    Write(Step),
+    Write(Reversal),
     Leased,
     Nothing,
 }
@@ -271,13 +271,13 @@ fn plan(key: Vec<u8>, now: &Value, then: &Value) -> Plan {
     match then {
         _ if made_now == made_then || is_same => Plan::Nothing,
         then if number(&then["lease"]) != 0 => Plan::Leased,
-        Value::Null => Plan::Write(Step { key, now: made_now, then: None }),
-        then => Plan::Write(Step { key, now: made_now, then: Some(decoded(&then["value"])) }),
+        Value::Null => Plan::Write(Reversal { key, now: made_now, then: None }),
+        then => Plan::Write(Reversal { key, now: made_now, then: Some(decoded(&then["value"])) }),
     }
 }
 
 /// Whether it was done: nobody has changed any of them meanwhile.
-fn write(source: &mut Source, steps: &[Step]) -> Result<bool, Failure> {
+fn write(source: &mut Source, steps: &[Reversal]) -> Result<bool, Failure> {
     let compare = steps.iter().map(|step| {
         json!({ "key": encoded(&step.key), "target": "MOD", "mod_revision": step.now.to_string() })
     });
@@ -299,8 +299,9 @@ mod tests {
 
     #[test]
     fn a_transaction_holds_what_servers_take() {
-        let step = |bytes| Step { key: b"k".to_vec(), now: 1, then: Some(vec![0; bytes]) };
-        let counts = |steps: &[Step]| batches(steps).iter().map(|it| it.len()).collect::<Vec<_>>();
+        let step = |bytes| Reversal { key: b"k".to_vec(), now: 1, then: Some(vec![0; bytes]) };
+        let counts =
+            |steps: &[Reversal]| batches(steps).iter().map(|it| it.len()).collect::<Vec<_>>();
         assert_eq!(
             counts(&[step(1 << 20), step(300 << 10), step(100 << 10), step(200 << 10)]),
             [1, 2, 1]
@@ -316,7 +317,7 @@ mod tests {
             |revision: &str, value: &str| json!({ "mod_revision": revision, "value": value });
         let key = || b"k".to_vec();
         let write = |now, then: Option<&[u8]>| {
-            Plan::Write(Step { key: key(), now, then: then.map(<[u8]>::to_vec) })
+            Plan::Write(Reversal { key: key(), now, then: then.map(<[u8]>::to_vec) })
         };
         let leased = json!({ "mod_revision": "2", "value": "YQ==", "lease": "7" });
         let rows = [

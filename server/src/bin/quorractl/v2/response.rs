@@ -45,7 +45,7 @@ fn is_zero(number: &i64) -> bool {
 /// A refusal.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Refusal {
+struct ErrorBody {
     error_code: i64,
     message: String,
     cause: String,
@@ -60,8 +60,8 @@ impl Response {
     /// Reads an answer. `None` if it has no body: a watch that the server ended.
     pub(super) fn read(answer: &HttpResponse) -> Result<Option<Self>, CallError> {
         if !matches!(answer.status, 200 | 201) {
-            let refusal: Refusal = serde_json::from_slice(&answer.body).map_err(|_| NOT_ETCD)?;
-            let Refusal { error_code, message, cause, index } = refusal;
+            let refusal: ErrorBody = serde_json::from_slice(&answer.body).map_err(|_| NOT_ETCD)?;
+            let ErrorBody { error_code, message, cause, index } = refusal;
             return Err(format!("{error_code}: {message} ({cause}) [{index}]").into());
         }
         if answer.body.is_empty() {

@@ -9,7 +9,7 @@ use quorra_net::proto::{
 
 use super::client::{Client, Kind};
 use super::none;
-use super::print::{Answer, Fields, Out, Style};
+use super::print::{Fields, Out, Printable, Style};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
@@ -50,7 +50,7 @@ fn name(alarm: i32) -> String {
     AlarmType::DECLARATION.name_of(alarm).map_or_else(|| alarm.to_string(), str::to_string)
 }
 
-impl Answer for AlarmResponse {
+impl Printable for AlarmResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.alarms.iter().try_for_each(|alarm| {
             writeln!(out, "memberID:{} alarm:{}", alarm.member_id, name(alarm.alarm))

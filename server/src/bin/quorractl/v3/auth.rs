@@ -11,7 +11,7 @@ use quorra_net::proto::{
 use super::client::Client;
 use super::named::{change, query};
 use super::none;
-use super::print::{Answer, Out, Style};
+use super::print::{Out, Printable, Style};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
@@ -57,7 +57,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     }
 }
 
-impl Answer for AuthStatusResponse {
+impl Printable for AuthStatusResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "Authentication Status: {}", self.enabled)?;
         writeln!(out, "AuthRevision: {}", self.auth_revision)

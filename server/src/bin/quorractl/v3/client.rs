@@ -118,7 +118,7 @@ pub(super) enum Kind {
 pub(super) struct Client {
     settings: Arc<Settings>,
     pub(super) endpoints: Arc<[Endpoint]>,
-    state: Arc<State>,
+    state: Arc<Contact>,
 }
 
 struct Settings {
@@ -130,7 +130,7 @@ struct Settings {
 }
 
 #[derive(Default)]
-struct State {
+struct Contact {
     /// Shown with every call.
     token: Mutex<Option<String>>,
     /// By the place of their endpoint.
@@ -239,7 +239,7 @@ impl Client {
 
     /// The same client, but with only this endpoint.
     pub(super) fn at(&self, endpoint: &Endpoint) -> Self {
-        let state = State::default();
+        let state = Contact::default();
         lock(&state.token).clone_from(&lock(&self.state.token));
         let endpoints = [endpoint.clone()].into();
         Self { settings: self.settings.clone(), endpoints, state: Arc::new(state) }
@@ -247,7 +247,7 @@ impl Client {
 
     /// The same client with connections of its own.
     pub(super) fn apart(&self) -> Self {
-        let state = State::default();
+        let state = Contact::default();
         lock(&state.token).clone_from(&lock(&self.state.token));
         Self { state: Arc::new(state), ..self.clone() }
     }

@@ -7,7 +7,7 @@ use clap::Command;
 use quorra_net::proto::{Declared, DeleteRangeRequest, DeleteRangeResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Out, Style, print_pair};
+use super::print::{Fields, Out, Printable, Style, print_pair};
 use super::range;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb};
@@ -55,7 +55,7 @@ pub(super) fn request(flags: &Flags<'_>) -> Result<DeleteRangeRequest, Failure> 
     Ok(DeleteRangeRequest { key, range_end, prev_kv: flags.is_set("prev-kv") })
 }
 
-impl Answer for DeleteRangeResponse {
+impl Printable for DeleteRangeResponse {
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "{}", self.deleted)?;
         self.prev_kvs.iter().try_for_each(|pair| print_pair(pair, style, out))

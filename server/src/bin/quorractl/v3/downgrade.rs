@@ -6,7 +6,7 @@ use clap::Command;
 use quorra_net::proto::{Declared, DowngradeAction, DowngradeRequest, DowngradeResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Out, Style};
+use super::print::{Out, Printable, Style};
 use super::{BAD_ARGUMENTS, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
@@ -47,7 +47,7 @@ struct Answered {
     answer: DowngradeResponse,
 }
 
-impl Answer for Answered {
+impl Printable for Answered {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let Self { done, answer } = self;
         writeln!(out, "Downgrade {done} success, cluster version {}", answer.version)

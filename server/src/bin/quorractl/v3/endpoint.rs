@@ -10,7 +10,7 @@ use quorra_net::proto::{
 };
 
 use super::client::{CallError, Client, Kind, wait};
-use super::print::{Answer, Fields, Object, Out, Style, Table, header, json_of, nullable};
+use super::print::{Fields, Object, Out, Printable, Style, Table, header, json_of, nullable};
 use super::{ERROR, failed, member};
 use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
@@ -161,7 +161,7 @@ async fn health_of(client: Client) -> Health {
 
 struct Healths(Vec<Health>);
 
-impl Answer for Healths {
+impl Printable for Healths {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         for Health { endpoint, took, error } in &self.0 {
             if error.is_empty() {
@@ -211,7 +211,7 @@ impl Answer for Healths {
 
 struct Hashes(Vec<(Endpoint, HashKvResponse)>);
 
-impl Answer for Hashes {
+impl Printable for Hashes {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.rows().print_lines(out)
     }
@@ -252,7 +252,7 @@ impl Hashes {
 
 struct Statuses(Vec<(Endpoint, StatusResponse)>);
 
-impl Answer for Statuses {
+impl Printable for Statuses {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.rows().print_lines(out)
     }

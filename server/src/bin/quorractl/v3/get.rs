@@ -10,7 +10,7 @@ use clap::Command;
 use quorra_net::proto::{Declared, RangeRequest, RangeResponse, RangeStreamResponse};
 
 use super::client::{CallError, Client, Kind, wait};
-use super::print::{Answer, Fields, Form, Out, Style, print_pair};
+use super::print::{Fields, Form, Out, Printable, Style, print_pair};
 use super::range::{self, check_bounds, is_serializable};
 use super::{BAD_ARGUMENTS, BAD_FEATURE, failed};
 use crate::api::Api;
@@ -198,7 +198,7 @@ fn stream(
     }
 }
 
-impl Answer for RangeResponse {
+impl Printable for RangeResponse {
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()> {
         self.kvs.iter().try_for_each(|pair| print_pair(pair, style, out))
     }

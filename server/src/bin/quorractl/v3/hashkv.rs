@@ -7,7 +7,7 @@ use clap::Command;
 use quorra::etcd::hash_history;
 use quorra_core::store::v3::Hashed;
 
-use super::print::{Answer, Fields, Object, Out, Style, Table};
+use super::print::{Fields, Object, Out, Printable, Style, Table};
 use super::{ERROR, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, number, verb};
@@ -29,7 +29,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     style.print(&hashed.map_err(|reason| failed(ERROR, reason))?, out)
 }
 
-impl Answer for Hashed {
+impl Printable for Hashed {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         row(self).print_lines(out)
     }

@@ -11,7 +11,7 @@ use quorra_net::proto::{
 
 use super::client::{CallError, Client, Kind, wait};
 use super::keep_alive::KeepAlive;
-use super::print::{Answer, Fields, Object, Out, Style, keys, list, nullable};
+use super::print::{Fields, Object, Out, Printable, Style, keys, list, nullable};
 use super::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
@@ -122,7 +122,7 @@ fn object(header: Option<&ResponseHeader>) -> Object {
 
 struct Granted(LeaseGrantResponse);
 
-impl Answer for Granted {
+impl Printable for Granted {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "lease {:016x} granted with TTL({}s)", self.0.id, self.0.ttl)
     }
@@ -144,15 +144,14 @@ impl Answer for Granted {
 
 struct Renewed(LeaseKeepAliveResponse);
 
-impl Answer for Renewed {
+impl Printable for Renewed {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "lease {:016x} keepalived with TTL({})", self.0.id, self.0.ttl)
     }
 
     fn json(&self, _: Style) -> Option<String> {
-        Some(
-            object(self.0.header.as_ref()).field("ID", self.0.id).field("TTL", self.0.ttl).finish(),
-        )
+        let LeaseKeepAliveResponse { header, id, ttl } = &self.0;
+        Some(object(header.as_ref()).field("ID", id).field("TTL", ttl).finish())
     }
 
     fn fields(&self, fields: Fields) -> Option<Fields> {
@@ -169,7 +168,7 @@ struct Revoked {
     answer: LeaseRevokeResponse,
 }
 
-impl Answer for Revoked {
+impl Printable for Revoked {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "lease {:016x} revoked", self.id)
     }
@@ -189,7 +188,7 @@ struct Remaining {
     keys: bool,
 }
 
-impl Answer for Remaining {
+impl Printable for Remaining {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let LeaseTimeToLiveResponse { id, ttl, granted_ttl, keys, .. } = &self.answer;
         if (*granted_ttl, *ttl) == (0, -1) {
@@ -225,7 +224,7 @@ impl Answer for Remaining {
     }
 }
 
-impl Answer for LeaseLeasesResponse {
+impl Printable for LeaseLeasesResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "found {} leases", self.leases.len())?;
         self.leases.iter().try_for_each(|lease| writeln!(out, "{:016x}", lease.id))

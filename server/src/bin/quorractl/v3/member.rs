@@ -11,7 +11,7 @@ use quorra_net::proto::{
 };
 
 use super::client::{CallError, Client, Kind};
-use super::print::{Answer, Fields, Out, Style, Table, header, list};
+use super::print::{Fields, Out, Printable, Style, Table, header};
 use super::range::is_serializable;
 use super::{BAD_ARGUMENTS, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
@@ -146,7 +146,7 @@ fn json(answer: &dyn Declared, style: Style) -> String {
 /// The list.
 struct Members(MemberListResponse);
 
-impl Answer for Members {
+impl Printable for Members {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.rows().print_lines(out)
     }
@@ -195,7 +195,7 @@ impl Members {
     }
 }
 
-impl Answer for MemberAddResponse {
+impl Printable for MemberAddResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let member = self.member.clone().unwrap_or_default();
         let learner = if member.is_learner { " as learner " } else { " " };
@@ -220,7 +220,7 @@ struct Changed {
     answer: MemberListResponse,
 }
 
-impl Answer for Changed {
+impl Printable for Changed {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let cluster = header(self.answer.header.as_ref()).cluster_id;
         writeln!(out, "Member {:16x} {} cluster {cluster:16x}", self.id, self.done)

@@ -8,7 +8,7 @@ use quorra_net::proto::{
 };
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Out, Style, header};
+use super::print::{Out, Printable, Style, header};
 use super::{BAD_ARGUMENTS, failed, only};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
@@ -49,7 +49,7 @@ struct Moved {
     answer: MoveLeaderResponse,
 }
 
-impl Answer for Moved {
+impl Printable for Moved {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "Leadership transferred from {:x} to {:x}", self.leader, self.target)
     }

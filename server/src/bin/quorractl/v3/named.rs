@@ -6,7 +6,7 @@ use prost::Message;
 use quorra_net::proto::{AuthEnableResponse, AuthRoleListResponse, AuthUserListResponse, Declared};
 
 use super::client::{CallError, Client, Kind};
-use super::print::{Answer, Fields, Out, Style};
+use super::print::{Fields, Out, Printable, Style};
 use crate::go;
 
 /// Every change is answered as this one is: with a header and nothing else.
@@ -38,7 +38,7 @@ pub(super) struct Done {
     pub(super) answer: Acknowledgement,
 }
 
-impl Answer for Done {
+impl Printable for Done {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "{}", self.text)
     }
@@ -52,7 +52,7 @@ impl Answer for Done {
     }
 }
 
-impl Answer for AuthUserListResponse {
+impl Printable for AuthUserListResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.users.iter().try_for_each(|name| writeln!(out, "{name}"))
     }
@@ -62,7 +62,7 @@ impl Answer for AuthUserListResponse {
     }
 }
 
-impl Answer for AuthRoleListResponse {
+impl Printable for AuthRoleListResponse {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.roles.iter().try_for_each(|name| writeln!(out, "{name}"))
     }

@@ -6,7 +6,7 @@ use clap::Command;
 use quorra_net::proto::{Declared, PutRequest, PutResponse};
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Out, Style, print_pair};
+use super::print::{Fields, Out, Printable, Style, print_pair};
 use super::{BAD_ARGUMENTS, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb, valued};
@@ -72,7 +72,7 @@ pub(super) fn request(
     })
 }
 
-impl Answer for PutResponse {
+impl Printable for PutResponse {
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "OK")?;
         self.prev_kv.iter().try_for_each(|previous| print_pair(previous, style, out))

@@ -12,7 +12,7 @@ use quorra_net::proto::{
 
 use super::client::{CallError, Client};
 use super::named::{Done, change, query};
-use super::print::{Answer, Fields, Out, Style};
+use super::print::{Fields, Out, Printable, Style};
 use super::range::prefix_end;
 use super::{BAD_ARGUMENTS, failed, none, only};
 use crate::failure::{Failure, Outcome};
@@ -70,7 +70,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 }
 
 /// What a role allows.
-pub(super) fn get(client: &Client, name: &str) -> Result<impl Answer + use<>, CallError> {
+pub(super) fn get(client: &Client, name: &str) -> Result<impl Printable + use<>, CallError> {
     let answer = query(client, "RoleGet", &AuthRoleGetRequest { role: name.into() })?;
     Ok(Role { name: name.to_string(), answer })
 }
@@ -153,7 +153,7 @@ struct Role {
     answer: AuthRoleGetResponse,
 }
 
-impl Answer for Role {
+impl Printable for Role {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         let Self { name, answer } = self;
         writeln!(out, "Role {name}")?;

@@ -6,7 +6,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Command;
 use quorra::etcd::{FileError, Restore, Restored, Snapshot, restore};
 use quorra_core::store::bolt::Bolt;
@@ -14,7 +13,7 @@ use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
 
 use super::client::{CallError, Client, wait};
-use super::print::{Answer, Fields, Object, Out, Style, Table};
+use super::print::{Fields, Object, Out, Printable, Style, Table};
 use super::{BAD_ARGUMENTS, ERROR, INTERRUPTED, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number, valued, verb};
@@ -148,7 +147,7 @@ fn status(path: &Path) -> Result<Found, Failure> {
 /// What is in a snapshot.
 struct Found(Survey);
 
-impl Answer for Found {
+impl Printable for Found {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         self.row().print_lines(out)
     }

@@ -10,7 +10,7 @@ use quorra_net::proto::{
 };
 
 use super::client::{Client, Kind};
-use super::print::{Answer, Fields, Out, Style};
+use super::print::{Fields, Out, Printable, Style};
 use super::{INVALID_INPUT, del, failed, get, none, put};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
@@ -144,7 +144,7 @@ fn operation(line: &str) -> Result<RequestOp, Failure> {
     Ok(RequestOp { request: Some(request) })
 }
 
-impl Answer for TxnResponse {
+impl Printable for TxnResponse {
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "{}", if self.succeeded { "SUCCESS" } else { "FAILURE" })?;
         for response in self.responses.iter().filter_map(|it| it.response.as_ref()) {

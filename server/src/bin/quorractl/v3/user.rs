@@ -11,7 +11,7 @@ use quorra_net::proto::{
 
 use super::client::Client;
 use super::named::{Done, change, query};
-use super::print::{Answer, Out, Style};
+use super::print::{Out, Printable, Style};
 use super::{BAD_ARGUMENTS, failed, none, only, role};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
@@ -151,7 +151,7 @@ struct User<'a> {
     answer: AuthUserGetResponse,
 }
 
-impl Answer for User<'_> {
+impl Printable for User<'_> {
     fn simple(&self, _: Style, out: Out<'_>) -> io::Result<()> {
         writeln!(out, "User: {}", self.name)?;
         write!(out, "Roles:")?;

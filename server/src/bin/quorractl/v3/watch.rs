@@ -11,7 +11,7 @@ use quorra_net::proto::{Event, WatchCreateRequest, WatchResponse};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::client::{CallError, Client, wait};
-use super::print::{Answer, Fields, Object, Out, Style, header, json_of, nullable, print_pair};
+use super::print::{Fields, Object, Out, Printable, Style, header, json_of, nullable, print_pair};
 use super::txn::words;
 use super::watches::{Watches, reason};
 use super::{BAD_ARGUMENTS, ERROR, INTERRUPTED, INVALID_INPUT, failed, range};
@@ -217,7 +217,7 @@ fn kind(event: &Event) -> &'static str {
     if event.kind == 0 { "PUT" } else { "DELETE" }
 }
 
-impl Answer for WatchResponse {
+impl Printable for WatchResponse {
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()> {
         for event in &self.events {
             writeln!(out, "{}", kind(event))?;

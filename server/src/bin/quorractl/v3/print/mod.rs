@@ -1,6 +1,6 @@
 //! The forms in which answers are printed: simple, json, fields, table and protobuf.
 //!
-//! What a verb gets to know implements [`Answer`] beside the verb; a form that etcdctl does not
+//! What a verb gets to know implements [`Printable`] beside the verb; a form that etcdctl does not
 //! have for it is left out there, and refused here.
 
 mod fields;
@@ -51,7 +51,7 @@ pub(super) struct Style {
 }
 
 /// Something to print.
-pub(super) trait Answer {
+pub(super) trait Printable {
     /// For people; what is no result goes to stderr.
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()>;
 
@@ -102,7 +102,7 @@ impl Style {
     }
 
     /// Prints an answer.
-    pub(super) fn print(self, answer: &impl Answer, out: Out<'_>) -> Outcome {
+    pub(super) fn print(self, answer: &impl Printable, out: Out<'_>) -> Outcome {
         let unsupported = |name| {
             let text = format!("{name} not supported as output format");
             move || failed(BAD_FEATURE, text)

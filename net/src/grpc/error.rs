@@ -1,0 +1,58 @@
+//! What can be wrong with a message, in the words of grpc-go.
+
+use super::{Code, Status};
+
+/// Why a message is not read. The call ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageError {
+    /// The compressed flag is set, but no encoding was agreed on.
+    Compressed,
+    /// The flag is neither set nor clear.
+    Flag(u8),
+    /// It is packed, and what is in it is not readable.
+    Damaged,
+    /// It is longer than allowed when it is unpacked.
+    UnpackedTooLong {
+        /// The bound.
+        bytes_max: usize,
+    },
+    /// The message is longer than allowed.
+    TooLong {
+        /// Its length.
+        bytes: usize,
+        /// The bound.
+        bytes_max: usize,
+    },
+    /// The client ended the call before its first message.
+    Missing,
+    /// The client ended the call within a message.
+    Truncated,
+}
+
+impl From<MessageError> for Status {
+    fn from(refusal: MessageError) -> Self {
+        match refusal {
+            MessageError::Compressed => Self::new(
+                Code::Internal,
+                "grpc: compressed flag set with identity or empty encoding",
+            ),
+            MessageError::TooLong { bytes, bytes_max } => Self::new(
+                Code::ResourceExhausted,
+                format!("grpc: received message larger than max ({bytes} vs. {bytes_max})"),
+            ),
+            MessageError::Damaged => {
+                Self::new(Code::Internal, "grpc: failed to decompress the received message")
+            }
+            MessageError::UnpackedTooLong { bytes_max } => Self::new(
+                Code::ResourceExhausted,
+                format!("grpc: received message after decompression larger than max {bytes_max}"),
+            ),
+            MessageError::Flag(flag) => Self::new(
+                Code::Internal,
+                format!("grpc: received unexpected payload format {flag}"),
+            ),
+            MessageError::Missing => Self::new(Code::Unknown, "EOF"),
+            MessageError::Truncated => Self::new(Code::Unknown, "unexpected EOF"),
+        }
+    }
+}
