@@ -195,8 +195,12 @@ impl Request {
     /// as he likes, and is told meanwhile that his deadline has passed or that there is no leader.
     #[must_use]
     pub fn is_conversation(&self) -> bool {
-        const CONVERSATIONS: [&[u8]; 2] =
-            [b"/etcdserverpb.Watch/Watch", b"/etcdserverpb.Lease/LeaseKeepAlive"];
+        const CONVERSATIONS: [&[u8]; 4] = [
+            b"/etcdserverpb.Watch/Watch",
+            b"/etcdserverpb.Lease/LeaseKeepAlive",
+            b"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+            b"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        ];
         self.rpc && CONVERSATIONS.contains(&&self.path[..])
     }
 }

@@ -14,6 +14,7 @@ mod access;
 mod contests;
 mod greed;
 mod listings;
+mod reflection;
 mod watches;
 
 const URL: &str = "http://127.0.0.1:2380";

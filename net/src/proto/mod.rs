@@ -13,6 +13,7 @@ mod lease;
 mod messages;
 mod operations;
 mod pieces;
+pub mod reflection;
 pub mod schema;
 mod watch;
 mod wire;

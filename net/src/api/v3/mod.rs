@@ -22,6 +22,7 @@ mod listing;
 mod maintenance;
 mod method;
 mod parse;
+mod reflection;
 mod rights;
 mod services;
 mod snapshot;

@@ -3,16 +3,20 @@
 //! A unary method is three things: its messages in [`crate::proto`], its function in its service's
 //! module, and its row here.
 
+use std::sync::LazyLock;
+
 use super::call::Unary;
 use super::format::Format;
 use super::method::Flow::{self, BidiStream, ServerStream};
 use super::method::{Method, Route, Service, changes, reads};
+use super::reflection::{self, Catalog};
 use super::stream::lasting;
 use super::{
     auth, cluster, contest, downgrade, health, keep_alive, kv, lease, listing, maintenance,
     snapshot, watch,
 };
 use crate::grpc::{Code, Status};
+use crate::proto::reflection::{ServerReflectionRequest, ServerReflectionResponse};
 use crate::proto::*;
 use crate::statistics::{Histogram, Requests};
 
@@ -27,6 +31,8 @@ static SERVICES: &[Service] = &[
     Service { name: "etcdserverpb.Auth", methods: AUTH },
     Service { name: "v3lockpb.Lock", methods: LOCK },
     Service { name: "v3electionpb.Election", methods: ELECTION },
+    Service { name: "grpc.reflection.v1.ServerReflection", methods: REFLECTION },
+    Service { name: "grpc.reflection.v1alpha.ServerReflection", methods: REFLECTION },
 ];
 
 const KV: &[Method] = &[
@@ -143,6 +149,16 @@ const ELECTION: &[Method] = &[
         .at(&["/election/observe"]),
     changes("Resign", &Unary(contest::resign)).at(&["/election/resign"]),
 ];
+
+/// etcd has none. Its two versions differ in nothing but their names.
+const REFLECTION: &[Method] = &[reads(
+    "ServerReflectionInfo",
+    &lasting::<ServerReflectionRequest, ServerReflectionResponse>(BidiStream, |stream, _, _| {
+        static CATALOG: LazyLock<Catalog> = LazyLock::new(|| Catalog::of(SERVICES));
+        reflection::begin(stream, &CATALOG)
+    }),
+)
+.on_learners()];
 
 fn writes(counted: &Requests, _: Code) -> &Histogram {
     &counted.changes

@@ -5,13 +5,13 @@ use crate::clients::Budget;
 use crate::{http2, proto};
 
 /// A frame of HTTP/2.
-fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+pub(super) fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     let [_, length @ ..] = u32::try_from(payload.len()).expect("frames are short").to_be_bytes();
     [&length[..], &[kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
 /// A gRPC call that goes on, with these messages.
-fn call(stream: u8, path: &str, messages: &[Vec<u8>]) -> Vec<u8> {
+pub(super) fn call(stream: u8, path: &str, messages: &[Vec<u8>]) -> Vec<u8> {
     let length = u8::try_from(path.len()).expect("it is short");
     let head = [b"\x83\x86\x04", &[length][..], path.as_bytes(), b"\x01\x01h"].concat();
     let head = [&head[..], b"\x0f\x10\x10application/grpc"].concat();
@@ -24,7 +24,7 @@ fn call(stream: u8, path: &str, messages: &[Vec<u8>]) -> Vec<u8> {
     frame(1, 4, stream, &head).into_iter().chain(data).collect()
 }
 
-fn greeting() -> Vec<u8> {
+pub(super) fn greeting() -> Vec<u8> {
     [http2::PREFACE, &frame(4, 0, 0, &[])].concat()
 }
 
