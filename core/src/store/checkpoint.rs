@@ -142,7 +142,7 @@ impl Writer {
         let is_header = self.chunk.get(FRONT_BYTES) == Some(&kind::HEADER);
         let is_complete = match self.stage {
             _ if is_header => true,
-            Stage::Leases => self.v3.put_leases(self.chunk_bytes, &mut self.chunk),
+            Stage::Leases => self.v3.put_leases(SLICE_KEYS, self.chunk_bytes, &mut self.chunk),
             Stage::V3 => self.fill_v3(state),
             Stage::V2 => self.fill_v2(state),
             Stage::End => return None,

@@ -24,7 +24,7 @@ use super::alarm;
 use super::bolt::{self, PAGE_BYTES, Pages, Tree};
 use super::v2::Dump;
 use super::v3::auth::{Access, Auth, Permission, User};
-use super::v3::{self, Journal, Pin};
+use super::v3::{self, Journal, Lease, LeaseId, LeaseTable, Pin};
 use crate::codec::Write;
 use crate::raft::Position;
 
@@ -71,7 +71,9 @@ pub enum Scope {
 pub struct Export {
     pin: Pin,
     v2: Option<Dump>,
-    leases: Vec<(v3::LeaseId, u64)>,
+    leases: LeaseTable,
+    /// What they take once the store has changed all of its own.
+    leases_bytes: usize,
     /// What is small beside keys and leases: buckets by their names.
     others: Vec<(&'static str, Pairs)>,
     pass: Pass,
@@ -93,8 +95,8 @@ struct Pass {
     /// Of the bucket that comes behind them.
     tree: Tree,
     journal: Journal,
-    /// How many leases were written.
-    leases: usize,
+    /// The last lease that was written.
+    last_lease: Option<LeaseId>,
     /// How many pieces of the v2 store were written, and what there is of the next.
     pieces: u64,
     piece: Vec<u8>,
@@ -108,7 +110,7 @@ impl Pass {
             roots,
             tree,
             journal: Journal::of(pin),
-            leases: 0,
+            last_lease: None,
             pieces: 0,
             piece: Vec::new(),
         }
@@ -125,11 +127,8 @@ impl Export {
             Scope::V3 => None,
             Scope::Both => Some(Dump::of(state.v2())?),
         };
-        let mut leases: Vec<_> =
-            state.v3().leases(None).map(|(id, lease)| (id, lease.ttl)).collect();
-        // As their names are ordered in the file: negative ones come last.
-        let first_negative = leases.partition_point(|(id, _)| id.0 < 0);
-        leases.rotate_left(first_negative);
+        let leases = state.v3().lease_table().clone();
+        let leases_bytes = state.v3().leases_len() * size_of::<(LeaseId, Lease)>();
         let others = Vec::from([
             ("alarm", alarms(state.alarms())),
             ("auth", auth(state.v3_auth())),
@@ -139,7 +138,18 @@ impl Export {
         ]);
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
-        Some(Self { pin, v2, leases, others, pass, pages: None, ahead, left: 0, digest })
+        Some(Self {
+            pin,
+            v2,
+            leases,
+            leases_bytes,
+            others,
+            pass,
+            pages: None,
+            ahead,
+            left: 0,
+            digest,
+        })
     }
 
     /// Whether it is of this store. Another one may have taken its place; then it cannot go on.
@@ -165,7 +175,7 @@ impl Export {
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         let v2 = self.v2.as_ref().map_or(0, Dump::held_bytes);
-        self.leases.len() * size_of::<(v3::LeaseId, u64)>() + v2 + 2 * AHEAD_BYTES
+        self.leases_bytes + v2 + 2 * AHEAD_BYTES
     }
 
     /// Takes the next bytes of the file, at most so many; none of them mean that it needs more time,
@@ -261,19 +271,25 @@ impl Pass {
         })
     }
 
-    fn put_leases(&mut self, leases: &[(v3::LeaseId, u64)], visits: &mut usize) -> bool {
+    fn put_leases(&mut self, leases: &LeaseTable, visits: &mut usize) -> bool {
         let Self { pages, tree, .. } = self;
-        for (v3::LeaseId(id), ttl) in &leases[self.leases..] {
+        // As their names are ordered in the file: negative ones come last.
+        let (positive, negative) = match self.last_lease.unwrap_or(LeaseId(0)) {
+            last @ LeaseId(0..) => (last, None),
+            last => (LeaseId(i64::MAX), Some(last)),
+        };
+        let negative = leases.behind(negative).take_while(|(id, _)| id.0 < 0);
+        for (LeaseId(id), lease) in leases.behind(Some(positive)).chain(negative) {
             if *visits == 0 || pages.waiting() >= AHEAD_BYTES {
                 return false;
             }
             *visits -= 1;
             let mut value = Vec::new();
             put_field(&mut value, 1, id.cast_unsigned());
-            put_field(&mut value, 2, *ttl);
+            put_field(&mut value, 2, lease.ttl);
             let put = |out: &mut Vec<u8>| out.put_bytes(&value);
             tree.push(pages, &id.to_be_bytes(), value.len(), put);
-            self.leases += 1;
+            self.last_lease = Some(LeaseId(id));
         }
         true
     }

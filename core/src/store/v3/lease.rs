@@ -8,26 +8,16 @@
 //! slices (module `removal`). They are no part of a checkpoint, but found again among its keys.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
+use super::lease_table::{Lease, LeaseTable};
 use super::{LeaseId, Record};
-use crate::raft::Index;
 use crate::store::hash;
 
 /// What a lease costs, with the clock that watches it.
 const LEASE_BYTES: u64 = 256;
-
-/// A lease, but for its keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lease {
-    /// How long it lives after it was granted or kept alive, in seconds.
-    pub ttl: u64,
-    /// The entry that granted it: tells it from another one that had the same name.
-    pub granted_at: Index,
-}
 
 impl Lease {
     fn hash(&self, id: LeaseId) -> u64 {
@@ -97,31 +87,32 @@ impl Keys {
 ///
 /// # Invariants
 /// - A key that is alive and has a lease is among the keys of that lease, and of no other.
+/// - `table` and `keys` have the same names.
 /// - `hash` is the sum of the hashes of all leases.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
-    leases: BTreeMap<LeaseId, (Lease, Keys)>,
+    table: LeaseTable,
+    keys: BTreeMap<LeaseId, Keys>,
     hash: u64,
 }
 
 impl Leases {
     pub(super) fn get(&self, id: LeaseId) -> Option<&Lease> {
-        self.leases.get(&id).map(|(lease, _)| lease)
+        self.table.get(id)
     }
 
     /// All of them, by their names.
     pub(super) fn iter(&self) -> impl Iterator<Item = (LeaseId, &Lease)> {
-        self.leases.iter().map(|(id, (lease, _))| (*id, lease))
+        self.table.behind(None)
     }
 
-    /// Those behind a name.
-    pub(super) fn behind(&self, last: Option<LeaseId>) -> impl Iterator<Item = (LeaseId, &Lease)> {
-        let start = last.map_or(Bound::Unbounded, Bound::Excluded);
-        self.leases.range((start, Bound::Unbounded)).map(|(id, (lease, _))| (*id, lease))
+    /// The leases without their keys.
+    pub(super) fn table(&self) -> &LeaseTable {
+        &self.table
     }
 
     pub(super) fn len(&self) -> usize {
-        self.leases.len()
+        self.keys.len()
     }
 
     /// The sum of the hashes of all leases.
@@ -131,29 +122,30 @@ impl Leases {
 
     /// An estimate of the memory that they take, equal on every member.
     pub(super) fn bytes(&self) -> u64 {
-        self.leases.len() as u64 * LEASE_BYTES
+        self.keys.len() as u64 * LEASE_BYTES
     }
 
     /// Adds a lease without keys. False if there is one of that name.
     pub(super) fn grant(&mut self, id: LeaseId, lease: Lease) -> bool {
-        if self.leases.contains_key(&id) {
+        if self.keys.contains_key(&id) {
             return false;
         }
-        self.leases.insert(id, (lease, Keys::default()));
+        self.table.insert(id, lease);
+        self.keys.insert(id, Keys::default());
         self.hash = self.hash.wrapping_add(lease.hash(id));
         true
     }
 
     /// The lease is no more. What becomes of its keys is the caller's business.
     pub(super) fn end(&mut self, id: LeaseId) -> Option<Keys> {
-        let (lease, keys) = self.leases.remove(&id)?;
+        let lease = self.table.remove(id)?;
         self.hash = self.hash.wrapping_sub(lease.hash(id));
-        Some(keys)
+        self.keys.remove(&id)
     }
 
     /// Whether the lease of a version exists, if it has one.
     pub(super) fn has_that_of(&self, record: &Record) -> bool {
-        record.lease() == 0 || self.leases.contains_key(&LeaseId(record.lease()))
+        record.lease() == 0 || self.keys.contains_key(&LeaseId(record.lease()))
     }
 
     /// A version was put, or loaded, and is alive. False if its lease does not exist.
@@ -161,8 +153,8 @@ impl Leases {
         if record.lease() == 0 {
             return true;
         }
-        let lease = self.leases.get_mut(&LeaseId(record.lease()));
-        lease.map(|(_, keys)| drop(keys.0.replace(Attached(record.clone())))).is_some()
+        let lease = self.keys.get_mut(&LeaseId(record.lease()));
+        lease.map(|keys| drop(keys.0.replace(Attached(record.clone())))).is_some()
     }
 
     /// A version was ended. Its key may have been attached anew, and its lease may be gone, or
@@ -171,7 +163,7 @@ impl Leases {
         if record.lease() == 0 {
             return;
         }
-        let Some((_, keys)) = self.leases.get_mut(&LeaseId(record.lease())) else { return };
+        let Some(keys) = self.keys.get_mut(&LeaseId(record.lease())) else { return };
         let attached = keys.0.get(record.key()).map(|attached| attached.0.mod_revision());
         if attached == Some(record.mod_revision()) {
             keys.0.remove(record.key());
@@ -180,13 +172,13 @@ impl Leases {
 
     /// The keys of a lease behind `last`, each as the version that attaches it.
     pub(super) fn keys(&self, id: LeaseId, last: Option<&Record>) -> impl Iterator<Item = &Record> {
-        let keys = self.leases.get(&id).map(|(_, keys)| keys);
+        let keys = self.keys.get(&id);
         keys.into_iter().flat_map(move |keys| keys.behind(last))
     }
 
     /// The first key from `key` on that a lease has.
     pub(super) fn attached_from(&self, id: LeaseId, key: &[u8]) -> Option<&[u8]> {
-        let (_, keys) = self.leases.get(&id)?;
+        let keys = self.keys.get(&id)?;
         let behind = (Bound::Included(key), Bound::Unbounded);
         keys.0.range::<[u8], _>(behind).next().map(|attached| attached.0.key())
     }
@@ -194,8 +186,8 @@ impl Leases {
     /// Drops about as many leases and handles. Whether none is left.
     pub(super) fn dismantle(&mut self, limit: usize) -> bool {
         for _ in 0..limit {
-            let Some(mut last) = self.leases.last_entry() else { return true };
-            if last.get_mut().1.pop_first().is_none() {
+            let Some(mut last) = self.keys.last_entry() else { return self.table.dismantle(limit) };
+            if last.get_mut().pop_first().is_none() {
                 last.remove();
             }
         }
@@ -206,8 +198,12 @@ impl Leases {
     pub(super) fn check(&self, alive: &[&Record]) {
         let hash = self.iter().fold(0_u64, |sum, (id, lease)| sum.wrapping_add(lease.hash(id)));
         assert!(hash == self.hash, "the hash of the leases is the sum of theirs");
+        assert!(
+            self.iter().map(|(id, _)| id).eq(self.keys.keys().copied()),
+            "each lease has its keys"
+        );
         for record in alive {
-            let keys = self.leases.get(&LeaseId(record.lease())).map(|(_, keys)| keys);
+            let keys = self.keys.get(&LeaseId(record.lease()));
             let attached = keys.and_then(|keys| keys.0.get(record.key()));
             let attached = attached.map(|attached| attached.0.mod_revision());
             assert!(attached == Some(record.mod_revision()), "a lease knows its keys");
@@ -216,11 +212,6 @@ impl Leases {
 
     /// How many keys all leases have.
     pub(super) fn keys_len(&self) -> usize {
-        self.leases.values().map(|(_, keys)| keys.len()).sum()
-    }
-
-    /// A copy without keys, for a checkpoint.
-    pub(super) fn listed(&self) -> Vec<(LeaseId, Lease)> {
-        self.iter().map(|(id, lease)| (id, *lease)).collect()
+        self.keys.values().map(Keys::len).sum()
     }
 }

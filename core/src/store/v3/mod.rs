@@ -47,6 +47,7 @@ mod import;
 mod journal;
 mod key_index;
 mod lease;
+mod lease_table;
 mod lending;
 mod reading;
 mod reads;
@@ -79,7 +80,8 @@ pub(super) use hashing::put_revision;
 pub use hits::Hit;
 pub use import::Import;
 pub use journal::{Entry, Journal, Pin};
-pub use lease::Lease;
+pub use lease_table::Lease;
+pub(super) use lease_table::LeaseTable;
 pub use record::Record;
 pub use records::{Detail, Records};
 pub use request::{
@@ -317,7 +319,12 @@ impl Store {
 
     /// The leases behind a name, by their names; all of them if there is none.
     pub fn leases(&self, last: Option<LeaseId>) -> impl Iterator<Item = (LeaseId, &Lease)> {
-        self.content.leases.behind(last)
+        self.lease_table().behind(last)
+    }
+
+    /// All leases, for whoever wants to keep them as they are now.
+    pub(super) fn lease_table(&self) -> &LeaseTable {
+        self.content.leases.table()
     }
 
     /// The first key from `key` on that a lease has, if there is one. While [`Self::has_removals`] it

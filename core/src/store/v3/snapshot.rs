@@ -20,7 +20,7 @@
 //! is laid out like a key.
 
 use alloc::boxed::Box;
-use alloc::vec::{self, Vec};
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -30,7 +30,8 @@ use super::content::Content;
 use super::hashed::Remembered;
 use super::history::{Founding, History, Placed, Slot};
 use super::key_index::{KeyIndex, Versions};
-use super::lease::{Lease, Leases};
+use super::lease::Leases;
+use super::lease_table::{Lease, LeaseTable};
 use super::removal::Removals;
 use super::statistics::Statistics;
 use super::watch_index::WatchIndex;
@@ -53,8 +54,9 @@ pub struct Snapshot {
     within: Option<Revision>,
     live_hash: u64,
     keys: u64,
-    /// Those that are not written yet.
-    leases: vec::IntoIter<(LeaseId, Lease)>,
+    leases: LeaseTable,
+    /// Those up to this one were written.
+    last_lease: Option<LeaseId>,
     leases_hash: u64,
 }
 
@@ -74,7 +76,8 @@ impl Snapshot {
             within: None,
             live_hash: 0,
             keys: 0,
-            leases: leases.listed().into_iter(),
+            leases: leases.table().clone(),
+            last_lease: None,
             leases_hash: leases.hash(),
         }
     }
@@ -82,12 +85,13 @@ impl Snapshot {
     /// Whether there are leases to be written, before the first key.
     #[must_use]
     pub fn has_leases(&self) -> bool {
-        self.leases.len() > 0
+        self.leases.behind(self.last_lease).next().is_some()
     }
 
-    /// Writes leases until `out` has `bytes_max` bytes; true when those were all.
-    pub fn put_leases(&mut self, bytes_max: usize, out: &mut Vec<u8>) -> bool {
-        for (id, lease) in self.leases.by_ref() {
+    /// Writes at most `limit` leases, until `out` has `bytes_max` bytes; true when those were all.
+    pub fn put_leases(&mut self, limit: usize, bytes_max: usize, out: &mut Vec<u8>) -> bool {
+        for (id, lease) in self.leases.behind(self.last_lease).take(limit) {
+            self.last_lease = Some(id);
             out.put_i64(id.0);
             out.put_varint(lease.ttl);
             out.put_varint(lease.granted_at.0);
