@@ -259,6 +259,7 @@ fn replica_options(incarnation: u64) -> replica::Options {
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
         learners: Default::default(),
+        lease_checkpoint_interval: None,
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: "3.7.4".to_owned(),

@@ -279,6 +279,7 @@ fn replica_options(
         quota_bytes: config.quota_bytes,
         auto_compaction: config.auto_compaction,
         learners: config.learners,
+        lease_checkpoint_interval: config.lease_checkpoint_interval,
         strict_reconfig_check: config.strict_reconfig_check,
         token_ttl: match config.auth_token {
             AuthToken::Simple => Some(config.auth_token_ttl),

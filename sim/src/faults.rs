@@ -108,6 +108,8 @@ pub struct Knobs {
     pub tail_bytes_max: usize,
     /// Proposals are refused above this.
     pub uncommitted_bytes_max: usize,
+    /// How often leaders log what leases have left, if they do.
+    pub lease_checkpoint_interval: Option<Duration>,
 }
 
 impl Knobs {
@@ -180,6 +182,8 @@ impl Swarm {
         if aside.per_mille(300) {
             knobs.entries_kept[1] = 1_000;
         }
+        let intervals = [None, None, Some(ms(50)), Some(ms(700))];
+        knobs.lease_checkpoint_interval = aside.clone().fork().pick(&intervals);
         Self {
             voters,
             spares,
@@ -245,6 +249,7 @@ fn draw_knobs(chance: &mut Chance) -> Knobs {
         append_bytes_target: chance.pick(&[1, 200, 4_000, 1 << 20]),
         tail_bytes_max: chance.pick(&[2_000, 20_000, 64 << 20]),
         uncommitted_bytes_max: chance.pick(&[20_000, 128 << 20, 128 << 20]),
+        lease_checkpoint_interval: None,
     }
 }
 

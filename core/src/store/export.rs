@@ -287,6 +287,7 @@ impl Pass {
             let mut value = Vec::new();
             put_field(&mut value, 1, id.cast_unsigned());
             put_field(&mut value, 2, lease.ttl);
+            put_field(&mut value, 3, lease.remaining);
             let put = |out: &mut Vec<u8>| out.put_bytes(&value);
             tree.push(pages, &id.to_be_bytes(), value.len(), put);
             self.last_lease = Some(LeaseId(id));

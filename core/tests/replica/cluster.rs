@@ -46,6 +46,8 @@ pub(crate) struct Cluster {
     pub(crate) learners: LearnerPolicy,
     /// Parts of snapshots are lost on their way.
     pub(crate) loses_snapshots: bool,
+    /// For the members that start from now on.
+    pub(crate) lease_checkpoint_interval: Option<Duration>,
     /// What operators were told.
     pub(crate) notices: Vec<raft::Notice>,
     members: Vec<Member>,
@@ -83,6 +85,7 @@ impl Cluster {
             is_strict: true,
             learners: LearnerPolicy::default(),
             loses_snapshots: false,
+            lease_checkpoint_interval: None,
             notices: Vec::new(),
             members,
             mail: VecDeque::new(),
@@ -131,6 +134,7 @@ impl Cluster {
             quota_bytes: None,
             auto_compaction: AutoCompaction::Off,
             learners: self.learners,
+            lease_checkpoint_interval: self.lease_checkpoint_interval,
             strict_reconfig_check: self.is_strict,
             token_ttl: Some(Duration::from_secs(300)),
             version: "3.7.4".to_string(),

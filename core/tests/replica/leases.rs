@@ -97,6 +97,55 @@ fn a_lease_has_its_whole_time_after_a_change_of_leaders_and_after_a_restart() {
     }
 }
 
+/// A cluster whose lease of 20 s has a checkpoint of 8 or 9 s.
+fn with_checkpoint(size: u64) -> (Cluster, MemberId) {
+    let mut cluster = Cluster::new(size);
+    cluster.lease_checkpoint_interval = Some(milliseconds(3_000));
+    cluster.start_all();
+    let first = leader(&cluster);
+    grant(&mut cluster, first, Some(LEASE), 20);
+    attach(&mut cluster, first);
+    pass(&mut cluster, milliseconds(13_000));
+    (cluster, first)
+}
+
+/// Kills the leader and starts it again. Who leads then.
+fn depose(cluster: &mut Cluster, first: MemberId) -> MemberId {
+    cluster.kill(first);
+    cluster.start(first);
+    cluster.wait(|cluster| cluster.leader().is_some());
+    leader(cluster)
+}
+
+#[test]
+fn the_next_leader_goes_on_from_a_checkpoint() {
+    for size in [1, 3] {
+        let (mut cluster, first) = with_checkpoint(size);
+        let second = depose(&mut cluster, first);
+        pass(&mut cluster, milliseconds(7_000));
+        assert!(is_there(&mut cluster, second), "{size} members");
+        pass(&mut cluster, milliseconds(3_500));
+        assert!(!is_there(&mut cluster, second), "{size} members");
+    }
+}
+
+/// The leader dies at the moment when the keep-alive is acknowledged. The single member makes no
+/// checkpoints by then, but has one to take back.
+#[test]
+fn a_keep_alive_takes_the_checkpoint_back_before_it_is_acknowledged() {
+    for (size, through) in [(1, 1), (3, 1), (3, 2)] {
+        let (mut cluster, mut first) = with_checkpoint(size);
+        if size == 1 {
+            cluster.lease_checkpoint_interval = None;
+            first = depose(&mut cluster, first);
+        }
+        assert_eq!(ask(&mut cluster, MemberId(through), true).map(|time| time.remaining), Some(20));
+        let second = depose(&mut cluster, first);
+        pass(&mut cluster, milliseconds(19_900));
+        assert!(is_there(&mut cluster, second), "{size} members");
+    }
+}
+
 /// A leader that was stopped and goes on takes itself for the leader still, and finds all leases at
 /// their end.
 #[test]

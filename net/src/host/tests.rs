@@ -71,6 +71,7 @@ fn replica() -> Replica {
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
         learners: Default::default(),
+        lease_checkpoint_interval: None,
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: crate::api::VERSION.to_owned(),

@@ -212,6 +212,7 @@ fn replica_options() -> replica::Options {
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
         learners: Default::default(),
+        lease_checkpoint_interval: None,
         strict_reconfig_check: true,
         token_ttl: Some(Duration::from_secs(300)),
         version: quorra_net::api::VERSION.to_owned(),

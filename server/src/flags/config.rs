@@ -128,6 +128,8 @@ pub struct Config {
     pub auto_compaction: AutoCompaction,
     /// `--max-learners` and `--auto-promote`
     pub learners: LearnerPolicy,
+    /// `--feature-gates=LeaseCheckpoint=true`: how often; none is never.
+    pub lease_checkpoint_interval: Option<Duration>,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
     /// `--force-new-cluster`
@@ -174,6 +176,7 @@ impl Config {
         warnings: &mut Vec<String>,
     ) -> Result<Self, String> {
         let values = Values(given);
+        gates::check(&values, warnings)?;
         let name = values.text("name");
         let data_dir = match values.text("data-dir") {
             empty if empty.is_empty() => format!("{name}.quorra"),
@@ -241,6 +244,7 @@ impl Config {
                 quota => u64::try_from(quota).ok(),
             },
             auto_compaction: auto_compaction(&values)?,
+            lease_checkpoint_interval: gates::lease_checkpoint_interval(&values)?,
             memory_bytes_max: u64::try_from(values.number("memory-limit")).ok(),
             pre_vote: values.boolean("pre-vote"),
             learners: LearnerPolicy {

@@ -1,14 +1,42 @@
-//! `--feature-gates`: of etcd's gates one changes something here, and the others say that they do not.
+//! `--feature-gates`: of etcd's gates a few change something here, and the others say that they do not.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::table;
 use super::values::Values;
 use crate::urls::Url;
 
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
+const CHECKPOINT: &str = "LeaseCheckpoint";
+const PERSIST: &str = "LeaseCheckpointPersist";
 /// Stands for each gate of that stage which is not named itself.
 const ALL_ALPHA: &str = "AllAlpha";
+/// etcd's, where no flag changes it either.
+const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// Warns of each gate that is named and changes nothing.
+pub(super) fn check(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<(), String> {
+    for (gate, value) in named(&values.text("feature-gates"))? {
+        if ![LOCAL_ADDRESS, CHECKPOINT, PERSIST, ALL_ALPHA].contains(&gate) {
+            warnings.push(format!("--feature-gates={gate}={value} has no effect in quorra"));
+        }
+    }
+    Ok(())
+}
+
+/// How often a leader logs what leases have left, if it does. That is always kept on disk, as in etcd
+/// since 3.6.
+pub(super) fn lease_checkpoint_interval(values: &Values<'_>) -> Result<Option<Duration>, String> {
+    let checkpoints = is_on(values, CHECKPOINT, "experimental-enable-lease-checkpoint")?;
+    if is_on(values, PERSIST, "experimental-enable-lease-checkpoint-persist")? && !checkpoints {
+        return Err(format!(
+            "enabling feature gate {PERSIST} requires enabling feature gate {CHECKPOINT}"
+        ));
+    }
+    Ok(checkpoints.then_some(LEASE_CHECKPOINT_INTERVAL))
+}
 
 /// The address from which peers are dialed, if that is asked for: the first advertised one that is an IP
 /// of a real network (etcd). Peers that check a certificate against where it comes from need it on a
@@ -18,21 +46,7 @@ pub(super) fn local_address(
     advertised: &[Url],
     warnings: &mut Vec<String>,
 ) -> Result<Option<IpAddr>, String> {
-    let mut named = values.boolean("experimental-set-member-localaddr").then_some(true);
-    let mut all = false;
-    for gate in values.text("feature-gates").split(',').filter(|gate| !gate.trim().is_empty()) {
-        let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
-        let is_on = table::boolean(value.trim());
-        let is_on = is_on.ok_or_else(|| format!("missing bool value for feature gate {name}"))?;
-        match name.trim() {
-            LOCAL_ADDRESS => named = Some(is_on),
-            ALL_ALPHA => all = is_on,
-            _ => warnings.push(format!(
-                "--feature-gates={gate} has no effect in quorra: only {LOCAL_ADDRESS} has"
-            )),
-        }
-    }
-    if !named.unwrap_or(all) {
+    if !is_on(values, LOCAL_ADDRESS, "experimental-set-member-localaddr")? {
         return Ok(None);
     }
     let mut addresses = advertised.iter().filter_map(|url| url.host().parse::<IpAddr>().ok());
@@ -45,15 +59,52 @@ pub(super) fn local_address(
     Ok(found)
 }
 
+/// Whether an alpha gate is on: as it is named, or else by the flag that it once was, or by its stage.
+fn is_on(values: &Values<'_>, gate: &str, flag: &str) -> Result<bool, String> {
+    let text = values.text("feature-gates");
+    let named = named(&text)?;
+    let otherwise = values.boolean(flag) || named.get(ALL_ALPHA) == Some(&true);
+    Ok(named.get(gate).copied().unwrap_or(otherwise))
+}
+
+fn named(text: &str) -> Result<BTreeMap<&str, bool>, String> {
+    let mut named = BTreeMap::new();
+    for gate in text.split(',').filter(|gate| !gate.trim().is_empty()) {
+        let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
+        let is_on = table::boolean(value.trim());
+        let is_on = is_on.ok_or_else(|| format!("missing bool value for feature gate {name}"))?;
+        named.insert(name.trim(), is_on);
+    }
+    Ok(named)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn leases_are_checkpointed_by_the_gate_or_by_the_old_flag() {
+        for (flag, value, expected) in [
+            ("feature-gates", "", Some(false)),
+            ("feature-gates", "PriorityRequest=true, LeaseCheckpoint=true", Some(true)),
+            ("feature-gates", "AllAlpha=true", Some(true)),
+            ("feature-gates", "LeaseCheckpoint=false", Some(false)),
+            ("feature-gates", "LeaseCheckpoint", None),
+            ("feature-gates", "LeaseCheckpointPersist=true", None),
+            ("experimental-enable-lease-checkpoint", "true", Some(true)),
+        ] {
+            let given = [(flag, value.to_string())].into();
+            let interval = lease_checkpoint_interval(&Values(&given));
+            assert_eq!(interval.ok().map(|interval| interval.is_some()), expected, "{value}");
+        }
+    }
 
     #[test]
     fn the_local_address_is_the_first_advertised_one_of_a_real_network() {
         let read = |flag, value: &str, urls| {
             let (given, mut warnings) = ([(flag, value.to_string())].into(), Vec::new());
             let urls = Url::parse_list(urls).expect("they are URLs");
+            check(&Values(&given), &mut warnings)?;
             local_address(&Values(&given), &urls, &mut warnings)
                 .map(|found| (found, warnings.len()))
         };
@@ -61,7 +112,7 @@ mod tests {
         let (gates, own) = ("feature-gates", Some(IpAddr::from([192, 0, 2, 7])));
         assert_eq!(read(gates, "", urls), Ok((None, 0)));
         assert_eq!(
-            read(gates, "LeaseCheckpoint=true, SetMemberLocalAddr=true", urls),
+            read(gates, "PriorityRequest=true, SetMemberLocalAddr=true", urls),
             Ok((own, 1))
         );
         assert_eq!(read(gates, "SetMemberLocalAddr=false,AllAlpha=true", urls), Ok((None, 0)));

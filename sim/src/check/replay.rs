@@ -153,7 +153,9 @@ impl Models {
             }
             // No world has v3's users yet.
             Body::V3Auth(_) | Body::V3Login { .. } => None,
-            Body::V2Sync | Body::ClusterKey(_) | Body::Downgrade(_) => None,
+            Body::V2Sync | Body::LeaseCheckpoint(_) | Body::ClusterKey(_) | Body::Downgrade(_) => {
+                None
+            }
             Body::Publish { member, .. } => {
                 if self.members.contains(*member) {
                     self.v2.touch();

@@ -149,6 +149,7 @@ pub(crate) fn options(knobs: &Knobs, id: MemberId, incarnation: u64, seed: u64) 
         quota_bytes: None,
         auto_compaction: AutoCompaction::Off,
         learners: Default::default(),
+        lease_checkpoint_interval: knobs.lease_checkpoint_interval,
         strict_reconfig_check: false,
         token_ttl: Some(Duration::from_secs(300)),
         version: "3.7.4".into(),

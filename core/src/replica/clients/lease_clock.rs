@@ -4,7 +4,8 @@
 //! alive. The others only know how long it is. So a new leader gives each lease its full time anew,
 //! and an election timeout beside it, from the moment when it has applied an entry of its own term:
 //! what its predecessors revoked is gone by then, and what they may still want to revoke cannot
-//! reach the log any more.
+//! reach the log any more. Of a lease that has a checkpoint, it gives what that says instead of the
+//! full time (module `lease_checkpoints`).
 //!
 //! **Never early.** Nobody can keep a lease alive while the leader stands still. So time for leases
 //! stands still with it: however long nobody looked at this clock, it goes on by [`PAUSE_MAX`] at
@@ -15,7 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use crate::limits::LEASES_REVOKED_AT_ONCE;
 use crate::plant::Bug;
 use crate::raft::Term;
-use crate::store::v3::{self, LeaseId};
+use crate::store::v3::{self, Lease, LeaseId};
 use crate::time::{Duration, Instant};
 
 /// A leader looks at its clocks far more often.
@@ -86,15 +87,15 @@ impl LeaseClock {
         let mut looked_at = 0;
         for (id, lease) in store.leases(self.last).take(limit) {
             if !self.ends.contains_key(&id) {
-                self.set(id, self.first_end(lease.ttl));
+                self.set(id, self.first_end(lease));
             }
             (looked_at, self.last) = (looked_at + 1, Some(id));
         }
         self.is_complete = looked_at < limit;
     }
 
-    fn first_end(&self, ttl: u64) -> Instant {
-        let whole = if Bug::ShortLeases.is_planted() { 0 } else { ttl };
+    fn first_end(&self, lease: &Lease) -> Instant {
+        let whole = if Bug::ShortLeases.is_planted() { 0 } else { lease.inherited_ttl() };
         Instant(0) + self.grace + Duration::from_secs(whole)
     }
 
@@ -118,27 +119,33 @@ impl LeaseClock {
     }
 
     /// A lease is kept alive. False if its time is up.
-    pub(crate) fn renew(&mut self, id: LeaseId, ttl: u64) -> bool {
-        let is_alive = self.end(id, ttl) > self.time || Bug::LateRenewal.is_planted();
+    pub(crate) fn renew(&mut self, id: LeaseId, lease: &Lease) -> bool {
+        let is_alive = self.end(id, lease) > self.time || Bug::LateRenewal.is_planted();
         if is_alive {
-            self.granted(id, ttl);
+            self.granted(id, lease.ttl);
         }
         is_alive
     }
 
-    fn end(&self, id: LeaseId, ttl: u64) -> Instant {
-        self.ends.get(&id).copied().unwrap_or_else(|| self.first_end(ttl))
+    fn end(&self, id: LeaseId, lease: &Lease) -> Instant {
+        self.ends.get(&id).copied().unwrap_or_else(|| self.first_end(lease))
     }
 
     /// The whole seconds that a lease has left; fewer than none if its time was up before.
-    pub(crate) fn remaining(&self, id: LeaseId, ttl: u64) -> i64 {
-        let end = self.end(id, ttl);
+    pub(crate) fn remaining(&self, id: LeaseId, lease: &Lease) -> i64 {
+        let end = self.end(id, lease);
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         if end >= self.time {
             seconds(end.since(self.time))
         } else {
             -seconds(self.time.since(end))
         }
+    }
+
+    /// The seconds that a lease has left, rounded up; zero if its time is up.
+    pub(crate) fn remaining_at_most(&self, id: LeaseId, lease: &Lease) -> u64 {
+        let left = self.end(id, lease).max(self.time).since(self.time);
+        left.as_secs() + u64::from(left.subsec_nanos() > 0)
     }
 
     /// The next lease to revoke, if its time is up.
@@ -200,11 +207,11 @@ impl LeaseClock {
 mod tests {
     use super::*;
     use crate::raft::Index;
-    use crate::store::v3::Lease;
     use alloc::vec::Vec;
 
     const LEASE: LeaseId = LeaseId(7);
     const TTL: u64 = 5;
+    const TERMS: Lease = Lease { ttl: TTL, remaining: 0, granted_at: Index(1) };
 
     /// Any time will do.
     fn at(milliseconds: u64) -> Instant {
@@ -214,8 +221,7 @@ mod tests {
     fn store(leases: i64) -> v3::Store {
         let mut store = v3::Store::new(10);
         for id in 1..=leases {
-            let lease = Lease { ttl: TTL, granted_at: Index(1) };
-            store.grant(LeaseId(id), lease).expect("each has a name of its own");
+            store.grant(LeaseId(id), TERMS).expect("each has a name of its own");
         }
         store
     }
@@ -237,15 +243,15 @@ mod tests {
         let mut clock = clock(0);
         clock.granted(LEASE, TTL);
         pass(&mut clock, 0, 4_900);
-        assert_eq!((clock.next_expired(), clock.remaining(LEASE, TTL)), (None, 0));
-        assert!(clock.renew(LEASE, TTL));
+        assert_eq!((clock.next_expired(), clock.remaining(LEASE, &TERMS)), (None, 0));
+        assert!(clock.renew(LEASE, &TERMS));
         pass(&mut clock, 4_900, 9_800);
         assert_eq!((clock.next_expired(), clock.deadline()), (None, Some(at(9_900))));
         pass(&mut clock, 9_800, 9_900);
-        assert!(!clock.renew(LEASE, TTL), "its revocation may be in the log");
+        assert!(!clock.renew(LEASE, &TERMS), "its revocation may be in the log");
         assert_eq!((clock.next_expired(), clock.next_expired()), (Some(LEASE), None));
         pass(&mut clock, 9_900, 12_000);
-        assert_eq!((clock.remaining(LEASE, TTL), clock.next_expired()), (-2, None));
+        assert_eq!((clock.remaining(LEASE, &TERMS), clock.next_expired()), (-2, None));
         pass(&mut clock, 12_000, 16_900);
         assert_eq!(clock.next_expired(), Some(LEASE), "an alarm may have kept it");
         clock.forget(LEASE);
@@ -258,8 +264,11 @@ mod tests {
             (store(5), LeaseClock::new(at(0), Term(2), Duration::from_secs(1)));
         clock.begin(&store, 2);
         assert!(clock.in_order().is_none() && clock.deadline() == Some(Instant(0)));
-        assert_eq!([1, 5].map(|id| clock.remaining(LeaseId(id), TTL)), [6, 6]);
-        assert!(clock.renew(LeaseId(4), 2 * TTL), "it was not looked at yet");
+        assert_eq!([1, 5].map(|id| clock.remaining(LeaseId(id), &TERMS)), [6, 6]);
+        assert!(
+            clock.renew(LeaseId(4), &Lease { ttl: 2 * TTL, ..TERMS }),
+            "it was not looked at yet"
+        );
         clock.begin(&store, 2);
         clock.begin(&store, 2);
         clock.check(&store);
@@ -275,8 +284,8 @@ mod tests {
     fn time_for_leases_stands_still_with_the_leader() {
         let mut clock = clock(1);
         clock.pass(at(60_000));
-        assert_eq!((clock.next_expired(), clock.remaining(LeaseId(1), TTL)), (None, 5));
-        assert!(clock.renew(LeaseId(1), TTL));
+        assert_eq!((clock.next_expired(), clock.remaining(LeaseId(1), &TERMS)), (None, 5));
+        assert!(clock.renew(LeaseId(1), &TERMS));
     }
 
     #[test]

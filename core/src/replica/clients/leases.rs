@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use sha1::{Digest, Sha1};
 
+use super::lease_checkpoints::LeaseCheckpoints;
 use super::lease_clock::LeaseClock;
 use super::reads::{AskedBy, Pending, Purpose};
 use crate::identity::{Incarnation, MemberId};
@@ -26,6 +27,8 @@ pub(crate) struct Leases {
     names: Names,
     /// While this member leads and knows all that was revoked before.
     clock: Option<LeaseClock>,
+    /// They count as long as the clock does.
+    checkpoints: LeaseCheckpoints,
     questions: Questions,
     pub(crate) kept: LeasesKept,
 }
@@ -43,13 +46,15 @@ impl Leases {
     pub(crate) fn new(options: &Options, member: MemberId) -> Self {
         let names = Names { seed: options.seed, member, start: options.incarnation, count: 0 };
         let questions = Questions::new(options.incarnation);
-        Self { names, clock: None, questions, kept: LeasesKept::default() }
+        let checkpoints = LeaseCheckpoints::default();
+        Self { names, clock: None, checkpoints, questions, kept: LeasesKept::default() }
     }
 
     /// When there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let clock = self.clock.as_ref().and_then(LeaseClock::deadline);
-        clock.into_iter().chain(self.questions.deadline()).min()
+        let checkpoints = self.checkpoints.deadline().filter(|_| self.clock.is_some());
+        clock.into_iter().chain(checkpoints).chain(self.questions.deadline()).min()
     }
 
     /// Questions that wait for the leader.
@@ -209,7 +214,8 @@ impl Replica {
     }
 
     /// Answers a question whose round has confirmed that this member led, if it still does. A lease
-    /// whose time is up is told to be gone when it is.
+    /// whose time is up is told to be gone when it is, and one with a checkpoint to be kept alive
+    /// when that is taken back.
     pub(crate) fn answer_lease(
         &mut self,
         read: Pending,
@@ -224,13 +230,13 @@ impl Replica {
         let found = self.machine.state().v3().lease(lease).copied();
         if let Some(found) = found
             && renews
-            && !clock.renew(lease, found.ttl)
+            && !(clock.renew(lease, &found) && self.leases.checkpoints.clear(lease, &found))
         {
             return self.reads.wait_for(self.machine.applied().index.next(), read);
         }
         self.leases.kept.renewed += u64::from(renews && found.is_some());
         let time = found.map(|found| {
-            let remaining = clock.remaining(lease, found.ttl);
+            let remaining = clock.remaining(lease, &found);
             LeaseTime { lease, ttl: found.ttl, remaining }
         });
         self.answer_to(read.asked_by, Ok(Response::Lease(time)), effects);
@@ -253,7 +259,11 @@ impl Replica {
             |clock: &LeaseClock| clock.term() == term || Bug::OldLeaseClock.is_planted();
         let mut clock = match self.leases.clock.take().filter(is_of_term) {
             Some(clock) => clock,
-            None => LeaseClock::new(now, term, self.options.raft.election_timeout),
+            None => {
+                let interval = self.options.lease_checkpoint_interval;
+                self.leases.checkpoints = LeaseCheckpoints::new(now, interval);
+                LeaseClock::new(now, term, self.options.raft.election_timeout)
+            }
         };
         clock.pass(now);
         let store = self.machine.state().v3();
@@ -274,6 +284,7 @@ impl Replica {
                 self.leases.kept.expired += 1;
             }
         }
+        self.checkpoint_leases(&clock, effects);
         self.leases.clock = Some(clock);
     }
 
@@ -288,6 +299,29 @@ impl Replica {
             }
         }
         self.leases.clock = Some(clock);
+    }
+
+    /// Proposes the next batch of checkpoints, if one is due. Where space is short, only resets.
+    fn checkpoint_leases(&mut self, clock: &LeaseClock, effects: &mut Effects) {
+        let (now, applied) = (self.now.monotonic, self.machine.applied().index);
+        let store = self.machine.state().v3();
+        let mut batch = self.leases.checkpoints.next_batch(now, applied, store, clock);
+        batch.retain(|checkpoint| checkpoint.remaining == 0 || !self.storage.is_short());
+        if batch.is_empty() {
+            return;
+        }
+        let (proposals, mut way) = self.way(effects);
+        if proposals.propose_now(Body::LeaseCheckpoint(batch.clone()), &mut way) {
+            self.leases.checkpoints.proposed(&batch, self.raft.last().index);
+        } else {
+            self.leases.checkpoints.not_proposed(&batch, now);
+        }
+    }
+
+    /// Whether this member logs what leases have left, when it leads.
+    #[must_use]
+    pub fn checkpoints_leases(&self) -> bool {
+        self.options.lease_checkpoint_interval.is_some()
     }
 
     /// Panics if an invariant is broken.

@@ -9,6 +9,7 @@ pub(super) mod admission;
 pub(super) mod callers;
 pub(super) mod credentials;
 pub(super) mod jobs;
+pub(super) mod lease_checkpoints;
 pub(super) mod lease_clock;
 pub(super) mod leases;
 pub(super) mod proposals;

@@ -28,7 +28,7 @@ use bytes::{Bytes, BytesMut};
 use super::alarm::{self, Alarm};
 use super::downgrade;
 use super::membership::{Change, Member};
-use super::v3::LeaseId;
+use super::v3::{LeaseCheckpoint, LeaseId};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::identity::{Incarnation, MemberId};
 use crate::peer_key::{KEY_BYTES, PeerKey};
@@ -107,6 +107,8 @@ pub enum Body {
         /// The entry that granted it, if its time is up: another one may have its name by then.
         expired: Option<Index>,
     },
+    /// What leases have left. Only a leader proposes it, and in its own term alone.
+    LeaseCheckpoint(Vec<LeaseCheckpoint>),
     /// The membership; travels in entries of kind `Configuration`.
     Membership(Change),
 }
@@ -274,6 +276,7 @@ mod tag {
     pub(super) const LEASE_REVOKE: u8 = 18;
     pub(super) const V3_AUTH: u8 = 19;
     pub(super) const V3_LOGIN: u8 = 20;
+    pub(super) const LEASE_CHECKPOINT: u8 = 21;
     pub(super) const DOWNGRADE: u8 = 32;
     pub(super) const LEARNER_ADD: u8 = 33;
 }
@@ -291,6 +294,7 @@ impl Body {
             Self::Alarm(_) => "Alarm",
             Self::LeaseGrant { .. } => "LeaseGrant",
             Self::LeaseRevoke { .. } => "LeaseRevoke",
+            Self::LeaseCheckpoint(_) => "LeaseCheckpoint",
             Self::ClusterVersion(_) => "ClusterVersionSet",
             Self::Publish { .. } => "ClusterMemberAttrSet",
             Self::Downgrade(_) => "DowngradeInfoSet",
@@ -310,6 +314,7 @@ impl Body {
             Self::LeaseRevoke { lease, expired: None } => Guard::Lease(*lease),
             Self::LeaseRevoke { expired: Some(_), .. }
             | Self::V3Login { .. }
+            | Self::LeaseCheckpoint(_)
             | Self::V2Sync
             | Self::Publish { .. }
             | Self::ClusterVersion(_)
@@ -328,6 +333,7 @@ impl Body {
             Self::LeaseGrant { .. } => true,
             Self::V3Login { .. } | Self::LeaseRevoke { expired: None, .. } => false,
             Self::LeaseRevoke { expired: Some(_), .. }
+            | Self::LeaseCheckpoint(_)
             | Self::V2Sync
             | Self::Publish { .. }
             | Self::ClusterVersion(_)
@@ -400,6 +406,15 @@ impl Body {
                 out.put_i64(lease.0);
                 out.put_varint(expired.map_or(0, |granted_at| granted_at.0));
             }
+            Self::LeaseCheckpoint(checkpoints) => {
+                out.put_byte(tag::LEASE_CHECKPOINT);
+                out.put_count(checkpoints.len());
+                for checkpoint in checkpoints {
+                    out.put_i64(checkpoint.lease.0);
+                    out.put_varint(checkpoint.granted_at.0);
+                    out.put_varint(checkpoint.remaining);
+                }
+            }
             Self::Membership(change) => put_change(out, change),
         }
     }
@@ -439,6 +454,10 @@ impl Body {
                 let (lease, granted_at) = (read_lease(reader)?, reader.varint()?);
                 let expired = (granted_at > 0).then_some(Index(granted_at));
                 Self::LeaseRevoke { lease, expired }
+            }
+            tag::LEASE_CHECKPOINT => {
+                let checkpoints = (0..reader.count()?).map(|_| read_lease_checkpoint(reader));
+                Self::LeaseCheckpoint(checkpoints.collect::<Result<_, _>>()?)
             }
             tag::MEMBER_ADD => Self::Membership(Change::Add(read_member(reader)?)),
             tag::LEARNER_ADD => {
@@ -496,6 +515,11 @@ pub(super) fn read_alarm(reader: &mut Reader) -> Result<Alarm, DecodeError> {
 fn read_lease(reader: &mut Reader) -> Result<LeaseId, DecodeError> {
     let id = reader.i64()?;
     if id == 0 { Err(reader.error("a lease without a name")) } else { Ok(LeaseId(id)) }
+}
+
+fn read_lease_checkpoint(reader: &mut Reader) -> Result<LeaseCheckpoint, DecodeError> {
+    let (lease, granted_at) = (read_lease(reader)?, Index(reader.varint()?));
+    Ok(LeaseCheckpoint { lease, granted_at, remaining: reader.varint()? })
 }
 
 /// A member's own layout; checkpoints use it as well.

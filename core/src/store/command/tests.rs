@@ -115,7 +115,7 @@ fn the_bytes_of_version_1_stay() {
     let key = PeerKey::new(&[0xab; KEY_BYTES]).expect("it has the length of a key");
     let alarm = |kind| Alarm { kind, member: MemberId(9) };
     let permission = Permission::new(Access::Write, "a".into(), "b".into());
-    let rows: [(Body, &str); 32] = [
+    let rows: [(Body, &str); 33] = [
         (Body::V3(kv::Write::Compact { revision: 300, physical: true }), "0ed80401"),
         (Body::Alarm(alarm::Change::Raise(alarm(alarm::Kind::NoSpace))), "0f000900000000000000"),
         (Body::Alarm(alarm::Change::Disarm(alarm(alarm::Kind::Corrupt))), "10010900000000000000"),
@@ -207,6 +207,14 @@ fn the_bytes_of_version_1_stay() {
         (Body::LeaseGrant { lease: LeaseId(7), ttl: 300 }, "110700000000000000ac02"),
         (Body::LeaseRevoke { lease: LeaseId(-7), expired: None }, "12f9ffffffffffffff00"),
         (Body::LeaseRevoke { lease: LeaseId(7), expired: Some(Index(5)) }, "12070000000000000005"),
+        (
+            Body::LeaseCheckpoint(vec![LeaseCheckpoint {
+                lease: LeaseId(7),
+                granted_at: Index(5),
+                remaining: 300,
+            }]),
+            "1501070000000000000005ac02",
+        ),
         (Body::V3Auth(V3Change::Enable), "1300"),
         (
             Body::V3Auth(V3Change::AddUser {

@@ -79,6 +79,49 @@ fn while_a_file_is_made_nothing_goes_that_it_needs() {
     assert!(Export::of(&state, AT, Scope::Both).is_some());
 }
 
+/// More of them than are written in one go, with names on both sides of zero.
+#[test]
+fn leases_come_along_with_what_they_have_left() {
+    let mut state = State::new(2);
+    for id in (-700..700_i64).filter(|id| *id != 0) {
+        let (lease, remaining) = (LeaseId(id), id.unsigned_abs() % 3);
+        apply(&mut state, Body::LeaseGrant { lease, ttl: 9 });
+        let granted_at = state.v3().lease(lease).expect("it was granted").granted_at;
+        let own = v3::LeaseCheckpoint { lease, granted_at, remaining };
+        let namesakes = v3::LeaseCheckpoint { lease, granted_at: granted_at.next(), remaining: 7 };
+        apply(&mut state, Body::LeaseCheckpoint(Vec::from([own, namesakes])));
+    }
+    let revoke = |id| Body::LeaseRevoke { lease: LeaseId(id), expired: None };
+    let file = exported(&mut state, &mut (-700..0).map(revoke));
+    let mut found = imported(&file).expect("what was written is read");
+    let checkpoint = write(&mut found, &mut (690..700).map(revoke));
+    let (_, loaded) = load(&checkpoint, 999).expect("what was written is read");
+    assert_eq!(loaded.v3().leases_len(), 1_399);
+    for (id, lease) in loaded.v3().leases(None) {
+        assert_eq!((lease.ttl, lease.remaining), (9, id.0.unsigned_abs() % 3));
+    }
+}
+
+/// The end of a restored lease read in the log like the wish of a client without a name, and was
+/// refused wherever users count: its keys stayed for ever.
+#[test]
+fn a_restored_lease_ends_although_users_count() {
+    use v3::auth::Change;
+    let (mut state, lease) = (State::new(2), LeaseId(7));
+    apply(&mut state, Body::LeaseGrant { lease, ttl: 9 });
+    let root = Change::AddUser { name: "root".into(), hash: None };
+    let role = Change::GrantRole { user: "root".into(), role: "root".into() };
+    for change in [root, role, Change::Enable] {
+        apply(&mut state, Body::V3Auth(change));
+    }
+    let file = exported(&mut state, &mut core::iter::empty());
+    let mut found = imported(&file).expect("what was written is read");
+    let expired = found.v3().lease(lease).map(|lease| lease.granted_at);
+    assert!(found.v3_auth().is_enabled() && expired.is_some());
+    apply(&mut found, Body::LeaseRevoke { lease, expired });
+    assert_eq!(found.v3().lease(lease), None);
+}
+
 /// Whom nobody let in before is not let in afterwards.
 #[test]
 fn users_and_roles_come_along() {

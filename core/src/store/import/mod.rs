@@ -122,7 +122,8 @@ pub fn import<F: File>(
     if let Some(leases) = buckets.remove(&b"lease"[..]) {
         each(leases, |_, value| {
             let lease = Message::read(value)?;
-            store.grant(v3::LeaseId(lease.number(1).cast_signed()), lease.number(2))?;
+            let id = v3::LeaseId(lease.number(1).cast_signed());
+            store.grant(id, lease.number(2), lease.number(3))?;
             Ok(true)
         })?;
     }

@@ -104,7 +104,7 @@ impl State {
                 if let Some(kind) = self.alarms().against_lease(true) {
                     return Outcome::Alarmed(kind);
                 }
-                let granted = self.v3.grant(lease, v3::Lease { ttl, granted_at: at });
+                let granted = self.v3.grant(lease, v3::Lease { ttl, remaining: 0, granted_at: at });
                 let answer = |()| Outcome::LeaseGranted { lease, ttl };
                 granted.map_or_else(|error| Outcome::V3(Err(error)), answer)
             }
@@ -116,6 +116,11 @@ impl State {
                 let author = expired.map_or_else(|| self.author(user), |_| v3::Author::CLUSTER);
                 self.v3.set_authorship(v3::Authorship { time: self.stamp(), author });
                 self.v3.revoke(lease, expired, work).map_or(Outcome::Later(work), Outcome::V3)
+            }
+            // No alarm keeps it from taking effect: a keep-alive may wait for it.
+            Body::LeaseCheckpoint(checkpoints) => {
+                self.v3.checkpoint_leases(&checkpoints);
+                Outcome::Done
             }
             Body::V2(write) => Outcome::V2(self.v2.apply(&write, self.stamp())),
             Body::V2Auth(change) => Outcome::V2Auth(self.v2.change_auth(&change)),

@@ -78,8 +78,10 @@ impl Import {
     ///
     /// # Errors
     /// When it has no name, or that of another one.
-    pub fn grant(&mut self, id: LeaseId, ttl: u64) -> Result<(), &'static str> {
-        let lease = Lease { ttl, granted_at: Index(0) };
+    pub fn grant(&mut self, id: LeaseId, ttl: u64, remaining: u64) -> Result<(), &'static str> {
+        // In the log a revocation of what entry 0 has granted is a client's, who needs rights for it.
+        // No client's grant is the first entry.
+        let lease = Lease { ttl, remaining: remaining.min(ttl), granted_at: Index(1) };
         match id != LeaseId(0) && self.leases.grant(id, lease) {
             true => Ok(()),
             false => Err("a lease without a name of its own"),

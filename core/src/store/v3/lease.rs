@@ -1,7 +1,8 @@
 //! Leases: names with a time to live, and the keys that end with them.
 //!
-//! What is replicated of a lease is its name, its time and the entry that granted it. When its time
-//! is up only the leader knows, who then revokes it through the log like anybody else.
+//! What is replicated of a lease is its name, its time, the entry that granted it, and perhaps what it
+//! had left at some moment. When its time is up only the leader knows, who then revokes it through
+//! the log like anybody else.
 //!
 //! A key has the lease of its newest version. A lease holds handles to these versions, so that a
 //! revocation finds its keys without a search: it takes them along as they are, and ends them in
@@ -14,14 +15,55 @@ use core::ops::Bound;
 
 use super::lease_table::{Lease, LeaseTable};
 use super::{LeaseId, Record};
+use crate::codec::{DecodeError, Reader, Write};
+use crate::raft::Index;
 use crate::store::hash;
 
 /// What a lease costs, with the clock that watches it.
 const LEASE_BYTES: u64 = 256;
 
+/// What a leader says that a lease has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseCheckpoint {
+    /// Its name.
+    pub lease: LeaseId,
+    /// The entry that granted it: another one may have its name when this is applied.
+    pub granted_at: Index,
+    /// See [`Lease::remaining`]; zero takes the last checkpoint back.
+    pub remaining: u64,
+}
+
 impl Lease {
+    /// What a new leader gives it, in seconds.
+    pub(crate) fn inherited_ttl(&self) -> u64 {
+        if self.remaining > 0 { self.remaining } else { self.ttl }
+    }
+
     fn hash(&self, id: LeaseId) -> u64 {
-        hash::of_pair(hash::of_pair(id.0.cast_unsigned(), self.ttl), self.granted_at.0)
+        let hash = hash::of_pair(hash::of_pair(id.0.cast_unsigned(), self.ttl), self.granted_at.0);
+        if self.remaining > 0 { hash::of_pair(hash, self.remaining) } else { hash }
+    }
+
+    /// Its layout in the state's checkpoints. What it has left, if that is known, stands in front,
+    /// behind the one name that no lease has.
+    pub(super) fn write(&self, id: LeaseId, out: &mut impl Write) {
+        if self.remaining > 0 {
+            out.put_i64(0);
+            out.put_varint(self.remaining);
+        }
+        out.put_i64(id.0);
+        out.put_varint(self.ttl);
+        out.put_varint(self.granted_at.0);
+    }
+
+    /// The counterpart of [`Self::write`].
+    pub(super) fn read(items: &mut Reader) -> Result<(LeaseId, Self), DecodeError> {
+        let (remaining, id) = match items.i64()? {
+            0 => (items.varint()?, items.i64()?),
+            id => (0, id),
+        };
+        let (ttl, granted_at) = (items.varint()?, Index(items.varint()?));
+        Ok((LeaseId(id), Self { ttl, remaining, granted_at }))
     }
 }
 
@@ -134,6 +176,15 @@ impl Leases {
         self.keys.insert(id, Keys::default());
         self.hash = self.hash.wrapping_add(lease.hash(id));
         true
+    }
+
+    /// Notes what a lease has left, if it is still there.
+    pub(super) fn checkpoint(&mut self, checkpoint: LeaseCheckpoint) {
+        let LeaseCheckpoint { lease: id, granted_at, remaining } = checkpoint;
+        let Some(&old) = self.get(id).filter(|old| old.granted_at == granted_at) else { return };
+        let new = Lease { remaining: remaining.min(old.ttl), ..old };
+        self.table.insert(id, new);
+        self.hash = self.hash.wrapping_sub(old.hash(id)).wrapping_add(new.hash(id));
     }
 
     /// The lease is no more. What becomes of its keys is the caller's business.

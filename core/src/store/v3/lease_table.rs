@@ -21,6 +21,9 @@ const LEAST: LeaseId = LeaseId(i64::MIN);
 pub struct Lease {
     /// How long it lives after it was granted or kept alive, in seconds.
     pub ttl: u64,
+    /// What it had left at its last checkpoint, in seconds, rounded up. Zero if there was none since
+    /// it was granted or kept alive.
+    pub remaining: u64,
     /// The entry that granted it: tells it from another one that had the same name.
     pub granted_at: Index,
 }
@@ -102,7 +105,7 @@ mod tests {
             if (1_200..2_300).contains(&step) {
                 assert_eq!(table.remove(id), model.remove(&id));
             } else {
-                let lease = Lease { ttl: step.unsigned_abs(), granted_at: Index(1) };
+                let lease = Lease { ttl: step.unsigned_abs(), remaining: 0, granted_at: Index(1) };
                 table.insert(id, lease);
                 model.insert(id, lease);
             }

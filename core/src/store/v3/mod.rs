@@ -80,6 +80,7 @@ pub(super) use hashing::put_revision;
 pub use hits::Hit;
 pub use import::Import;
 pub use journal::{Entry, Journal, Pin};
+pub use lease::LeaseCheckpoint;
 pub use lease_table::Lease;
 pub(super) use lease_table::LeaseTable;
 pub use record::Record;
@@ -303,6 +304,12 @@ impl Store {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.content.history.bytes() + self.content.leases.bytes()
+    }
+
+    /// Notes what leases have left. Takes no revision.
+    pub(super) fn checkpoint_leases(&mut self, checkpoints: &[LeaseCheckpoint]) {
+        checkpoints.iter().for_each(|checkpoint| self.content.leases.checkpoint(*checkpoint));
+        self.visit(checkpoints.len());
     }
 
     /// How many leases there are.

@@ -37,7 +37,6 @@ use super::statistics::Statistics;
 use super::watch_index::WatchIndex;
 use super::{Author, Authorship, Interval, LeaseId, Record, Revision, Store};
 use crate::codec::{DecodeError, Reader, Write};
-use crate::raft::Index;
 use crate::time::WallTime;
 
 const NANOSECONDS: i64 = 1_000_000;
@@ -92,9 +91,7 @@ impl Snapshot {
     pub fn put_leases(&mut self, limit: usize, bytes_max: usize, out: &mut Vec<u8>) -> bool {
         for (id, lease) in self.leases.behind(self.last_lease).take(limit) {
             self.last_lease = Some(id);
-            out.put_i64(id.0);
-            out.put_varint(lease.ttl);
-            out.put_varint(lease.granted_at.0);
+            lease.write(id, out);
             if out.len() >= bytes_max {
                 break;
             }
@@ -327,8 +324,7 @@ impl Loader {
             return Err(items.error("leases behind the first key"));
         }
         while items.remaining() > 0 {
-            let id = LeaseId(items.i64()?);
-            let lease = Lease { ttl: items.varint()?, granted_at: Index(items.varint()?) };
+            let (id, lease) = Lease::read(items)?;
             if id == LeaseId(0) || !self.leases.grant(id, lease) {
                 return Err(items.error("a lease without a name of its own"));
             }

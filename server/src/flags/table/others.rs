@@ -24,7 +24,6 @@ const LOG_FLAG: &str = "--log-level and --log-outputs are what there is";
 const OLD: &str = "etcd itself has ignored it since 0.4";
 const SCHEDULING: &str = "long work is done in slices between requests";
 const SLOW: &str = "how long requests take is told by /metrics, not by the log";
-const LEASES: &str = "a new leader gives each lease its whole time anew";
 const PEER_SILENCE: &str = "members find out about a silent connection within 5 s";
 const DOWNGRADE: &str = "the leader sees to the version of the cluster at all times";
 
@@ -55,8 +54,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-compaction-sleep-interval", Duration, "0", SCHEDULING),
     ("experimental-corrupt-check-time", Duration, "0s", COMPARISON),
     ("experimental-downgrade-check-time", Duration, "5s", DOWNGRADE),
-    ("experimental-enable-lease-checkpoint", Bool, "false", LEASES),
-    ("experimental-enable-lease-checkpoint-persist", Bool, "false", LEASES),
     ("experimental-initial-corrupt-check", Bool, "false", CHECKSUMS),
     ("experimental-memory-mlock", Bool, "false", "the memory of a member may be swapped"),
     ("experimental-snapshot-catchup-entries", Number, "5000", "--snapshot-count is what is kept"),

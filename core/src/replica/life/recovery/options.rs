@@ -40,6 +40,8 @@ pub struct Options {
     pub auto_compaction: AutoCompaction,
     /// `--max-learners` and `--auto-promote`
     pub learners: LearnerPolicy,
+    /// How often a leader logs what leases have left (the gate `LeaseCheckpoint`); none is never.
+    pub lease_checkpoint_interval: Option<Duration>,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
     /// `--auth-token-ttl`: how long a token counts after it was used last. None if tokens are signed, and

@@ -465,7 +465,7 @@ proptest! {
                     let expected = model.grant(*lease);
                     for store in &mut stores {
                         store.unblock();
-                        let new = Lease { ttl: 9, granted_at: Index(1) };
+                        let new = Lease { ttl: 9, remaining: 0, granted_at: Index(1) };
                         assert_eq!(store.store.grant(LeaseId(*lease), new), expected);
                     }
                 }

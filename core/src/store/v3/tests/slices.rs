@@ -224,7 +224,7 @@ fn one_request_never_waits_for_itself() {
 #[test]
 fn small_writes_pass_the_end_of_a_large_lease() {
     let mut store = Store::new(SLICE);
-    let (lease, terms) = (LeaseId(7), Lease { ttl: 9, granted_at: Index(1) });
+    let (lease, terms) = (LeaseId(7), Lease { ttl: 9, remaining: 0, granted_at: Index(1) });
     assert_eq!(store.grant(lease, terms), Ok(()));
     let leased = |key: &str| Put { lease: Some(Some(lease)), ..put(key, "v") };
     for number in 0..KEYS {
