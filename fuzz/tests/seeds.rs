@@ -194,7 +194,8 @@ const AT: Position = Position { term: Term(1), index: Index(9) };
 /// The pages of etcd's file, without what is empty at their ends.
 fn pages(commands: usize) -> Vec<u8> {
     let state = state(commands, ClusterId(7));
-    let mut export = Export::of(&state, AT, Scope::Both).expect("nothing is under way");
+    let mut export =
+        Export::of(&state, AT, Scope::Both, 1, Instant(0)).expect("nothing is under way");
     let mut file = Vec::new();
     while export.left() != Some(0) {
         file.extend_from_slice(&export.take(&state, PAGE_BYTES));

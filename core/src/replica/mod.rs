@@ -464,6 +464,7 @@ impl Replica {
         }
         self.deliver_watches(effects);
         let (now, applied) = (self.now.monotonic, self.machine.applied());
+        self.machine.state_mut().v3_mut().revoke_pins(now);
         self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
     }
 

@@ -27,6 +27,7 @@ use super::v3::auth::{Access, Auth, Permission, User};
 use super::v3::{self, Journal, Lease, LeaseId, LeaseTable, Pin};
 use crate::codec::Write;
 use crate::raft::Position;
+use crate::time::Instant;
 
 /// The bucket of the v2 store.
 pub(super) const V2_BUCKET: &str = "quorra_v2";
@@ -121,8 +122,8 @@ impl Export {
     /// Of a state as it is now, which is that after the entry at `at`. None for the moment, while
     /// a store is being tidied: see [`v3::Store::pin`].
     #[must_use]
-    pub fn of(state: &State, at: Position, scope: Scope) -> Option<Self> {
-        let pin = state.v3().pin()?;
+    pub fn of(state: &State, at: Position, scope: Scope, owner: u64, now: Instant) -> Option<Self> {
+        let pin = state.v3().pin(owner, now)?;
         let v2 = match scope {
             Scope::V3 => None,
             Scope::Both => Some(Dump::of(state.v2())?),
@@ -152,10 +153,10 @@ impl Export {
         })
     }
 
-    /// Whether it is of this store. Another one may have taken its place; then it cannot go on.
+    /// What keeps its history. It can go on as long as the store [is held](v3::Store::is_held_by) by it.
     #[must_use]
-    pub fn is_of(&self, store: &v3::Store) -> bool {
-        store.is_held_by(&self.pin)
+    pub fn pin(&self) -> &Pin {
+        &self.pin
     }
 
     /// Whether so much of the v2 store has changed since that its moment is not known any more; then it

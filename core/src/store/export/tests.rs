@@ -16,7 +16,7 @@ const AT: Position = Position { term: Term(3), index: Index(9) };
 /// The file of the present state, in parts, while `later` is applied.
 fn exported(state: &mut State, later: &mut impl Iterator<Item = Body>) -> Bytes {
     let export = core::iter::repeat_with(|| {
-        let export = Export::of(state, AT, Scope::Both);
+        let export = Export::of(state, AT, Scope::Both, 1, Instant(0));
         if export.is_none() {
             state.work();
         }
@@ -67,16 +67,15 @@ fn while_a_file_is_made_nothing_goes_that_it_needs() {
     let put = |value| Body::V3(v3::Write::Put(crate::store::checkpoint::tests::put(b'a', value)));
     (0..9).for_each(|value| apply(&mut state, put(value)));
     settle(&mut state);
-    let export = Export::of(&state, AT, Scope::Both).expect("nothing is moving");
-    assert!(!state.v3().is_kept_up());
+    let export = Export::of(&state, AT, Scope::Both, 1, Instant(0)).expect("nothing is moving");
     apply(&mut state, Body::V3(v3::Write::Compact { revision: 8, physical: false }));
     settle(&mut state);
-    assert!(state.v3().is_kept_up() && state.v3().is_compacting());
-    assert!(Export::of(&state, AT, Scope::Both).is_none());
+    assert!(state.v3().is_compacting());
+    assert!(Export::of(&state, AT, Scope::Both, 1, Instant(0)).is_none());
     drop(export);
     settle(&mut state);
     assert!(!state.v3().is_compacting());
-    assert!(Export::of(&state, AT, Scope::Both).is_some());
+    assert!(Export::of(&state, AT, Scope::Both, 1, Instant(0)).is_some());
 }
 
 /// More of them than are written in one go, with names on both sides of zero.
@@ -204,7 +203,7 @@ fn a_file_is_given_up_when_too_much_of_v2_has_to_be_kept_for_it() {
     let large = Bytes::from(alloc::vec![7; crate::limits::V2_PREIMAGES_BYTES_MAX / 8]);
     let paths = ["/a", "/b", "/c", "/d", "/e", "/f", "/g", "/h"];
     paths.iter().for_each(|path| apply(&mut state, v2_set(path, &large)));
-    let export = Export::of(&state, AT, Scope::Both).expect("nothing is moving");
+    let export = Export::of(&state, AT, Scope::Both, 1, Instant(0)).expect("nothing is moving");
     for path in paths {
         assert!(!export.is_overtaken(&state));
         apply(&mut state, v2_remove(path));

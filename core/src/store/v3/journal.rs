@@ -3,67 +3,13 @@
 //! A journal is a cursor up to a pinned revision; reading on costs a place. While somebody holds a
 //! [`Pin`], a compaction takes nothing away: it waits.
 
-use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use super::hashing::{put_number, put_revision, put_text};
 use super::history::Slot;
 use super::records::Detail;
-use super::{Record, Store};
+use super::{Pin, Record, Store};
 use crate::codec::{Write, varint_bytes};
-
-/// So many pins are given out at a time.
-const PINS_MAX: usize = 16;
-
-/// Keeps everything that the store holds of its past, until it is dropped.
-#[derive(Clone, Debug)]
-pub struct Pin {
-    held: Rc<()>,
-    /// The newest revision at that time.
-    pub revision: i64,
-    /// Reads below it failed; -1 if the store was never compacted.
-    pub compact_revision: i64,
-    /// The last compaction that was carried out; the other one may still wait.
-    pub swept_revision: i64,
-}
-
-impl Store {
-    /// Keeps the history as it is. None while parts of it are on their way (keys that a removal has
-    /// yet to end, or a compaction to take), while many others do so, and if a compaction waits for
-    /// them: it has its turn first.
-    #[must_use]
-    pub fn pin(&self) -> Option<Pin> {
-        let content = &self.content;
-        let is_moving = Rc::strong_count(&self.pinned) > PINS_MAX
-            || (self.is_pinned() && self.is_compacting())
-            || self.is_blocked()
-            || content.removals.len() > 0
-            || content.compaction.is_under_way();
-        (!is_moving).then(|| Pin {
-            held: Rc::clone(&self.pinned),
-            revision: self.revision(),
-            compact_revision: self.compact_revision(),
-            swept_revision: content.compaction.done(),
-        })
-    }
-
-    /// Whether it is this store that a pin is of. Another one may have taken its place.
-    #[must_use]
-    pub fn is_held_by(&self, pin: &Pin) -> bool {
-        Rc::ptr_eq(&self.pinned, &pin.held)
-    }
-
-    /// Whether somebody waits until pins are given back: a compaction, or who wants one.
-    #[must_use]
-    pub fn is_kept_up(&self) -> bool {
-        self.is_compacting() || Rc::strong_count(&self.pinned) > PINS_MAX
-    }
-
-    /// Whether somebody holds a pin.
-    pub(super) fn is_pinned(&self) -> bool {
-        Rc::strong_count(&self.pinned) > 1
-    }
-}
 
 /// One change, as a record of etcd's file.
 #[derive(Clone, Copy, Debug)]

@@ -49,6 +49,7 @@ mod key_index;
 mod lease;
 mod lease_table;
 mod lending;
+mod pins;
 mod reading;
 mod reads;
 mod record;
@@ -67,7 +68,6 @@ mod work;
 mod writes;
 
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 pub use author::{Author, Authors, Authorship};
@@ -79,10 +79,11 @@ pub use hashed::Hashed;
 pub(super) use hashing::put_revision;
 pub use hits::Hit;
 pub use import::Import;
-pub use journal::{Entry, Journal, Pin};
+pub use journal::{Entry, Journal};
 pub use lease::LeaseCheckpoint;
 pub use lease_table::Lease;
 pub(super) use lease_table::LeaseTable;
+pub use pins::Pin;
 pub use record::Record;
 pub use records::{Detail, Records};
 pub use request::{
@@ -100,6 +101,7 @@ use assembly::{Assembly, Hole};
 use content::Content;
 use evaluation::{Evaluation, Task};
 use lending::Lending;
+use pins::Pins;
 
 /// The outcome of a request that is finished.
 pub type Finished = Result<Answer, Error>;
@@ -124,8 +126,7 @@ pub struct Store {
     /// One was to be begun when that could not be: no sweep begins before it had another chance. Who
     /// compacts again and again could keep it off for ever.
     awaits_snapshot: bool,
-    /// Every [`Pin`] has a handle to it.
-    pinned: Rc<()>,
+    pins: Pins,
     /// See [`Self::visited`].
     visited: u64,
 }
@@ -161,7 +162,7 @@ impl Store {
             assemblies: BTreeMap::new(),
             lending: Lending::default(),
             is_written_down: false,
-            pinned: Rc::new(()),
+            pins: Pins::default(),
             awaits_snapshot: false,
             visited: 0,
         }

@@ -27,12 +27,10 @@ use crate::proto::{self, SnapshotResponse};
 const PART_BYTES: usize = 32 << 10;
 /// How often it is tried to begin one, while that cannot be.
 const TRY_INTERVAL: Duration = Duration::from_millis(20);
-/// How often it is looked whether somebody waits.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// What has to be taken between two looks then.
+/// How often it is looked whether its pin was revoked.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// What has to be taken for the pin to be extended.
 const TAKEN_BYTES_MIN: u64 = 1 << 20;
-/// How much the store may have grown then, beside a half of what it was.
-const GROWN_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug)]
 struct Snapshot {
@@ -47,9 +45,7 @@ struct Snapshot {
     export: Option<Export>,
     /// The whole file was told; its checksum was not.
     is_told: bool,
-    /// How large the store was at the start.
-    store_bytes: u64,
-    /// Since the last look.
+    /// Since the pin was extended.
     taken_bytes: u64,
     next_look: Instant,
 }
@@ -67,7 +63,6 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         v2_caller: None,
         export: None,
         is_told: false,
-        store_bytes: view.replica.state().v3().bytes(),
         taken_bytes: 0,
         next_look: view.now.monotonic + TRY_INTERVAL,
     };
@@ -119,7 +114,10 @@ impl Exchange for Snapshot {
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         let state = view.replica.state();
-        let is_of = self.export.as_ref().is_none_or(|export| export.is_of(state.v3()));
+        if let Err(status) = self.check_pin() {
+            return self.stream.end(Err(status), view);
+        }
+        let is_of = self.export.as_ref().is_none_or(|export| state.v3().is_held_by(export.pin()));
         if !is_of || view.replica.is_fenced() {
             return self.stream.end(Err(errors::of_replica(Failure::LeaderChanged)), view);
         }
@@ -133,7 +131,7 @@ impl Exchange for Snapshot {
             let Some(scope) = self.scope(view) else {
                 return self.stream.end(Err(errors::of_auth(Refusal::OldRevision)), view);
             };
-            self.export = Export::of(state, at, scope);
+            self.export = Export::of(state, at, scope, view.asker.connection, view.now.monotonic);
             if self.export.is_some() {
                 self.next_look = view.now.monotonic + LOOK_INTERVAL;
             }
@@ -153,6 +151,10 @@ impl Exchange for Snapshot {
                 return Outcome::Data(out.freeze());
             }
             self.taken_bytes += blob.len() as u64;
+            if self.taken_bytes >= TAKEN_BYTES_MIN {
+                self.taken_bytes = 0;
+                export.pin().extend(view.now.monotonic);
+            }
             let remaining_bytes = export.left().expect("what is taken was counted");
             self.is_told = remaining_bytes == 0;
             self.stream.format.put_streamed(&mut out, &part(remaining_bytes, blob));
@@ -210,11 +212,11 @@ impl Snapshot {
         }
         let interval = if self.export.is_some() { LOOK_INTERVAL } else { TRY_INTERVAL };
         self.next_look = view.now.monotonic + interval;
-        let taken_bytes = std::mem::take(&mut self.taken_bytes);
-        let store = view.replica.state().v3();
-        let bytes_max = self.store_bytes + self.store_bytes / 2 + GROWN_BYTES_MAX;
-        let is_slow = taken_bytes < TAKEN_BYTES_MIN || store.bytes() > bytes_max;
-        if self.export.is_some() && is_slow && store.is_kept_up() {
+        self.check_pin()
+    }
+
+    fn check_pin(&self) -> Result<(), Status> {
+        if self.export.as_ref().is_some_and(|export| export.pin().is_revoked()) {
             let text = "etcdserver: the snapshot is taken too slowly, and others wait for its end";
             return Err(Status::new(Code::ResourceExhausted, text));
         }
