@@ -5,15 +5,12 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
-use core::cmp::Ordering;
 
+use super::condition::{Condition, Zones};
 use super::content::Content;
 use super::lease::Keys;
 use super::statistics::Operations;
-use super::walk::{Progress, Walk};
-use super::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, Range, Record, Revision, Txn,
-};
+use super::{Compare, DeleteRange, Op, Put, Range, Revision, Txn};
 
 /// One step of a decided transaction.
 #[derive(Debug)]
@@ -56,6 +53,7 @@ pub(super) struct Decision {
     lists: Vec<vec::IntoIter<Op>>,
     /// The transaction whose conditions are evaluated now.
     open: Option<Conditions>,
+    zones: Zones,
     /// How many conditions were looked at.
     compared: u64,
 }
@@ -70,26 +68,26 @@ struct Conditions {
     compared: u64,
 }
 
-#[derive(Debug)]
-struct Condition {
-    compare: Compare,
-    walk: Walk,
-    holds: bool,
-    is_absent: bool,
-}
-
 impl Decision {
     /// Of the state at `at`.
     pub(super) fn new(txn: Txn, at: Revision) -> Self {
         let open = Some(Conditions::new(txn));
-        Self { at, steps: Vec::new(), lists: Vec::new(), open, compared: 0 }
+        Self {
+            at,
+            steps: Vec::new(),
+            lists: Vec::new(),
+            open,
+            zones: Zones::default(),
+            compared: 0,
+        }
     }
 
     /// Visits at most `keys` more keys; true when everything is decided.
     pub(super) fn advance(&mut self, content: &Content, keys: &mut usize) -> bool {
         loop {
             if let Some(conditions) = &mut self.open {
-                let Some(succeeded) = conditions.advance(content, self.at, keys) else {
+                let Some(succeeded) = conditions.advance(content, self.at, &mut self.zones, keys)
+                else {
                     return false;
                 };
                 let Conditions { success, failure, compared, .. } =
@@ -141,61 +139,24 @@ impl Conditions {
     }
 
     /// Whether all conditions hold, once that is known.
-    fn advance(&mut self, content: &Content, at: Revision, keys: &mut usize) -> Option<bool> {
+    fn advance(
+        &mut self,
+        content: &Content,
+        at: Revision,
+        zones: &mut Zones,
+        keys: &mut usize,
+    ) -> Option<bool> {
         loop {
             if self.current.is_none() {
                 self.current = self.compares.next().map(Condition::new);
             }
             let Some(condition) = &mut self.current else { return Some(true) };
-            let holds = condition.advance(content, at, keys)?;
+            let holds = condition.advance(content, at, zones, keys)?;
             self.compared += 1;
             if !holds {
                 return Some(false);
             }
             self.current = None;
         }
-    }
-}
-
-impl Condition {
-    fn new(compare: Compare) -> Self {
-        let walk = Walk::new(compare.interval.clone());
-        Self { compare, walk, holds: true, is_absent: true }
-    }
-
-    fn advance(&mut self, content: &Content, at: Revision, keys: &mut usize) -> Option<bool> {
-        let Self { compare, walk, holds, is_absent } = self;
-        let progress = walk.advance(content, at, keys, |place| {
-            *is_absent = false;
-            *holds = holds_for(compare, Some(content.history.record(place)));
-            *holds
-        });
-        match progress {
-            Progress::Paused => None,
-            Progress::Finished if *is_absent => Some(holds_for(compare, None)),
-            Progress::Finished | Progress::Stopped => Some(*holds),
-        }
-    }
-}
-
-/// Whether a comparison holds for a version. An absent key has zeros, but no value: a comparison
-/// of values fails for it, whichever it is (etcd).
-fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
-    let number = |read: fn(&Record) -> i64, given: &i64| record.map_or(0, read).cmp(given);
-    let order = match &compare.target {
-        CompareTarget::Version(given) => number(Record::version, given),
-        CompareTarget::Create(given) => number(Record::create_revision, given),
-        CompareTarget::Mod(given) => number(Record::mod_revision, given),
-        CompareTarget::Lease(given) => number(Record::lease, given),
-        CompareTarget::Value(given) => match record {
-            Some(record) => record.value().cmp(given),
-            None => return false,
-        },
-    };
-    match compare.result {
-        CompareResult::Equal => order == Ordering::Equal,
-        CompareResult::Greater => order == Ordering::Greater,
-        CompareResult::Less => order == Ordering::Less,
-        CompareResult::NotEqual => order != Ordering::Equal,
     }
 }

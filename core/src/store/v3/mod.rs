@@ -36,6 +36,7 @@ mod browsing;
 mod census;
 mod changes;
 mod compaction;
+mod condition;
 mod content;
 mod decision;
 mod evaluation;

@@ -45,6 +45,11 @@ impl Walk {
         Self { last: None, ..self }
     }
 
+    /// Goes on behind the key of this version.
+    pub(super) fn skip_to(&mut self, last: Record) {
+        self.last = Some(last);
+    }
+
     /// Visits at most `keys` more keys, and with each key that is alive at `at` the place of its
     /// version, until the visitor answers false.
     pub(super) fn advance(
