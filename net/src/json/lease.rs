@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use quorra_core::store::v3::{Detail, LeaseId, Record};
 
 use super::answer::{put_header, text_bytes};
-use super::object::{Object, list, put_base64};
+use super::object::{Object, put_base64};
 use crate::http::Body;
 use crate::proto::{Header, Lease, PieceWriter, Place};
 
@@ -43,18 +43,24 @@ fn put_key(out: &mut BytesMut, record: &Record, place: Place, _: Range<usize>) {
 /// `etcdserverpb.LeaseLeasesResponse`
 #[must_use]
 pub fn leases(header: &Header, leases: &[LeaseId]) -> Body {
-    let mut out = BytesMut::new();
-    let mut object = Object::open(&mut out);
+    const STATUS_BYTES: usize = 30;
+    let mut writer = PieceWriter::new(leases.len() * STATUS_BYTES, put_key);
+    let mut object = Object::open(&mut writer.out);
     put_header(object.name("header"), header);
-    if !leases.is_empty() {
-        list(object.name("leases"), leases, |out, lease| {
-            let mut status = Object::open(out);
-            status.number("ID", lease.0);
-            status.close();
-        });
+    if let Some((first, others)) = leases.split_first() {
+        put_status(object.name("leases"), b'[', *first);
+        writer.leases(others, |out, lease| put_status(out, b',', lease));
+        writer.out.put_u8(b']');
     }
-    object.close();
-    Body::Full(out.freeze())
+    writer.out.put_u8(b'}');
+    writer.finish(None)
+}
+
+fn put_status(out: &mut BytesMut, before: u8, lease: LeaseId) {
+    out.put_u8(before);
+    let mut status = Object::open(out);
+    status.number("ID", lease.0);
+    status.close();
 }
 
 #[cfg(test)]
@@ -64,6 +70,23 @@ mod tests {
     fn text(body: Body) -> String {
         let Body::Full(bytes) = body else { panic!("a short answer is whole") };
         String::from_utf8(bytes.to_vec()).expect("JSON is text")
+    }
+
+    /// A hundred thousand of them were written in one step, and everybody else waited.
+    #[test]
+    fn many_leases_are_written_as_they_are_taken() {
+        let (header, all) = (Header { revision: 5, ..Header::default() }, vec![LeaseId(7); 20_000]);
+        let [json, protobuf] = [leases, crate::proto::leases].map(|write| {
+            let Body::Lazy(mut body) = write(&header, &all) else { panic!("it is long") };
+            let mut out = BytesMut::new();
+            assert!(body.fill(&mut out, 1_000) && out.len() < 1_100);
+            while body.fill(&mut out, 1_000) {}
+            assert_eq!(body.remaining().unwrap_or(0), 0);
+            out
+        });
+        let list = vec![r#"{"ID":"7"}"#; all.len()].join(",");
+        assert_eq!(json, format!(r#"{{"header":{{"revision":"5"}},"leases":[{list}]}}"#));
+        assert!(protobuf.ends_with(&[0x12, 2, 8, 7].repeat(all.len())));
     }
 
     #[test]

@@ -76,20 +76,6 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Writes a list.
-pub(super) fn list<T>(out: &mut BytesMut, values: &[T], mut put: impl FnMut(&mut BytesMut, &T)) {
-    let mut before = b'[';
-    for value in values {
-        out.put_u8(before);
-        put(out, value);
-        before = b',';
-    }
-    if values.is_empty() {
-        out.put_u8(b'[');
-    }
-    out.put_u8(b']');
-}
-
 /// Writes a text with its quotes and escapes.
 pub(super) fn put_text(out: &mut BytesMut, text: &str) {
     let quoted = serde_json::to_string(text).expect("text is always JSON");

@@ -53,15 +53,15 @@ pub fn leases(header: &Header, leases: &[LeaseId]) -> Body {
     let status_bytes = |lease: &LeaseId| number_bytes(lease.0.cast_unsigned());
     let list = leases.iter().map(|lease| delimited_bytes(status_bytes(lease))).sum::<usize>();
     let bytes = delimited_bytes(header.bytes()) + list;
-    let mut out = BytesMut::with_capacity(grpc::PREFIX_BYTES + bytes);
-    grpc::put_prefix(&mut out, bytes);
-    header.put(&mut out);
-    for lease in leases {
-        put_delimited(&mut out, 2, status_bytes(lease));
-        put_number(&mut out, 1, lease.0.cast_unsigned());
-    }
-    assert!(out.len() == grpc::PREFIX_BYTES + bytes, "a list is as long as was said");
-    Body::Full(out.freeze())
+    let whole = grpc::PREFIX_BYTES + bytes;
+    let mut writer = PieceWriter::new(whole, put_key);
+    grpc::put_prefix(&mut writer.out, bytes);
+    header.put(&mut writer.out);
+    writer.leases(leases, |out, LeaseId(id)| {
+        put_delimited(out, 2, number_bytes(id.cast_unsigned()));
+        put_number(out, 1, id.cast_unsigned());
+    });
+    writer.finish(Some(whole))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorra_core::store::v3::{Detail, Record, Records};
+use quorra_core::store::v3::{Detail, LeaseId, Record, Records};
 
 use crate::http::{Body, LazyBody};
 
@@ -39,6 +39,7 @@ pub type WriteRecord = fn(&mut BytesMut, &Record, Place, Range<usize>);
 enum Piece {
     Text(Bytes),
     Records(Pending),
+    Leases(std::vec::IntoIter<LeaseId>, fn(&mut BytesMut, LeaseId)),
 }
 
 /// Records that are not told yet.
@@ -104,6 +105,10 @@ impl LazyBody for Pieces {
                     out.put_slice(text);
                     false
                 }
+                Piece::Leases(leases, put) => {
+                    leases.take(1).for_each(|lease| put(out, lease));
+                    leases.len() > 0
+                }
                 Piece::Records(records) => records.put(out, enough - out.len(), self.write_record),
             };
             if !more {
@@ -159,6 +164,16 @@ impl PieceWriter {
             (self.write_record)(&mut self.out, record, place, 0..place.value(record).len());
             place.first = false;
         }
+    }
+
+    /// Names of leases, each as `put` appends it.
+    pub fn leases(&mut self, leases: &[LeaseId], put: fn(&mut BytesMut, LeaseId)) {
+        if !self.lazy || leases.is_empty() {
+            return leases.iter().for_each(|lease| put(&mut self.out, *lease));
+        }
+        self.held_bytes += size_of_val(leases);
+        self.end_text();
+        self.pieces.push_back(Piece::Leases(Vec::from(leases).into_iter(), put));
     }
 
     fn end_text(&mut self) {
