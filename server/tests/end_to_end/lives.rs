@@ -4,8 +4,8 @@
 //! Ordinary writes within the documented limits once left a member that never started again, and
 //! no test wrote enough of them. Two writers, one for each API, draw theirs from a seed: tiny and
 //! huge values, deep paths, large transactions, conditions, removals, TTLs; histories long enough
-//! for several checkpoints. The end comes while they write, by SIGTERM or `kill -9`. Power cuts are
-//! the simulator's: no test can take the page cache away from a real process.
+//! for several checkpoints. The end comes while they write, by SIGTERM, `kill -9` or a power
+//! cut. That takes a [`Volume`]: where the machine allows none, the test says so and goes without.
 //!
 //! `QUORRA_LIVES=200` for a long run, `QUORRA_SEED=..` to repeat one.
 
@@ -21,7 +21,8 @@ use quorra_core::random::Random;
 use serde_json::{Value, json};
 
 use crate::api::{Api, Pairs};
-use crate::cluster::{Cluster, Member, PATIENCE};
+use crate::cluster::{Cluster, Directory, Member, PATIENCE};
+use crate::volume::Volume;
 
 /// So many lives has a data directory; then a new one begins.
 const LIVES_OF_A_MEMBER: u64 = 25;
@@ -36,6 +37,14 @@ const DEPTHS: [usize; 3] = [9, 300, 900];
 /// A key is gone so long after its time was up, whatever happened meanwhile.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
+/// How a life ends.
+#[derive(Clone, Copy, Debug)]
+enum End<'a> {
+    Terminated,
+    Killed,
+    PowerCut(&'a Volume),
+}
+
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -49,20 +58,40 @@ fn a_member_starts_again_with_all_that_it_acknowledged() {
     let mut random = Random::new(seed);
     let mut left = lives.unwrap_or(3);
     while left > 0 {
-        let mut cluster = Cluster::start("lives", 1);
+        let directory = Directory::new("lives-volume");
+        let volume =
+            Volume::new(directory.path()).inspect_err(|why| println!("NO POWER CUTS: {why}")).ok();
+        let data_dir = volume.as_ref().map_or_else(|| directory.path(), Volume::path).join("data");
+        let mut cluster =
+            Cluster::new("lives", 1).with(&["--data-dir", &data_dir.to_string_lossy()]);
+        let member = &mut cluster.members[0];
+        member.start();
+        member.wait_until_healthy();
         let mut writers = [Api::V2, Api::V3].map(|api| Writer::new(api, random.bits()));
         for _ in 0..left.min(LIVES_OF_A_MEMBER) {
-            println!("QUORRA_SEED={seed}: {left} lives left");
-            live(&mut cluster.members[0], &mut writers, &mut random, bytes);
+            // The last three lives, which are all of a usual run, meet each end once.
+            let end = match (if left <= 3 { left % 3 } else { random.below(3) }, &volume) {
+                (0, Some(volume)) => End::PowerCut(volume),
+                (1, _) => End::Terminated,
+                _ => End::Killed,
+            };
+            println!("QUORRA_SEED={seed}: {left} lives left, {end:?}");
+            live(member, &mut writers, &mut random, bytes, end);
             left -= 1;
         }
     }
 }
 
 /// One life, and the beginning of the next.
-fn live(member: &mut Member, writers: &mut [Writer], random: &mut Random, bytes: usize) {
+fn live(
+    member: &mut Member,
+    writers: &mut [Writer],
+    random: &mut Random,
+    bytes: usize,
+    end: End<'_>,
+) {
     let large = random.below(4) == 0;
-    let (writes, asked) = (random.below(2 * LIFE_WRITES), random.below(2) == 0);
+    let writes = random.below(2 * LIFE_WRITES);
     let url = member.client.clone();
     let (sender, written) = channel();
     std::thread::scope(|scope| {
@@ -73,9 +102,16 @@ fn live(member: &mut Member, writers: &mut [Writer], random: &mut Random, bytes:
         drop(sender);
         // Less if the writers have enough before.
         written.iter().take(usize::try_from(writes).unwrap_or(usize::MAX)).for_each(drop);
-        match asked {
-            true => assert_eq!(member.terminate().code(), Some(0), "it was asked to end"),
-            false => member.kill(),
+        match end {
+            End::Terminated => {
+                assert_eq!(member.terminate().code(), Some(0), "it was asked to end");
+            }
+            End::Killed => member.kill(),
+            End::PowerCut(volume) => {
+                volume.cut_power().expect("it was cut before");
+                member.kill();
+                volume.restore_power().expect("it was restored before");
+            }
         }
     });
     assert!(!member.log().contains("panicked"), "it ended before its time");

@@ -25,6 +25,7 @@ mod start_up;
 mod tls;
 mod traces;
 mod v3_auth;
+mod volume;
 mod wire;
 
 #[path = "../../../net/tests/v2_corpus/json.rs"]
