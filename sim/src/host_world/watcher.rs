@@ -28,21 +28,24 @@ pub(super) struct Record {
     heard: Vec<Event>,
     /// It was told that its index is too old, at this index.
     cleared: Option<u64>,
-    /// It was told that its reader may not read there.
-    is_refused: bool,
+    /// It was told that its reader may not read there, by rules of some index between these.
+    refused: Option<(u64, u64)>,
 }
 
 #[derive(Debug)]
 struct Line {
     ear: Ear,
     status: u16,
+    seat: usize,
+    /// Which start of the member ran when it was last asked, and at which index.
+    asked_at: Option<(u64, u64)>,
     record: Record,
 }
 
 /// A client that waits.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
-    line: Option<Line>,
+    line: Option<Box<Line>>,
     /// Where it goes on after what it heard last.
     resume: Option<Watch>,
     asked: u64,
@@ -72,8 +75,14 @@ impl HostWorld {
             let watch = watch.unwrap_or_else(|| self.draw_watch());
             let seat = self.chance.index(self.members.len());
             let wire = self.call_up(guest, seat, Listener::Client);
-            let line = Line { ear: Ear::new(wire), status: 0, record: Record::of(watch) };
-            self.watcher(guest).line = Some(line);
+            let line = Line {
+                ear: Ear::new(wire),
+                status: 0,
+                seat,
+                asked_at: None,
+                record: Record::of(watch),
+            };
+            self.watcher(guest).line = Some(Box::new(line));
             self.watch(guest);
         } else if self.chance.per_mille(200) {
             self.end_watch(guest, true);
@@ -96,7 +105,15 @@ impl HostWorld {
         Watch { path: Path::clean(path.as_bytes()), recursive, stream, wait_index }
     }
 
+    /// Which start of a watcher's member runs, and at which v2 index.
+    fn watched_member(&mut self, guest: usize) -> Option<(u64, u64)> {
+        let seat = self.watcher(guest).line.as_ref()?.seat;
+        let member = &self.members[seat];
+        Some((member.incarnation, member.replica()?.state().v2().index()))
+    }
+
     fn watch(&mut self, guest: usize) {
+        let asked_at = self.watched_member(guest);
         let reader = self.callers.as_mut().map(Callers::reader);
         let watcher = self.watcher(guest);
         let token = watcher.asked;
@@ -108,6 +125,7 @@ impl HostWorld {
             line.record.claim = caller.map(|caller| Claim { caller, slash, recursive });
             let request = Request::Read(Read::V2Watch(watch));
             let call = Call { authorization, ..v2::call(&request) };
+            line.asked_at = asked_at;
             line.ear.ask(token, &call);
         }
     }
@@ -137,7 +155,7 @@ impl HostWorld {
 
     /// One line of a watch's body.
     fn on_event_line(&mut self, guest: usize, text: &[u8]) -> Verdict {
-        let now = self.now;
+        let (now, told_at) = (self.now, self.watched_member(guest));
         let Some(line) = &mut self.watcher(guest).line else { return Ok(()) };
         let value = v2::parse(text)?;
         if line.status != 200 {
@@ -145,7 +163,12 @@ impl HostWorld {
             require(matches!(code, Some(110 | 300 | 401)), || {
                 format!("a watch is refused: {value}")
             })?;
-            line.record.is_refused |= code == Some(110);
+            if code == Some(110) {
+                let of_one_start =
+                    line.asked_at.zip(told_at).filter(|(asked, told)| asked.0 == told.0);
+                line.record.refused =
+                    Some(of_one_start.map_or((0, u64::MAX), |(asked, told)| (asked.1, told.1)));
+            }
             if code == Some(401) {
                 line.record.cleared = value["index"].as_u64();
                 line.record.registered = line.record.cleared;
@@ -186,7 +209,7 @@ impl HostWorld {
 impl Record {
     fn of(watch: Watch) -> Self {
         let (claim, registered, cleared) = (None, None, None);
-        Self { watch, claim, registered, heard: Vec::new(), cleared, is_refused: false }
+        Self { watch, claim, registered, heard: Vec::new(), cleared, refused: None }
     }
 
     /// Whether its reader could read there at this index, or later. Who began while no rules
@@ -318,9 +341,13 @@ pub(super) fn check_rights(records: &[Record], rules: &[(u64, Model)]) -> Verdic
     for record in records {
         let (claim, path) = (record.claim.as_ref(), record.watch.path.as_bytes());
         let is_closed = |rules: &Model| !rules.permits(claim, path, Access::Read);
-        require(!record.is_refused || rules.iter().any(|(_, rules)| is_closed(rules)), || {
-            format!("{:?} of {:?} is refused, and always was his right", record.watch, claim)
-        })?;
+        if let Some((asked, told)) = record.refused {
+            let first = rules.partition_point(|(since, _)| *since < asked).saturating_sub(1);
+            let mut meanwhile = rules[first..].iter().take_while(|(since, _)| *since <= told);
+            require(meanwhile.any(|(_, rules)| is_closed(rules)), || {
+                format!("{:?} of {claim:?} is refused at {asked}..={told}, wrongly", record.watch)
+            })?;
+        }
         for heard in &record.heard {
             require(record.may_read_since(heard.node.modified_index, rules), || {
                 format!("{:?} of {:?} hears {heard:?}", record.watch, record.claim)
@@ -391,9 +418,9 @@ mod tests {
         let check = |heard: &[(u64, &str)]| check_rights(&[record(heard)], &rules).is_ok();
         assert!(check(&[(4, "/a/x")]), "a guest could read it then");
         assert!(!check(&[(4, "/a/x"), (6, "/a/x")]));
-        let refused = [Record { is_refused: true, ..record(&[]) }];
-        assert!(check_rights(&refused, &rules).is_ok(), "a guest could not read it later");
-        assert!(check_rights(&refused, &rules[..1]).is_err(), "everybody could read it");
+        let refused = |at| [Record { refused: Some(at), ..record(&[]) }];
+        assert!(check_rights(&refused((3, 5)), &rules).is_ok(), "a guest could not read it at 5");
+        assert!(check_rights(&refused((3, 4)), &rules).is_err(), "everybody could read it then");
     }
 
     /// Bob watched before rules counted, and heard what guests may read. The check held him to
