@@ -30,6 +30,7 @@ use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
 use quorra_core::wal::Found;
 
 use crate::chance::Chance;
+use crate::faults::Fault;
 use file::{Data, Image};
 pub use harm::Damage;
 
@@ -44,15 +45,24 @@ pub struct Condition {
     pub failing: bool,
     /// Nothing can be read.
     pub unreadable: bool,
-    /// The next write to a checkpoint never arrives, and nobody says so.
+    /// The next write to a checkpoint never arrives, or elsewhere, and nobody says so.
     pub forgetful: bool,
+    /// The next start ends in the middle of what recovery writes.
+    pub interrupts: bool,
 }
 
 impl Condition {
     /// A disk that is well.
     #[must_use]
     pub fn good(latency: (Duration, Duration)) -> Self {
-        Self { latency, full: false, failing: false, unreadable: false, forgetful: false }
+        Self {
+            latency,
+            full: false,
+            failing: false,
+            unreadable: false,
+            forgetful: false,
+            interrupts: false,
+        }
     }
 }
 
@@ -132,6 +142,10 @@ pub struct Disk {
     lacks_log: bool,
     /// See [`Self::suffer`].
     has_suffered: bool,
+    /// See [`Self::take_struck`].
+    struck: Vec<Fault>,
+    /// See [`Self::most_found`].
+    most_found: u64,
     chance: Chance,
 }
 
@@ -141,7 +155,17 @@ impl Disk {
     pub fn new(condition: Condition, chance: Chance) -> Self {
         let (log, bulk) = (Queue::default(), Queue::default());
         let (files, lacks_log, has_suffered) = (BTreeMap::new(), false, false);
-        Self { condition, files, log, bulk, lacks_log, has_suffered, chance }
+        Self {
+            condition,
+            files,
+            log,
+            bulk,
+            lacks_log,
+            has_suffered,
+            struck: Vec::new(),
+            most_found: 0,
+            chance,
+        }
     }
 
     fn queue(&mut self, lane: Lane) -> &mut Queue {
@@ -322,7 +346,10 @@ impl Disk {
                 slot.published = before;
             }
             match (how, &mut slot.published) {
-                (Crash::Power, Some(image)) => image.lose_power(keep, &mut self.chance),
+                (Crash::Power, Some(image)) => {
+                    let is_torn = image.lose_power(keep, &mut self.chance);
+                    self.struck.extend(is_torn.then_some(Fault::TornWrite));
+                }
                 (Crash::Process, Some(image)) if evicts => image.evict(),
                 _ => {}
             }
@@ -390,13 +417,25 @@ impl Disk {
                 found.push(Found { file: *file, length: image.length() });
             }
         }
+        self.most_found = self.most_found.max(found.iter().map(|found| found.length).sum());
         found
     }
 
-    /// What a starting process writes again, and syncs. False if that fails.
+    /// The most bytes that any start has found.
+    #[must_use]
+    pub fn most_found(&self) -> u64 {
+        self.most_found
+    }
+
+    /// What a starting process writes again, and syncs. False if that fails, or is interrupted.
     pub fn write_again(&mut self, ops: Vec<DiskOp>) -> bool {
         if std::mem::take(&mut self.condition.failing) {
             self.fail(&[(Ticket(0), ops)]);
+            return false;
+        }
+        if std::mem::take(&mut self.condition.interrupts) {
+            self.leave_behind(&[(Ticket(0), ops)]);
+            self.struck.push(Fault::RecoveryCrash);
             return false;
         }
         let written: Vec<File> = ops.into_iter().filter_map(|op| self.perform(op)).collect();

@@ -53,9 +53,37 @@ pub enum Fault {
     /// A leader's entry is left with a minority, then brought to a majority by a later leader that
     /// is silenced right there (Raft paper, figure 8).
     Figure8,
+    /// A member is started on an older copy of its directory, see `rollback`.
+    RolledBackDirectory,
+    /// A member is started on an empty directory, under its old id.
+    EmptiedDirectory,
+    /// A member ends, and its next start does so in the middle of what recovery writes.
+    RecoveryCrash,
+
+    // The rest is counted but not drawn: it comes with the faults above, or at the end of a run.
+    /// A power cut keeps some sectors of what was not synced, and loses others.
+    TornWrite,
+    /// A write that the disk has confirmed never arrived.
+    LostWrite,
+    /// A write that the disk has confirmed went to another place.
+    MisdirectedWrite,
+    /// A bit on the platter has flipped.
+    FlippedBit,
+    /// The log's files are deleted.
+    DeletedLog,
+    /// A directory is lost for good, and its member replaced.
+    LostDirectory,
+    /// All members but one are removed, and new ones join it.
+    DownToOneAndBack,
+    /// A directory is started with `--force-new-cluster`.
+    ForcedStart,
 }
 
-/// All faults.
+/// Faults that are drawn aside, and only where others strike as well.
+const FAULTS_OF_STARTS: [Fault; 3] =
+    [Fault::RolledBackDirectory, Fault::EmptiedDirectory, Fault::RecoveryCrash];
+
+/// The faults that are drawn first.
 pub const FAULTS: [Fault; 18] = [
     Fault::Partition,
     Fault::SlowLink,
@@ -166,7 +194,7 @@ impl Swarm {
     pub fn draw(chance: &mut Chance) -> Self {
         let calm = chance.per_mille(100);
         let voters = chance.pick(&[1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
-        let faults = if calm { BTreeMap::new() } else { draw_faults(chance) };
+        let mut faults = if calm { BTreeMap::new() } else { draw_faults(chance) };
         let moves_members = faults.contains_key(&Fault::Membership);
         let spares = if moves_members { chance.pick(&[1, 2, 3]) } else { 0 };
         let mut knobs = draw_knobs(chance);
@@ -184,6 +212,11 @@ impl Swarm {
         }
         let intervals = [None, None, Some(ms(50)), Some(ms(700))];
         knobs.lease_checkpoint_interval = aside.clone().fork().pick(&intervals);
+        for fault in FAULTS_OF_STARTS {
+            if !faults.is_empty() && aside.per_mille(200) {
+                faults.insert(fault, aside.time(ms(150), ms(3_000)));
+            }
+        }
         Self {
             voters,
             spares,
@@ -282,7 +315,7 @@ mod tests {
     fn a_thousand_seeds_draw_every_fault_and_some_draw_none() {
         let mut chance = Chance::new(1);
         let swarms: Vec<Swarm> = (0..1_000).map(|_| Swarm::draw(&mut chance)).collect();
-        for fault in FAULTS {
+        for fault in FAULTS.into_iter().chain(FAULTS_OF_STARTS) {
             assert!(swarms.iter().any(|swarm| swarm.faults.contains_key(&fault)), "{fault:?}");
         }
         assert!(swarms.iter().any(Swarm::is_calm));

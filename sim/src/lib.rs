@@ -28,6 +28,7 @@ pub mod network;
 pub mod options;
 pub mod plants;
 mod queue;
+mod rollback;
 pub mod runner;
 pub mod trace;
 pub mod workload;

@@ -22,6 +22,11 @@ impl<Event> Queue<Event> {
         self.events.insert((time, self.made), event);
     }
 
+    /// These are not going to happen after all.
+    pub(crate) fn cancel(&mut self, is_void: impl Fn(&Event) -> bool) {
+        self.events.retain(|_, event| !is_void(event));
+    }
+
     /// The next event, and its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
         self.events.pop_first().map(|((time, _), event)| (time, event))

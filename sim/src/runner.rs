@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
+use crate::check::memory::{self, Healed};
 use crate::check::{Verdict, Violation};
 use crate::core_world::CoreWorld;
 use crate::host_world::HostWorld;
@@ -93,24 +94,26 @@ fn told(panic: &(dyn Any + Send)) -> String {
 }
 
 fn live(seed: u64, options: &Options) -> Report {
-    match options.world {
+    let (report, healed) = match options.world {
         World::Core => live_core(seed, options),
         World::Host => live_host(seed, options),
-    }
+    };
+    let verdict = report.verdict.and_then(|()| healed.into_iter().try_for_each(memory::check));
+    Report { verdict, ..report }
 }
 
-fn live_core(seed: u64, options: &Options) -> Report {
+fn live_core(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
     let mut world = CoreWorld::new(seed, options.plant, options.trace);
     let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
     let verdict = catch_unwind(AssertUnwindSafe(|| world.run()));
-    report(seed, verdict, swarm, world.trace)
+    (report(seed, verdict, swarm, world.trace), world.healed)
 }
 
-fn live_host(seed: u64, options: &Options) -> Report {
+fn live_host(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
     let mut world = HostWorld::new(seed, options.plant, options.trace);
     let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
     let verdict = catch_unwind(AssertUnwindSafe(|| enclosed(seed, || world.run())));
-    report(seed, verdict, swarm, world.trace)
+    (report(seed, verdict, swarm, world.trace), world.healed)
 }
 
 /// Runs something where the system's clock and randomness are virtual, whoever asks for them: a

@@ -53,6 +53,11 @@ impl Trace {
         *self.struck.entry(fault).or_default() += 1;
     }
 
+    /// The same of several.
+    pub fn strike_all(&mut self, faults: Vec<Fault>) {
+        faults.into_iter().for_each(|fault| self.strike(fault));
+    }
+
     /// See there.
     #[must_use]
     pub fn struck(&self) -> &Struck {

@@ -269,6 +269,13 @@ impl Consensus {
         seen.unapplied.clear();
     }
 
+    /// A member's directory has gone back in time: it cannot know what it said and showed. What is
+    /// asked of the cluster stays: one leader in a term, one entry at an index.
+    pub fn forgets(&mut self, member: MemberId) {
+        self.members.remove(&member);
+        self.votes.retain(|(voter, _), _| *voter != member);
+    }
+
     /// Without a fault nobody campaigns but at the start.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use super::{Verdict, require};
 use crate::history::{History, Operation, Outcome};
 
 /// Holds each answer against the compactions that its member must have heard of, and those that it may have.
-/// What the past was is for [`super::replay`] to say.
+/// What the past was is for the replay of the log to say.
 ///
 /// # Errors
 /// When somebody is shown what had gone, or refused what was there.

@@ -90,7 +90,7 @@ impl CoreWorld {
         let first = self.first_members(seat);
         let bootstrap = member::bootstrap(self.cluster, member.id(), first);
         let now = member.clock.read(self.now);
-        member::recover(&mut copy, options, Some(bootstrap), now).map_err(|error| {
+        member::recover(&mut copy, options, (Some(bootstrap), false), now).map_err(|error| {
             Violation(format!("a copy of m{seat}'s disk cannot be recovered: {error}"))
         })
     }

@@ -14,8 +14,9 @@ use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
+use crate::check::memory::{self, Healed};
 use crate::check::size::{check_chunks, overgrown};
-use crate::check::{Verdict, replay, require};
+use crate::check::{Verdict, Violation, replay, require};
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
 use crate::history::{Operation, Outcome};
@@ -39,11 +40,25 @@ impl CoreWorld {
         self.members.iter_mut().for_each(|member| member.held_down = false);
         self.settle("everyone is healed")?;
         self.grow()?;
+        self.depose()?;
+        self.outvote()?;
         self.shrink()?;
+        self.compact_all()?;
+        self.force_copy()?;
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
             check_chunks(&member.disk, &self.swarm.knobs)?;
         }
+        let found = self.members.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
         for seat in 0..self.members.len() {
+            if let Some(process) = self.members[seat].process.take() {
+                let most = memory::bound(
+                    &process.replica,
+                    &self.swarm.knobs,
+                    self.consensus.ledger(),
+                    (found, 0),
+                );
+                self.healed.push(Healed { seat, most, process: process.replica });
+            }
             self.crash(seat, Crash::Power);
         }
         self.settle("everyone lost power")?;
@@ -100,7 +115,8 @@ impl CoreWorld {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
         let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
-        let gone = self.members.iter().filter(is_gone).count();
+        let gone =
+            self.members.iter().filter(is_gone).count() + usize::from(self.rolled_back.is_some());
         self.chance.shuffle(&mut voters);
         if self.chance.per_mille(500) {
             for seat in voters.iter().take(may_miss.saturating_sub(gone)) {
@@ -160,7 +176,7 @@ impl CoreWorld {
     }
 
     /// Somebody whom the others can do without, where all is well; half of the time.
-    fn follower_to_spare(&mut self, leader: usize) -> Option<usize> {
+    pub(super) fn follower_to_spare(&mut self, leader: usize) -> Option<usize> {
         let mut voters = self.settled_seats();
         let is_whole =
             self.members.iter().all(|m| !m.disk.is_damaged() && !m.standing.leaves_a_gap());
@@ -181,7 +197,7 @@ impl CoreWorld {
         self.come_to_rest("the log has grown")
     }
 
-    fn come_to_rest(&mut self, phase: &str) -> Verdict {
+    pub(super) fn come_to_rest(&mut self, phase: &str) -> Verdict {
         let deadline = self.now + nanos(PATIENCE * 2);
         self.run_until(|world| world.is_settled() || world.now >= deadline)?;
         require(self.is_settled(), || format!("{phase}, and still: {}", self.unsettled()))
@@ -207,6 +223,25 @@ impl CoreWorld {
             self.operate(leader, write, |operation| Waiting::Witness { operation });
             self.come_to_rest("a leader was removed")?;
         }
+        for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
+            self.consensus.left(member.id())?;
+        }
+        if self.chance.per_mille(500) { self.regrow() } else { Ok(()) }
+    }
+
+    /// New members join the last one, on the machines of those that were removed, until three vote.
+    fn regrow(&mut self) -> Verdict {
+        self.trace.record(self.now, &Step::Phase("new members join"));
+        for _ in 0..2 {
+            let deadline = self.now + nanos(PATIENCE * 2);
+            let is_free = |member: &Member| member.standing == Standing::Removed;
+            self.run_until(|world| world.members.iter().any(is_free) || world.now >= deadline)?;
+            let seat =
+                self.renew_removed().ok_or_else(|| Violation("who was removed stays".into()))?;
+            self.members[seat].standing = Standing::Successor;
+            self.come_to_rest("a member was added")?;
+        }
+        self.trace.strike(Fault::DownToOneAndBack);
         Ok(())
     }
 
@@ -228,7 +263,7 @@ impl CoreWorld {
     }
 
     /// The seats of running members that belong to the cluster and vote.
-    fn settled_seats(&self) -> Vec<usize> {
+    pub(super) fn settled_seats(&self) -> Vec<usize> {
         let voters = self.members_now();
         let is_voter = |seat: &usize| voters.contains(&(self.members[*seat].id(), false));
         self.running().into_iter().filter(is_voter).collect()

@@ -172,7 +172,7 @@ fn without_flags(member: MemberId) -> Bootstrap {
 /// Why a member does not start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StartError {
-    /// What it wrote could not be synced.
+    /// What it wrote could not be synced, or it did not live that long.
     Disk,
     /// What the disk holds, or gives, cannot be gone on with.
     Content(RecoveryError),
@@ -202,16 +202,19 @@ impl fmt::Display for StartError {
 pub(crate) fn recover(
     disk: &mut Disk,
     options: Options,
-    bootstrap: Option<Bootstrap>,
+    (bootstrap, is_forced): (Option<Bootstrap>, bool),
     now: Now,
 ) -> Result<Box<Replica>, StartError> {
     let found = disk.open();
-    let bootstrap = if needs_bootstrap(&found, false) {
+    let bootstrap = if needs_bootstrap(&found, is_forced) {
         bootstrap
     } else {
         Some(without_flags(options.raft.id))
     };
     let mut recovery = Recovery::start(options, found, bootstrap, now);
+    if is_forced {
+        recovery = recovery.forcing_new_cluster();
+    }
     let mut bytes: Option<Bytes> = None;
     loop {
         match recovery.next(bytes.take()) {

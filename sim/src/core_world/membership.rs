@@ -16,6 +16,7 @@ use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::check::{Verdict, require};
 use crate::disk::{Condition, Crash, Damage, Disk};
+use crate::faults::Fault;
 use crate::options::Plant;
 
 /// A disk may be lost while this many vote, whatever is under way: one that was lost, and one more
@@ -47,7 +48,7 @@ impl CoreWorld {
                 Change::Remove(removed.unwrap_or_else(|| self.chance.pick(&members)))
             }
             11..14 => return self.lose_disk(victim),
-            14.. => return self.renew_removed(),
+            14.. => return self.renew_removed().is_some(),
             _ => return false,
         };
         let asked = self.leader().filter(|_| draw.is_multiple_of(2)).unwrap_or(victim);
@@ -82,9 +83,11 @@ impl CoreWorld {
 
     // --- Disks that are lost.
 
-    /// Whether the cluster can spare nobody for now: somebody's disk is lost or damaged.
+    /// Whether the cluster can spare nobody for now: somebody's disk is lost, damaged or rolled back.
     fn is_impaired(&self) -> bool {
-        self.is_replacing() || self.members.iter().any(|member| member.disk.is_damaged())
+        self.is_replacing()
+            || self.rolled_back.is_some()
+            || self.members.iter().any(|member| member.disk.is_damaged())
     }
 
     /// Whether a member that lost its disk is not replaced yet.
@@ -104,6 +107,13 @@ impl CoreWorld {
         enough && is_member && !changes && !self.is_impaired()
     }
 
+    /// Whether this member's directory may go back in time.
+    pub(super) fn can_roll_back(&self, seat: usize) -> bool {
+        let stay = !self.swarm.faults.contains_key(&Fault::Membership);
+        let is_spare = self.rolled_back == Some(seat) || stay && !self.is_impaired();
+        self.figure_8.is_none() && (is_spare || self.can_spare(seat))
+    }
+
     /// A disk goes bad. Its member may learn of it at once, when it starts next, or never. Where the
     /// cluster could not do without it, only that is lost which a member can write again.
     pub(super) fn damage_disk(&mut self, seat: usize) -> bool {
@@ -118,6 +128,7 @@ impl CoreWorld {
             self.queue.push(back, Event::Start(seat));
         }
         self.members[seat].disk.suffer(damage);
+        self.trace.strike_all(self.members[seat].disk.take_struck());
         self.members[seat].disk.is_damaged()
     }
 
@@ -145,6 +156,7 @@ impl CoreWorld {
         self.crash(seat, Crash::Power);
         self.empty_disk(seat);
         self.trace.record(self.now, &Step::Wiped { seat });
+        self.trace.strike(Fault::LostDirectory);
         if self.plant == Some(Plant::WipedReturns) {
             let back = self.now + self.chance.between(1_000_000, 1_000_000_000);
             self.queue.push(back, Event::Start(seat));
@@ -191,13 +203,12 @@ impl CoreWorld {
         }
     }
 
-    /// The machine of somebody who was removed is used again.
-    fn renew_removed(&mut self) -> bool {
-        let removed = self.members.iter().position(|m| m.standing == Standing::Removed);
-        let Some(seat) = removed else { return false };
+    /// The machine of somebody who was removed is used again: which.
+    pub(super) fn renew_removed(&mut self) -> Option<usize> {
+        let seat = self.members.iter().position(|m| m.standing == Standing::Removed)?;
         self.empty_disk(seat);
         self.renew(seat);
-        true
+        Some(seat)
     }
 
     /// A machine with an empty disk gets a new member, with an id that was never used.

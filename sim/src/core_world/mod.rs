@@ -26,6 +26,7 @@ mod membership;
 mod moments;
 mod nemesis;
 mod process;
+mod scenes;
 mod step;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ use quorra_core::store::membership::Member as Identity;
 use crate::callers::Callers;
 use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
+use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
 use crate::disk::{Condition, Crash, Disk};
 use crate::faults::Swarm;
@@ -90,6 +92,10 @@ pub struct CoreWorld {
     jinx: bool,
     /// Other faults wait while it is on.
     figure_8: Option<Figure8>,
+    /// Whose directory may go back in time: the cluster cannot count on its vote.
+    rolled_back: Option<usize>,
+    /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
+    pub healed: Vec<Healed>,
     /// The record of the run.
     pub trace: Trace,
 }
@@ -131,6 +137,8 @@ impl CoreWorld {
             troubled: true,
             jinx: false,
             figure_8: None,
+            rolled_back: None,
+            healed: Vec::new(),
             trace: Trace::new(told),
             swarm,
         }
@@ -192,6 +200,7 @@ impl CoreWorld {
                 Ok(())
             }
             Event::Strike(fault) => self.on_strike(fault),
+            Event::Rollback(rollback) => self.on_rollback(rollback),
             Event::Heal => {
                 if self.figure_8.is_none() {
                     self.network.heal();

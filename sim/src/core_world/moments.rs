@@ -53,7 +53,7 @@ impl CoreWorld {
     /// older one for what there is: whatever it answered without asking others would be out of date.
     pub(super) fn on_doubt(&mut self, old: usize, until: u64) {
         let new = self.leader().filter(|new| *new != old && self.members[old].leads());
-        let Some(new) = new.filter(|_| self.troubled && self.now < until) else { return };
+        let Some(new) = new.filter(|_| self.now < until) else { return };
         let (write, read) = (self.workload.probe(), self.workload.look());
         self.operate(new, write, |operation| Waiting::Witness { operation });
         self.operate(old, read, |operation| Waiting::Witness { operation });

@@ -3,13 +3,15 @@
 use quorra_core::replica::Request;
 
 use super::event::Event;
+use super::member::Standing;
 use super::step::Step;
 use super::{CoreWorld, Waiting};
-use crate::chance::nanos;
+use crate::chance::{SHORT, nanos};
 use crate::check::Verdict;
-use crate::disk::Crash;
+use crate::disk::{Crash, Disk};
 use crate::faults::Fault;
 use crate::network::PARTITIONS;
+use crate::rollback::{self, Rollback};
 
 /// How often operators change the members while another fault strikes once.
 const MEMBERSHIP_STRIKES: u64 = 4;
@@ -83,14 +85,85 @@ impl CoreWorld {
             }
             // Members of this world are connected whatever they know of each other.
             Fault::Succession => return false,
+            // These three are counted when they come about.
+            Fault::RolledBackDirectory | Fault::EmptiedDirectory => {
+                self.begin_rollback(fault, victim);
+                return false;
+            }
+            Fault::RecoveryCrash => {
+                self.interrupt_recovery(victim);
+                return false;
+            }
             Fault::BitRot => return self.damage_disk(victim),
             Fault::Membership => return self.change_membership(victim),
             Fault::Transfer => {
                 let leader = self.leader().unwrap_or(victim);
                 return self.hand_over(leader);
             }
+            _ => unreachable!("{fault:?} is not drawn"),
         }
         true
+    }
+
+    fn interrupt_recovery(&mut self, victim: usize) {
+        let how = self.chance.pick(&[Crash::Process, Crash::Power]);
+        self.crash(victim, how);
+        self.members[victim].disk.condition.interrupts = true;
+        self.queue.push(self.now + nanos(SHORT), Event::Start(victim));
+    }
+
+    fn begin_rollback(&mut self, fault: Fault, victim: usize) {
+        let seat = self.rolled_back.unwrap_or(victim);
+        let member = &self.members[seat];
+        let Some(replica) = member.replica() else { return };
+        if let Some(rollback) =
+            Rollback::begin(fault, seat, (&member.disk, replica), &self.founders)
+        {
+            let later = self.for_a_while();
+            self.queue.push(later, Event::Rollback(rollback));
+        }
+    }
+
+    /// Ends the member, and then waits for the others until it would be started anyway.
+    pub(super) fn on_rollback(&mut self, mut rollback: Box<Rollback>) -> Verdict {
+        let (seat, member) = (rollback.seat, &self.members[rollback.seat]);
+        let is_alone = self.rolled_back.is_none_or(|first| first == seat);
+        let has_started = rollback.ended.is_some_and(|(start, _)| start != member.incarnation);
+        if !self.troubled || !is_alone || has_started {
+            return Ok(());
+        }
+        let others = self
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(other, it)| *other != seat && it.standing == Standing::Member);
+        if rollback.is_within_budget(others.map(|(_, other)| other.replica())) {
+            return self.put_back(seat, rollback.fault, rollback.copy);
+        }
+        if let Some(replica) = member.replica()
+            && rollback.has_same_members(replica)
+            && self.can_roll_back(seat)
+        {
+            rollback.end(member.incarnation, replica);
+            self.rolled_back = Some(seat);
+            self.crash(seat, Crash::Power);
+            let back = self.for_a_while();
+            self.queue.push(back, Event::Start(seat));
+        }
+        self.queue.push(self.now + rollback::INTERVAL, Event::Rollback(rollback));
+        Ok(())
+    }
+
+    /// Starts a member that has ended on a copy of its directory.
+    pub(super) fn put_back(&mut self, seat: usize, fault: Fault, copy: Disk) -> Verdict {
+        self.trace.record(self.now, &Step::Wiped { seat });
+        self.trace.strike(fault);
+        self.members[seat].disk.put_back(copy);
+        self.consensus.forgets(self.members[seat].identity.id);
+        // Peers close the connections of a start once they are greeted by a later one.
+        self.queue
+            .cancel(|event| matches!(event, Event::Deliver { sender, .. } if sender.0 == seat));
+        self.start(seat)
     }
 
     /// A leader is asked to hand over; whether there is somebody to take it.

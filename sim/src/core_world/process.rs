@@ -39,7 +39,7 @@ impl CoreWorld {
         let may_fail = self.troubled && self.swarm.faults.contains_key(&Fault::FailedSync);
         member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
         let now = member.clock.read(self.now);
-        let recovered = member::recover(&mut member.disk, options, Some(bootstrap), now);
+        let recovered = member::recover(&mut member.disk, options, (Some(bootstrap), false), now);
         let replica = match recovered {
             Ok(replica) => replica,
             Err(refusal) => return self.on_refusal(seat, refusal),
@@ -72,6 +72,7 @@ impl CoreWorld {
             return;
         }
         member.disk.crash(how);
+        self.trace.strike_all(member.disk.take_struck());
         let vote = member.newest_vote.take();
         if let Some(vote) = vote.filter(|_| self.plant == Some(Plant::VoteNotPersisted)) {
             member.disk.take_back(vote);

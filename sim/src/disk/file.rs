@@ -14,6 +14,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::chance::Chance;
+use crate::faults::Fault;
 
 /// What a disk writes at once or not at all.
 const SECTOR_BYTES: u64 = 512;
@@ -149,25 +150,29 @@ impl Image {
         }
     }
 
-    /// Something on the platter is not what was written there; false if nothing was.
-    pub(super) fn rot(&mut self, chance: &mut Chance) -> bool {
-        let Some(last) = self.synced.iter().rposition(|byte| *byte != 0) else { return false };
+    /// Something on the platter is not what was written there: why, or none if nothing was.
+    pub(super) fn rot(&mut self, chance: &mut Chance) -> Option<Fault> {
+        let last = self.synced.iter().rposition(|byte| *byte != 0)?;
         let at = chance.index(last + 1);
         let sector = |at: usize| at - at % SECTOR..(at - at % SECTOR + SECTOR).min(last + 1);
-        match chance.between(0, 3) {
-            // A write that never arrived.
-            0 => self.synced[sector(at)].fill(0),
-            // And one that went elsewhere.
+        self.is_rotten = true;
+        Some(match chance.between(0, 3) {
+            0 => {
+                self.synced[sector(at)].fill(0);
+                Fault::LostWrite
+            }
             1 => {
                 let content = self.synced[sector(at)].to_vec();
                 let other = sector(chance.index(last + 1));
                 let length = content.len().min(other.len());
                 self.synced[other][..length].copy_from_slice(&content[..length]);
+                Fault::MisdirectedWrite
             }
-            _ => self.synced[at] ^= 1 << chance.index(8),
-        }
-        self.is_rotten = true;
-        true
+            _ => {
+                self.synced[at] ^= 1 << chance.index(8);
+                Fault::FlippedBit
+            }
+        })
     }
 
     /// Whether the platter may hold something else than what was written.
@@ -212,22 +217,27 @@ impl Image {
     }
 
     /// Keeps, of each sector, a prefix of the writes to it; each further one `keep` times in 1,000.
-    pub(super) fn lose_power(&mut self, keep: u64, chance: &mut Chance) {
+    /// Whether some were kept and some lost.
+    pub(super) fn lose_power(&mut self, keep: u64, chance: &mut Chance) -> bool {
         let mut patches = std::mem::take(&mut self.unsynced);
         let end = patches.iter().map(Patch::end).max().unwrap_or(0);
         patches.retain(|patch| !patch.forsaken);
         let sectors: BTreeSet<u64> =
             patches.iter().flat_map(|patch| patch.blocks(SECTOR_BYTES)).collect();
+        let (mut written, mut kept) = (0, 0);
         for sector in sectors {
             let (from, to) = (sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES);
             let parts = patches.iter().filter_map(|patch| patch.between(from, to));
+            written += parts.clone().count();
             parts.take_while(|_| chance.per_mille(keep)).for_each(|part| {
+                kept += 1;
                 part.apply(&mut self.synced);
             });
         }
         if chance.per_mille(250) && self.synced.len() < position(end) {
             self.synced.resize(position(end), 0);
         }
+        0 < kept && kept < written
     }
 }
 

@@ -68,15 +68,25 @@ impl Disk {
         self.has_suffered
     }
 
-    /// Damages a file at rest; false if none holds anything.
-    fn rot(&mut self) -> bool {
+    /// What has befallen it since this was last asked.
+    pub fn take_struck(&mut self) -> Vec<Fault> {
+        mem::take(&mut self.struck)
+    }
+
+    /// While nobody runs, the files of another disk take the place of its own.
+    pub fn put_back(&mut self, copy: Self) {
+        (self.files, self.has_suffered) = (copy.files, true);
+    }
+
+    /// Damages a file at rest, if that holds anything.
+    fn rot(&mut self) {
         let files = self.files.values_mut().filter_map(|slot| slot.published.as_mut());
         let mut images: Vec<&mut Image> = files.collect();
         if images.is_empty() {
-            return false;
+            return;
         }
         let image = self.chance.index(images.len());
-        images[image].rot(&mut self.chance)
+        self.struck.extend(images[image].rot(&mut self.chance));
     }
 
     /// What becomes of an operation on a disk that forgets.
@@ -85,6 +95,15 @@ impl Disk {
             DiskOp::Write { file: file @ File::Checkpoint(_), offset, bytes }
                 if mem::take(&mut self.condition.forgetful) =>
             {
+                if offset > 0 && self.chance.per_mille(500) {
+                    self.struck.push(Fault::MisdirectedWrite);
+                    return DiskOp::Write {
+                        file,
+                        offset: self.chance.between(0, offset - 1),
+                        bytes,
+                    };
+                }
+                self.struck.push(Fault::LostWrite);
                 DiskOp::Zero { file, offset, length: bytes.len() as u64 }
             }
             _ => op,
@@ -103,6 +122,7 @@ impl Disk {
                 File::Origin | File::Mark => true,
             });
             self.lacks_log = true;
+            self.struck.push(Fault::DeletedLog);
         }
         is_noted
     }

@@ -5,6 +5,7 @@ use quorra_core::replica::ReadId;
 
 use super::wires::Happening;
 use crate::faults::Fault;
+use crate::rollback::Rollback;
 
 /// Something that is going to happen.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(super) enum Event {
     Client(usize, u64),
     /// A fault strikes.
     Strike(Fault),
+    /// A directory is put back, if the cluster can bear it by now.
+    Rollback(Box<Rollback>),
     /// The network is whole again.
     Heal,
     /// A member's disk is well again.

@@ -12,6 +12,7 @@ use super::wires::WireId;
 use super::{Guest, HostWorld, Member, v3, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
+use crate::check::memory::{self, Healed};
 use crate::check::size::{check_chunks, overgrown};
 use crate::check::{Verdict, Violation, replay, require};
 use crate::core_world::member::Standing;
@@ -45,7 +46,17 @@ impl HostWorld {
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
             check_chunks(&member.disk, &self.swarm.knobs)?;
         }
+        let found = self.members.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
         for seat in 0..self.members.len() {
+            if let Some(process) = self.members[seat].process.take() {
+                let most = memory::bound(
+                    process.host.replica(),
+                    &self.swarm.knobs,
+                    self.consensus.ledger(),
+                    (found, self.members.len() - 1),
+                );
+                self.healed.push(Healed { seat, most, process: Box::new(process.host) });
+            }
             self.crash(seat, Crash::Power);
         }
         self.settle("everyone lost power")?;
@@ -98,7 +109,8 @@ impl HostWorld {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
         let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
-        let gone = self.members.iter().filter(is_gone).count();
+        let gone =
+            self.members.iter().filter(is_gone).count() + usize::from(self.rolled_back.is_some());
         seats.retain(|seat| self.members[*seat].standing == Standing::Member);
         self.chance.shuffle(&mut seats);
         if self.chance.per_mille(500) {
@@ -171,6 +183,12 @@ impl HostWorld {
 
     /// Whoever still watches hears of all that has happened.
     fn settle_watches(&mut self) -> Verdict {
+        if let Some(leader) = self.leader().filter(|_| self.chance.per_mille(500)) {
+            self.watch_whole_past(leader);
+            self.settle_wires()?;
+            let begun = self.now + nanos(Duration::from_millis(50));
+            self.run_until(|world| world.now >= begun)?;
+        }
         let ledger = self.consensus.whole_ledger()?;
         let (events, (changes, _)) = (replay::v2_events(&ledger)?, replay::v3_past(&ledger)?);
         let unaware = |world: &Self| {

@@ -50,6 +50,7 @@ use quorra_net::host::{Input, Listener};
 use crate::callers::Callers;
 use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
+use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
 use crate::core_world::clock::{Clock, Skew};
 use crate::core_world::identity;
@@ -148,6 +149,10 @@ pub struct HostWorld {
     succession: Option<Succession>,
     /// Faults strike and clients ask.
     troubled: bool,
+    /// Whose directory may go back in time: the cluster cannot count on its vote.
+    rolled_back: Option<usize>,
+    /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
+    pub healed: Vec<Healed>,
     /// The record of the run.
     pub trace: Trace,
 }
@@ -189,6 +194,8 @@ impl HostWorld {
             chance: chance.fork(),
             succession: None,
             troubled: true,
+            rolled_back: None,
+            healed: Vec::new(),
             trace: Trace::new(told),
             swarm,
         }
@@ -259,6 +266,7 @@ impl HostWorld {
                 self.on_strike(fault);
                 Ok(())
             }
+            Event::Rollback(rollback) => self.on_rollback(rollback),
             Event::Heal => {
                 self.wires.network.heal();
                 Ok(())

@@ -295,6 +295,11 @@ impl HostWorld {
         tended && voters.len() >= VOTERS_MIN && all_know && is_member && !self.is_impaired()
     }
 
+    /// Whether this member's directory may go back in time: only where no operator is at work.
+    pub(super) fn can_roll_back(&self, seat: usize) -> bool {
+        self.members[seat].founder && !self.swarm.faults.contains_key(&Fault::Membership)
+    }
+
     /// A disk goes bad. Its member may learn of it at once, when it starts next, or never. Where the
     /// cluster could not do without it, only that is lost which a member can write again.
     pub(super) fn damage_disk(&mut self, seat: usize) -> bool {
@@ -309,6 +314,7 @@ impl HostWorld {
             self.queue.push(back, Event::Start(seat));
         }
         self.members[seat].disk.suffer(damage);
+        self.trace.strike_all(self.members[seat].disk.take_struck());
         self.members[seat].disk.is_damaged()
     }
 
@@ -335,6 +341,7 @@ impl HostWorld {
         }
         self.crash(seat, Crash::Power);
         self.trace.record(self.now, &Step::Wiped { seat });
+        self.trace.strike(Fault::LostDirectory);
         self.trace.strike(Fault::Membership);
         self.empty_disk(seat);
         if self.plant == Some(Plant::WipedReturns) {

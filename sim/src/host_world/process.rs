@@ -35,7 +35,7 @@ impl HostWorld {
         let may_fail = self.troubled && self.swarm.faults.contains_key(&Fault::FailedSync);
         member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
         let now = member.clock.read(self.now);
-        let replica = match recover(&mut member.disk, options, Some(bootstrap), now) {
+        let replica = match recover(&mut member.disk, options, (Some(bootstrap), false), now) {
             Ok(replica) => replica,
             Err(refusal) => return self.on_refusal(seat, refusal),
         };
@@ -56,6 +56,7 @@ impl HostWorld {
             return;
         }
         member.disk.crash(how);
+        self.trace.strike_all(member.disk.take_struck());
         self.trace.record(self.now, &Step::Crashed { seat, how });
         self.consensus.ended(member.identity.id);
         let owner = Owner::Member(seat, member.incarnation);

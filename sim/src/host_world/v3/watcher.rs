@@ -93,16 +93,28 @@ impl HostWorld {
                 watches = (0..self.chance.between(1, 3)).map(|_| self.draw_v3_watch()).collect();
             }
             let seat = self.chance.index(self.members.len());
-            let wire = self.call_up(guest, seat, Listener::Client);
-            let mut ear = Ear::new(wire);
-            ear.ask(0, &call(&watches));
-            self.v3_watcher(guest).line = Some(Line { ear, watches });
+            self.begin_v3_watches(guest, seat, watches);
         } else if self.chance.per_mille(300) {
             self.end_v3_watches(guest, true);
         }
         let next = self.now + self.chance.between(50_000_000, 2_000_000_000);
         self.wait(guest, next);
         self.listen(guest)
+    }
+
+    fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Record>) {
+        let wire = self.call_up(guest, seat, Listener::Client);
+        let mut ear = Ear::new(wire);
+        ear.ask(0, &call(&watches));
+        self.v3_watcher(guest).line = Some(Line { ear, watches });
+    }
+
+    /// One more client comes, and wants all that ever happened: more than one answer holds.
+    pub(in crate::host_world) fn watch_whole_past(&mut self, seat: usize) {
+        self.guests.push(Guest::V3Watcher(Watcher::default()));
+        self.epochs.push(0);
+        let everything = Record::new(Interval::From("key".into()), 1);
+        self.begin_v3_watches(self.guests.len() - 1, seat, vec![everything; 3]);
     }
 
     fn draw_v3_watch(&mut self) -> Record {
