@@ -9,7 +9,7 @@ use quorra_core::store::v2::ErrorKind;
 use super::client::{Client, Dialect};
 use super::step::Step;
 use super::wires::WireId;
-use super::{Guest, HostWorld, Member, v3, watcher};
+use super::{Guest, HostWorld, Member, v3_watcher, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
@@ -68,7 +68,7 @@ impl HostWorld {
         let applied_at = self.consensus.applied_at();
         let times = self.skew.times(applied_at, self.members.iter().map(|member| &member.clock));
         replay::check(&ledger, &[], &self.history, times)?;
-        v3::watcher::check(&self.v3_watched, &replay::v3_past(&ledger)?)?;
+        v3_watcher::check(&self.v3_watched, &replay::v3_past(&ledger)?)?;
         let window = self.swarm.knobs.v2_history_events as u64;
         watcher::check(&self.watched, &replay::v2_events(&ledger)?, window)?;
         watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?)

@@ -36,6 +36,7 @@ mod succession;
 mod talk;
 mod v2;
 mod v3;
+mod v3_watcher;
 mod watcher;
 mod wires;
 
@@ -117,7 +118,7 @@ enum Guest {
     /// Waits for v2 events.
     Watcher(Watcher),
     /// Watches v3's keys.
-    V3Watcher(v3::watcher::Watcher),
+    V3Watcher(v3_watcher::Watcher),
     /// Means no good.
     Hostile(Hostile),
     /// Changes the members.
@@ -141,7 +142,7 @@ pub struct HostWorld {
     callers: Option<Callers>,
     history: History,
     watched: Vec<watcher::Record>,
-    v3_watched: Vec<v3::watcher::Record>,
+    v3_watched: Vec<v3_watcher::Record>,
     consensus: Consensus,
     skew: Skew,
     chance: Chance,
@@ -173,7 +174,7 @@ impl HostWorld {
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
         let wires = Wires::new(network, vec![window, 65_536], chance.fork());
         let mut guests = invite(&swarm, &mut chance);
-        guests.extend(v3::watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
+        guests.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
         Self {
             plant,
             now: 0,

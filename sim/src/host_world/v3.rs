@@ -2,8 +2,6 @@
 //!
 //! The messages are those that members declare, which a test of theirs holds to etcd's contract.
 
-pub(super) mod watcher;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorra_core::replica::{Failure, Read, Request, Response};
@@ -54,7 +52,7 @@ pub(super) fn call(request: &Request) -> Call {
     Call { method, target, media, authorization, body: body.freeze() }
 }
 
-fn ends(interval: &Interval) -> (Bytes, Bytes) {
+pub(super) fn ends(interval: &Interval) -> (Bytes, Bytes) {
     match interval {
         Interval::Key(key) => (key.clone(), Bytes::new()),
         Interval::Between(first, end) => (first.clone(), end.clone()),
@@ -160,14 +158,14 @@ pub(super) fn outcome(
 
 /// How a message is written.
 #[derive(Clone, Copy)]
-enum Form {
+pub(super) enum Form {
     Protobuf,
     Json,
 }
 
 impl Form {
     /// Readers of JSON forgive much, so a text must also be the one way to write its message.
-    fn read<M: Declared + Default>(self, bytes: &[u8]) -> Result<M, String> {
+    pub(super) fn read<M: Declared + Default>(self, bytes: &[u8]) -> Result<M, String> {
         match self {
             Self::Protobuf => M::decode(bytes).map_err(|error| error.to_string()),
             Self::Json => json::read(bytes)
@@ -178,7 +176,7 @@ impl Form {
     }
 }
 
-fn text(message: &dyn Declared) -> BytesMut {
+pub(super) fn text(message: &dyn Declared) -> BytesMut {
     let mut out = BytesMut::new();
     json::put(&mut out, message);
     out
@@ -230,11 +228,11 @@ fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
     Ok(Outcome::Refused(failure))
 }
 
-fn revision(header: Option<ResponseHeader>) -> i64 {
+pub(super) fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-fn record(pair: &KeyValue) -> Record {
+pub(super) fn record(pair: &KeyValue) -> Record {
     let KeyValue { create_revision, mod_revision, version, lease, .. } = *pair;
     Record::new(create_revision, mod_revision, version, lease, &pair.key, &pair.value)
 }
@@ -316,7 +314,7 @@ pub(super) fn gateway_outcome(
 }
 
 /// An error of the gateway: by itself, or behind the answers of a stream.
-fn gateway_refusal(body: &[u8]) -> Result<Outcome, Violation> {
+pub(super) fn gateway_refusal(body: &[u8]) -> Result<Outcome, Violation> {
     let value: Value = serde_json::from_slice(body)
         .map_err(|error| Violation(format!("{error} in {:?}", String::from_utf8_lossy(body))))?;
     let error = if value["error"].is_object() { &value["error"] } else { &value };

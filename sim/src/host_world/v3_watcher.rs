@@ -14,13 +14,13 @@ use quorra_net::proto::{
     WatchResponse,
 };
 
-use super::{Form, ends, gateway_refusal, record, revision, text};
+use super::listening::{Ear, Told as Heard};
+use super::step::Step;
+use super::talk::Call;
+use super::v3::{Form, ends, gateway_refusal, record, revision, text};
+use super::{Guest, HostWorld};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
-use crate::host_world::listening::{Ear, Told as Heard};
-use crate::host_world::step::Step;
-use crate::host_world::talk::Call;
-use crate::host_world::{Guest, HostWorld};
 use crate::model::v3::{Change, holds};
 
 /// How many worlds of 1,000 have such clients.
@@ -28,7 +28,7 @@ const WORLDS: u64 = 500;
 
 /// What one watch was told.
 #[derive(Clone, Debug)]
-pub(in crate::host_world) struct Record {
+pub(super) struct Record {
     interval: Interval,
     /// The revision that it asked to begin with; zero for whatever comes next.
     start: i64,
@@ -56,19 +56,19 @@ struct Line {
 
 /// A client that watches.
 #[derive(Debug, Default)]
-pub(in crate::host_world) struct Watcher {
+pub(super) struct Watcher {
     line: Option<Line>,
     /// Where it goes on.
     resume: Vec<Record>,
 }
 
 impl Watcher {
-    pub(in crate::host_world) fn ear(&mut self) -> Option<&mut Ear> {
+    pub(super) fn ear(&mut self) -> Option<&mut Ear> {
         self.line.as_mut().map(|line| &mut line.ear)
     }
 
     /// Those of a seed; none in many worlds.
-    pub(in crate::host_world) fn all_of(seed: u64) -> Vec<Self> {
+    pub(super) fn all_of(seed: u64) -> Vec<Self> {
         let mut chance = Chance::new(seed ^ 0x7761_7463_6865_7233);
         let count = if chance.per_mille(WORLDS) { chance.between(1, 3) } else { 0 };
         (0..count).map(|_| Self::default()).collect()
@@ -83,7 +83,7 @@ impl HostWorld {
         }
     }
 
-    pub(in crate::host_world) fn on_v3_watcher(&mut self, guest: usize) -> Verdict {
+    pub(super) fn on_v3_watcher(&mut self, guest: usize) -> Verdict {
         if !self.troubled {
             return Ok(());
         }
@@ -110,7 +110,7 @@ impl HostWorld {
     }
 
     /// One more client comes, and wants all that ever happened: more than one answer holds.
-    pub(in crate::host_world) fn watch_whole_past(&mut self, seat: usize) {
+    pub(super) fn watch_whole_past(&mut self, seat: usize) {
         self.guests.push(Guest::V3Watcher(Watcher::default()));
         self.epochs.push(0);
         let everything = Record::new(Interval::From("key".into()), 1);
@@ -129,7 +129,7 @@ impl HostWorld {
         Record::new(interval, start)
     }
 
-    pub(in crate::host_world) fn on_v3_told(&mut self, guest: usize, heard: Heard) -> Verdict {
+    pub(super) fn on_v3_told(&mut self, guest: usize, heard: Heard) -> Verdict {
         let now = self.now;
         let Some(line) = &mut self.v3_watcher(guest).line else { return Ok(()) };
         match heard {
@@ -148,7 +148,7 @@ impl HostWorld {
     }
 
     /// The client's connection is over; what was heard is kept, and says where it goes on.
-    pub(in crate::host_world) fn end_v3_watches(&mut self, guest: usize, leaves: bool) {
+    pub(super) fn end_v3_watches(&mut self, guest: usize, leaves: bool) {
         let Some(line) = self.v3_watcher(guest).line.take() else { return };
         match leaves {
             true => drop(self.disconnect(line.ear.wire)),
@@ -159,7 +159,7 @@ impl HostWorld {
     }
 
     /// A watch of a member that runs, which has not heard of all that has happened.
-    pub(in crate::host_world) fn unaware_watch(&self, changes: &[Change]) -> Option<&Record> {
+    pub(super) fn unaware_watch(&self, changes: &[Change]) -> Option<&Record> {
         let watchers = self.guests.iter().filter_map(|guest| match guest {
             Guest::V3Watcher(Watcher { line: Some(line), .. }) => Some(line),
             _ => None,
@@ -297,7 +297,7 @@ impl Record {
 ///
 /// # Errors
 /// At the first that was told wrongly.
-pub(in crate::host_world) fn check(
+pub(super) fn check(
     records: &[Record],
     (changes, compactions): &(Vec<Change>, Vec<i64>),
 ) -> Verdict {
