@@ -117,6 +117,13 @@ pub(super) fn put(out: &mut BytesMut, kind: Kind, write: impl FnOnce(&mut BytesM
     *header = word.to_le_bytes();
 }
 
+/// Appends a ping. A connection that has time for one gives back the room that its longest backlog
+/// took, which may be tens of megabytes.
+pub(super) fn put_ping(out: &mut BytesMut) {
+    *out = BytesMut::from(out.as_ref());
+    put(out, Kind::Ping, |_| ());
+}
+
 /// Takes the first frame off `input`, if it is all there. `allowed` says which kinds may come.
 ///
 /// # Errors
@@ -174,6 +181,16 @@ mod tests {
         let mut out = BytesMut::new();
         put(&mut out, kind, |out| out.put_bytes(content));
         out
+    }
+
+    /// A leader that had once caught up a slow follower kept the room for it as long as they were
+    /// connected.
+    #[test]
+    fn an_idle_connection_gives_back_the_room_of_its_backlog() {
+        let mut out = BytesMut::with_capacity(1 << 20);
+        put_ping(&mut out);
+        assert_eq!(out, framed(Kind::Ping, b""));
+        assert!(out.capacity() < 1 << 10);
     }
 
     #[test]

@@ -433,7 +433,7 @@ impl Links {
             .collect();
         for (connection, due) in due {
             match due {
-                Due::Ping => self.put(now, connection, |out| frame::put(out, Kind::Ping, |_| ())),
+                Due::Ping => self.put(now, connection, frame::put_ping),
                 Due::GiveUp(reason) => self.give_up(now, connection, reason),
             }
         }

@@ -46,6 +46,9 @@ impl HostWorld {
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
             check_chunks(&member.disk, &self.swarm.knobs)?;
         }
+        // Connections give back their room when they were idle for a second.
+        let idle = self.now + nanos(Duration::from_millis(1_300));
+        self.run_until(|world| world.now >= idle)?;
         let found = self.members.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
         for seat in 0..self.members.len() {
             if let Some(process) = self.members[seat].process.take() {
