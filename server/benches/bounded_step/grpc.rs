@@ -1,4 +1,4 @@
-//! One gRPC call on a connection of its own, whose answer is counted and thrown away.
+//! gRPC calls on a connection of their own, whose answers are counted and thrown away.
 //!
 //! The client allows the server as much as HTTP/2 can say, so it never has to open a window: how
 //! fast it reads from its socket is all that holds the server back.
@@ -38,12 +38,47 @@ impl Pace {
     }
 }
 
-/// Calls a method of `etcdserverpb.KV`; how many bytes its answer has.
+/// Calls that are sent together.
+const BATCH: usize = 250;
+
+/// Calls a method of `etcdserverpb`, such as `KV/Range`; how many bytes its answer has.
 pub(crate) fn call(address: &str, method: &str, message: &[u8], pace: Pace) -> usize {
+    let mut reader = connect(address);
+    reader.get_mut().write_all(&request(1, address, method, message)).expect("the member reads");
+    read_answer(&mut reader, pace)
+}
+
+/// Calls a method once for each message, many at a time.
+pub(crate) fn call_each(address: &str, method: &str, messages: impl Iterator<Item = Vec<u8>>) {
+    let mut reader = connect(address);
+    let streams = (1..).step_by(2).zip(messages);
+    let mut requests = streams.map(|(stream, message)| request(stream, address, method, &message));
+    loop {
+        let batch: Vec<_> = requests.by_ref().take(BATCH).collect();
+        if batch.is_empty() {
+            return;
+        }
+        reader.get_mut().write_all(&batch.concat()).expect("the member reads");
+        for _ in batch {
+            assert!(read_answer(&mut reader, Pace::FAST) > 0, "{method} was refused");
+        }
+    }
+}
+
+fn connect(address: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(address).expect("the member listens");
+    stream.set_nodelay(true).expect("a socket takes an option");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket takes a timeout");
-    stream.write_all(&request(address, method, message)).expect("the member reads");
-    let mut reader = BufReader::with_capacity(256 << 10, stream);
+    let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
+    let more = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
+    let (settings, window) =
+        (frame(SETTINGS, 0, 0, &initial_window), frame(WINDOW_UPDATE, 0, 0, &more));
+    stream.write_all(&[PREFACE, &settings, &window].concat()).expect("the member reads");
+    BufReader::with_capacity(256 << 10, stream)
+}
+
+/// Reads until a stream ends; how many bytes of messages came.
+fn read_answer(reader: &mut BufReader<TcpStream>, pace: Pace) -> usize {
     let start = Instant::now();
     let mut bytes = 0;
     loop {
@@ -68,8 +103,8 @@ pub(crate) fn call(address: &str, method: &str, message: &[u8], pace: Pace) -> u
     }
 }
 
-fn request(address: &str, method: &str, message: &[u8]) -> Vec<u8> {
-    let path = format!("/etcdserverpb.KV/{method}");
+fn request(stream: u32, address: &str, method: &str, message: &[u8]) -> Vec<u8> {
+    let path = format!("/etcdserverpb.{method}");
     let fields = [
         (":method", "POST"),
         (":scheme", "http"),
@@ -91,17 +126,7 @@ fn request(address: &str, method: &str, message: &[u8]) -> Vec<u8> {
     let mut body = vec![0];
     body.extend(length.to_be_bytes());
     body.extend(message);
-    let mut initial_window = vec![0, 4];
-    initial_window.extend(WINDOW_MAX.to_be_bytes());
-    let more = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
-    [
-        PREFACE.to_vec(),
-        frame(SETTINGS, 0, 0, &initial_window),
-        frame(WINDOW_UPDATE, 0, 0, &more),
-        frame(HEADERS, END_HEADERS, 1, &block),
-        frame(DATA, END_STREAM, 1, &body),
-    ]
-    .concat()
+    [frame(HEADERS, END_HEADERS, stream, &block), frame(DATA, END_STREAM, stream, &body)].concat()
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {

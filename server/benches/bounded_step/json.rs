@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A connection that asks one thing after another.
 pub(crate) struct Connection {
@@ -61,6 +61,15 @@ impl Connection {
         self.answer();
     }
 
+    /// Watches each of these keys, for as long as the connection is kept.
+    pub(crate) fn watch(&mut self, keys: &[Vec<u8>]) {
+        let create = |key: &Vec<u8>| json!({"create_request": {"key": bytes(key)}}).to_string();
+        self.send("POST", "/v3/watch", &keys.iter().map(create).collect::<String>());
+        let lines = (&mut self.reader).lines().map(|line| line.expect("the member answers"));
+        let created = lines.filter(|line| line.ends_with(r#""created":true}}"#));
+        assert_eq!(created.take(keys.len()).count(), keys.len(), "every watch is created");
+    }
+
     fn answer(&mut self) -> Vec<u8> {
         let length = self.head().expect("a small answer tells its length");
         let mut answer = vec![0; length];
@@ -99,6 +108,13 @@ pub(crate) fn range_of_all(address: &str) -> usize {
             return whole;
         }
     }
+}
+
+/// Whether any of the keys is there.
+pub(crate) fn has_keys(address: &str) -> bool {
+    let count = json!({"key": bytes(b"bench/"), "range_end": bytes(b"bench0"), "count_only": true});
+    let answer = Connection::open(address).ask("/v3/kv/range", &count.to_string());
+    String::from_utf8_lossy(&answer).contains("count")
 }
 
 /// A member's present term.

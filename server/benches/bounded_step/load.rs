@@ -1,29 +1,25 @@
 //! Keys for the cases to work on, and the checkpoints that writing them brings about.
 
-use std::fmt::Write;
 use std::fs;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, wait_for};
 use crate::json::{self, Connection};
+use crate::{grpc, messages};
 
 const CONNECTIONS: usize = 8;
-/// Puts in one transaction.
-const PUTS: usize = 100;
-const VALUE: [u8; 256] = [b'v'; 256];
 
-/// Puts all keys.
-pub(crate) fn all(address: &str, keys: usize) {
-    let next = AtomicUsize::new(0);
-    write(address, |connection| {
-        let first = next.fetch_add(PUTS, Ordering::Relaxed);
-        let is_more = first < keys;
-        if is_more {
-            connection.ask("/v3/kv/txn", &transaction(first..(first + PUTS).min(keys)));
-        }
-        is_more
-    });
+/// Puts all keys, attached to a lease unless that is zero.
+pub(crate) fn all(address: &str, keys: usize, lease: u64) {
+    grpc::call_each(address, "KV/Put", (0..keys).map(|key| messages::put(key, lease)));
+}
+
+/// Grants leases with one key each, which all end within the second behind `end`.
+pub(crate) fn leases(address: &str, count: usize, end: Instant) {
+    let ids = || (1..).take(count);
+    let left = || end.saturating_duration_since(Instant::now()).as_secs() + 1;
+    grpc::call_each(address, "Lease/LeaseGrant", ids().map(|id| messages::grant(id, left())));
+    grpc::call_each(address, "KV/Put", ids().enumerate().map(|(key, id)| messages::put(key, id)));
 }
 
 /// Lets the log grow until the condition holds. A checkpoint is due when the log has outgrown the
@@ -31,34 +27,16 @@ pub(crate) fn all(address: &str, keys: usize) {
 /// set again and again.
 pub(crate) fn log_until(address: &str, condition: impl Fn() -> bool + Sync) {
     let value = "v".repeat(64 << 10);
-    write(address, |connection| {
-        connection.set("filler", &value);
-        !condition()
-    });
-}
-
-fn write(address: &str, goes_on: impl Fn(&mut Connection) -> bool + Sync) {
     std::thread::scope(|scope| {
         for _ in 0..CONNECTIONS {
             scope.spawn(|| {
                 let mut connection = Connection::open(address);
-                while goes_on(&mut connection) {}
+                while !condition() {
+                    connection.set("filler", &value);
+                }
             });
         }
     });
-}
-
-fn transaction(keys: std::ops::Range<usize>) -> String {
-    let value = json::bytes(&VALUE);
-    let mut body = String::from("{\"success\":[");
-    let first = keys.start;
-    for key in keys {
-        let comma = if key == first { "" } else { "," };
-        let key = json::bytes(format!("bench/{key:026}").as_bytes());
-        write!(body, "{comma}{{\"requestPut\":{{\"key\":\"{key}\",\"value\":\"{value}\"}}}}")
-            .expect("a string takes any text");
-    }
-    body + "]}"
 }
 
 /// Whether some member is writing a checkpoint just now: it has a temporary file.

@@ -9,6 +9,7 @@
 //! Members are processes of the release build on loopback. For each case a few clients put one
 //! small value after another, on every member; what counts are the puts that begin while the case
 //! is going on. Their 99th percentile is to stay below 20 ms, and nobody may call an election.
+//! The last column is how far the leader's memory rose meanwhile, the small puts' history included.
 
 #[expect(dead_code, reason = "a bench needs no client")]
 #[path = "../../tests/end_to_end/binaries.rs"]
@@ -21,29 +22,36 @@ mod json;
 mod load;
 mod messages;
 mod puts;
+mod usage;
+mod watchers;
 
 use std::time::{Duration, Instant};
 
-use cluster::Cluster;
+use cluster::{Cluster, wait_for};
 use grpc::Pace;
-use puts::Measured;
+use puts::{Measured, Recording};
 
 /// What the 99th percentile of a small put may be.
 const PUT_MAX: Duration = Duration::from_millis(20);
 /// How fast the slow reader takes its answer.
 const SLOW: Pace = Pace { bytes_per_second: 100 << 20 };
+/// Keys in a page of a listing.
+const PAGE_KEYS: usize = 10_000;
+/// Time enough to grant all leases and put their keys.
+const LEASE_TIME: Duration = Duration::from_secs(10);
 
 fn main() {
     let number = |name: &str, default: usize| {
         std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };
     let (members, keys) = (number("MEMBERS", 3), number("KEYS", 1_000_000));
+    watchers::measure(keys / 10);
     let cluster = Cluster::start("bounded-step", members);
     let bench = Bench { leader: cluster.wait_for_leader(), cluster, keys };
     println!("{members} members, {keys} keys of 32 + 256 bytes; small puts meanwhile, in ms");
     println!(
-        "{:<44} {:>8} {:>8} {:>8} {:>8} {:>8} {:>10}",
-        "case", "took", "puts", "median", "99th", "longest", "elections"
+        "{:<44} {:>8} {:>8} {:>8} {:>8} {:>8} {:>10} {:>6}",
+        "case", "took", "puts", "median", "99th", "longest", "elections", "MB"
     );
     bench.run();
 }
@@ -56,39 +64,62 @@ struct Bench {
 
 impl Bench {
     fn run(&self) {
-        self.load();
+        self.load(0);
         self.case("nothing else", || std::thread::sleep(Duration::from_secs(2)));
         self.case("count of all keys", || {
-            let bytes = self.ask("Range", &messages::range(true), Pace::FAST);
+            let bytes = self.ask("KV/Range", &messages::range(true), Pace::FAST);
             assert!(bytes < 100, "a count is a small answer");
         });
         let (range, read) = (messages::range(false), messages::reading_txn());
         let delete = |previous| messages::deleting_txn(previous);
-        self.case("range of all keys, read slowly", || self.ask_all("Range", &range, SLOW));
+        self.case("range of all keys, read slowly", || self.ask_all("KV/Range", &range, SLOW));
         self.case("range of all keys, as JSON", || self.ask_json());
-        self.case("transaction that reads all keys", || self.ask_all("Txn", &read, Pace::FAST));
+        self.case("all keys, streamed", || self.ask_all("KV/RangeStream", &range, Pace::FAST));
+        self.case("all keys, in pages", || self.ask_pages());
+        self.case("transaction that reads all keys", || self.ask_all("KV/Txn", &read, Pace::FAST));
         self.checkpoint();
         self.case("transaction that deletes all keys", || {
-            let bytes = self.ask("Txn", &delete(false), Pace::FAST);
+            let bytes = self.ask("KV/Txn", &delete(false), Pace::FAST);
             assert!(bytes < 100, "how many were deleted is a small answer");
         });
-        self.load();
+        self.load(0);
         self.case("the same, with the deleted in the answer", || {
-            self.ask_all("Txn", &delete(true), Pace::FAST);
+            self.ask_all("KV/Txn", &delete(true), Pace::FAST);
         });
+        self.end_leases();
     }
 
-    fn load(&self) {
+    fn end_leases(&self) {
+        let wait_until_gone =
+            || wait_for("keys to go", || (!json::has_keys(self.address())).then_some(()));
+        self.ask("Lease/LeaseGrant", &messages::grant(1, 3_600), Pace::FAST);
+        self.load(1);
+        self.case("revoking a lease that has all keys", || {
+            json::Connection::open(self.address()).ask("/v3/lease/revoke", r#"{"ID":1}"#);
+            wait_until_gone();
+        });
+        let (leases, end) = (self.keys / 10, Instant::now() + LEASE_TIME);
+        load::leases(self.address(), leases, end);
+        std::thread::sleep(end.saturating_duration_since(Instant::now()) - puts::WARM_UP);
+        self.case(&format!("{leases} leases that end together"), wait_until_gone);
+    }
+
+    /// The leader's.
+    fn address(&self) -> &str {
+        &self.cluster.members[self.leader].client.address
+    }
+
+    fn load(&self, lease: u64) {
         let start = Instant::now();
-        let leader = &self.cluster.members[self.leader].client.address;
-        load::all(leader, self.keys);
+        let leader = self.address();
+        load::all(leader, self.keys, lease);
         load::wait_until_quiet(&self.cluster);
         println!("{:<44} {:>7.1}s", "(loading all keys)", start.elapsed().as_secs_f64());
     }
 
     /// Asks the leader; how many bytes it answers.
     fn ask(&self, method: &str, message: &[u8], pace: Pace) -> usize {
-        grpc::call(&self.cluster.members[self.leader].client.address, method, message, pace)
+        grpc::call(self.address(), method, message, pace)
     }
 
     fn ask_all(&self, method: &str, message: &[u8], pace: Pace) {
@@ -96,32 +127,39 @@ impl Bench {
         assert!(bytes >= self.keys * 288, "{bytes} bytes cannot hold all keys and values");
     }
 
+    fn ask_pages(&self) {
+        let page = |first| self.ask("KV/Range", &messages::page(first, PAGE_KEYS), Pace::FAST);
+        let bytes: usize = (0..self.keys).step_by(PAGE_KEYS).map(page).sum();
+        assert!(bytes >= self.keys * 288, "{bytes} bytes cannot hold all keys and values");
+    }
+
     fn ask_json(&self) {
-        let leader = &self.cluster.members[self.leader].client.address;
+        let leader = self.address();
         let bytes = json::range_of_all(leader);
         assert!(bytes >= self.keys * 384, "{bytes} bytes cannot hold all keys and values");
     }
 
     /// The log grows until a checkpoint is due; the case is what every member then does.
     fn checkpoint(&self) {
-        let leader = &self.cluster.members[self.leader].client.address;
-        let terms = self.terms();
-        let measured = puts::during(&self.cluster, self.leader, |recording| {
-            load::log_until(leader, || load::takes_checkpoint(&self.cluster));
+        self.measure("checkpoint", |recording| {
+            load::log_until(self.address(), || load::takes_checkpoint(&self.cluster));
             recording.start();
             load::wait_for_checkpoints(&self.cluster);
         });
-        report("checkpoint", &measured, self.terms() - terms);
-        load::wait_until_quiet(&self.cluster);
     }
 
     fn case(&self, name: &str, work: impl FnOnce()) {
-        let terms = self.terms();
-        let measured = puts::during(&self.cluster, self.leader, |recording| {
+        self.measure(name, |recording| {
             recording.start();
             work();
         });
-        report(name, &measured, self.terms() - terms);
+    }
+
+    fn measure(&self, name: &str, work: impl FnOnce(&Recording)) {
+        let (terms, leader) = (self.terms(), &self.cluster.members[self.leader]);
+        let (megabytes, measured) =
+            usage::growth(leader, || puts::during(&self.cluster, self.leader, work));
+        report(name, &measured, self.terms() - terms, megabytes);
         load::wait_until_quiet(&self.cluster);
     }
 
@@ -132,12 +170,12 @@ impl Bench {
     }
 }
 
-fn report(name: &str, measured: &Measured, elections: u64) {
+fn report(name: &str, measured: &Measured, elections: u64, megabytes: f64) {
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let (median, high) = (measured.at(0.5), measured.at(0.99));
     let kept = measured.count() > 0 && high <= PUT_MAX && elections == 0;
     println!(
-        "{name:<44} {:>7.1}s {:>8} {:>8.2} {:>8.2} {:>8.2} {elections:>10}{}",
+        "{name:<44} {:>7.1}s {:>8} {:>8.2} {:>8.2} {:>8.2} {elections:>10} {megabytes:>6.0}{}",
         measured.took.as_secs_f64(),
         measured.count(),
         ms(median),

@@ -1,18 +1,51 @@
-//! The protobuf messages of the cases, written by hand: fields of bytes, and flags.
+//! The protobuf messages of the cases, written by hand: fields of bytes, and numbers.
+
+use prost::encoding::encode_varint;
 
 const KEY: &[u8] = b"bench/";
 /// Behind every key that begins with [`KEY`].
 const RANGE_END: &[u8] = b"bench0";
 
 fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
-    let length = u8::try_from(bytes.len()).expect("requests are small");
-    assert!(length < 128, "a length of one byte");
-    out.extend([field << 3 | 2, length]);
+    out.push(field << 3 | 2);
+    encode_varint(bytes.len() as u64, out);
     out.extend(bytes);
 }
 
-fn put_flag(out: &mut Vec<u8>, field: u8, flag: bool) {
-    out.extend([field << 3, u8::from(flag)]);
+fn put_number(out: &mut Vec<u8>, field: u8, number: u64) {
+    out.push(field << 3);
+    encode_varint(number, out);
+}
+
+/// One of the keys, which are in the order of their numbers.
+pub(crate) fn key(number: usize) -> Vec<u8> {
+    format!("bench/{number:026}").into_bytes()
+}
+
+/// `PutRequest` of a key; a lease of zero is none.
+pub(crate) fn put(number: usize, lease: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_bytes(&mut out, 1, &key(number));
+    put_bytes(&mut out, 2, &[b'v'; 256]);
+    put_number(&mut out, 3, lease);
+    out
+}
+
+/// `LeaseGrantRequest`
+pub(crate) fn grant(lease: u64, seconds: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_number(&mut out, 1, seconds);
+    put_number(&mut out, 2, lease);
+    out
+}
+
+/// `RangeRequest` of at most `limit` keys from one on.
+pub(crate) fn page(first: usize, limit: usize) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_bytes(&mut out, 1, &key(first));
+    put_bytes(&mut out, 2, RANGE_END);
+    put_number(&mut out, 3, limit as u64);
+    out
 }
 
 fn interval() -> Vec<u8> {
@@ -25,7 +58,7 @@ fn interval() -> Vec<u8> {
 /// `RangeRequest` of all keys.
 pub(crate) fn range(count_only: bool) -> Vec<u8> {
     let mut out = interval();
-    put_flag(&mut out, 9, count_only);
+    put_number(&mut out, 9, count_only.into());
     out
 }
 
@@ -40,7 +73,7 @@ pub(crate) fn reading_txn() -> Vec<u8> {
 /// `TxnRequest` that deletes all keys.
 pub(crate) fn deleting_txn(previous: bool) -> Vec<u8> {
     let mut delete = interval();
-    put_flag(&mut delete, 3, previous);
+    put_number(&mut delete, 3, previous.into());
     txn(&[(3, delete)])
 }
 

@@ -8,6 +8,8 @@ use crate::json::{self, Connection};
 
 /// Clients in a closed loop.
 const CLIENTS: usize = 4;
+/// Connections are open and paths are warm before anything counts.
+pub(crate) const WARM_UP: Duration = Duration::from_millis(100);
 
 const WARMING_UP: u8 = 0;
 const RECORDING: u8 = 1;
@@ -59,8 +61,7 @@ pub(crate) fn during(cluster: &Cluster, leader: usize, work: impl FnOnce(&Record
                 scope.spawn(move || put_until_over(address, client, recording))
             })
             .collect();
-        // Connections are open and paths are warm before anything counts.
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep(WARM_UP);
         work(&recording);
         recording.phase.store(OVER, Ordering::SeqCst);
         let took = recording.started.get().map(Instant::elapsed).unwrap_or_default();

@@ -167,8 +167,7 @@ impl Member {
 
     /// SIGTERM, and what the process says to it.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
-        let child = self.child.as_ref().expect("the member runs");
-        let sent = Command::new("kill").args(["-TERM", &child.id().to_string()]).status();
+        let sent = Command::new("kill").args(["-TERM", &self.process_id().to_string()]).status();
         assert!(sent.is_ok_and(|status| status.success()), "SIGTERM cannot be sent");
         self.wait_for_end()
     }
@@ -177,6 +176,10 @@ impl Member {
     pub(crate) fn wait_for_end(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("the member runs");
         wait_for("the process to end", || child.try_wait().expect("a child can be asked"))
+    }
+
+    pub(crate) fn process_id(&self) -> u32 {
+        self.child.as_ref().expect("the member runs").id()
     }
 
     pub(crate) fn is_running(&self) -> bool {
