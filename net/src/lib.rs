@@ -17,6 +17,7 @@ pub mod host;
 pub mod http;
 pub mod http1;
 pub mod http2;
+pub mod id_map;
 pub mod json;
 pub mod machine;
 pub mod options;

@@ -11,7 +11,7 @@
 mod budget;
 mod connection;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use quorra_core::limits::CONNECTIONS_BYTES_MAX;
 use quorra_core::time::{Instant, Now};
@@ -19,6 +19,7 @@ use quorra_core::time::{Instant, Now};
 pub(crate) use self::budget::{Budget, LITTLE_BYTES};
 pub(crate) use self::connection::{Connection, Sniffed};
 use crate::http::{Event, Limits, StreamId};
+use crate::id_map::IdMap;
 use crate::machine::{Action, ConnectionId, Level};
 
 /// How many events of one connection a turn takes.
@@ -36,7 +37,7 @@ const LEFT_OVER_WORK_MIN: usize = 2 << 10;
 /// All connections of clients; `C` is what the machine keeps of a call.
 #[derive(Debug)]
 pub(crate) struct Clients<C> {
-    pub(crate) connections: BTreeMap<ConnectionId, Connection<C>>,
+    pub(crate) connections: IdMap<ConnectionId, Connection<C>>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
     /// Those that have more to do than a turn allowed, or may go on with what they hold.
@@ -53,7 +54,7 @@ pub(crate) struct Clients<C> {
 impl<C> Clients<C> {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
-            connections: BTreeMap::new(),
+            connections: IdMap::default(),
             limits,
             budget: Budget::new(CONNECTIONS_BYTES_MAX),
             ready: VecDeque::new(),
@@ -306,7 +307,7 @@ pub(crate) trait Server {
     fn remove(&mut self, now: Now, id: ConnectionId) {
         self.abandon_all(now, id);
         let (clients, _) = self.parts();
-        let Some(mut gone) = clients.connections.remove(&id) else { return };
+        let Some(mut gone) = clients.connections.swap_remove(&id) else { return };
         clients.budget.forget(now, id, &mut gone);
         if let Some(timer) = gone.timer {
             clients.timers.remove(&(timer, id));

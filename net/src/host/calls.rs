@@ -269,13 +269,13 @@ impl Host {
     pub(super) fn on_reply(&mut self, now: Now, request: RequestId, reply: Reply) {
         match self.owners.get(&request).copied() {
             Some(Owner::Publish) => {
-                self.owners.remove(&request);
+                self.owners.swap_remove(&request);
                 if self.on_published(now.monotonic, reply.outcome.is_ok()) {
                     self.actions.push_back(Action::Ready);
                 }
             }
             Some(Owner::Key) => {
-                self.owners.remove(&request);
+                self.owners.swap_remove(&request);
                 self.on_key_reply(now, reply);
             }
             Some(Owner::Call(id, stream)) => self.on_call_reply(now, request, id, stream, reply),
@@ -333,7 +333,7 @@ impl Host {
         }
         if !stays {
             call.questions.close(request);
-            self.owners.remove(&request);
+            self.owners.swap_remove(&request);
         }
         // It may wait for ever from now on, answered or not.
         if is_watch {

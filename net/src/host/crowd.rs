@@ -57,6 +57,7 @@ impl Host {
         let share = self.calls_bytes / holders;
         let mut excess = self.calls_bytes - (OPEN_CALLS_BYTES_MAX - FREED_BYTES);
         let mut leaving: Vec<ConnectionId> = Vec::new();
+        self.clients.connections.sort_unstable_keys();
         for (id, connection) in self.clients.connections.iter().rev() {
             if connection.calls_bytes > share / 2 {
                 leaving.push(*id);

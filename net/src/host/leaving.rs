@@ -25,7 +25,7 @@ impl Host {
         let left = over.call.on_left(None, self.view_of_nobody(now));
         let heard = over.questions.newest().filter(|_| matches!(left, Left::Hear));
         for question in over.questions.iter().filter(|it| Some(it.request) != heard) {
-            self.owners.remove(&question.request);
+            self.owners.swap_remove(&question.request);
             self.step(now, replica::Input::Cancel(question.request));
         }
         match (left, heard) {
@@ -58,7 +58,7 @@ impl Host {
 
     /// A reply to a call that is over.
     pub(super) fn on_left_reply(&mut self, now: Now, request: RequestId, reply: Reply) {
-        self.owners.remove(&request);
+        self.owners.swap_remove(&request);
         let mut call = self.left.remove(&request).expect("it waits for the reply");
         if let Left::Ask(next) = call.on_left(Some(reply), self.view_of_nobody(now)) {
             self.ask_for_left(now, call, *next);

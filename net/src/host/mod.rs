@@ -61,6 +61,7 @@ use self::waiting::Waiting;
 use crate::api::{Call, Service};
 use crate::clients::{Clients, Connection, Server, Sniffed};
 use crate::http::{Limits, StreamId};
+use crate::id_map::IdMap;
 pub use crate::machine::{Action, ConnectionId, Input, Level, Listener, Machine, Security};
 pub use crate::options::{Options, Ui, V3Options};
 use crate::peer::{Links, Order};
@@ -88,7 +89,7 @@ pub struct Host {
     clients: Clients<Waiting>,
     /// What the calls of all connections hold that stay, or grow.
     calls_bytes: usize,
-    owners: BTreeMap<RequestId, Owner>,
+    owners: IdMap<RequestId, Owner>,
     /// Calls that are over and have something left to do, by what they wait for.
     left: BTreeMap<RequestId, Call>,
     requests: u64,
@@ -147,7 +148,7 @@ impl Host {
             effects: Effects::new(),
             links,
             calls_bytes: 0,
-            owners: BTreeMap::new(),
+            owners: IdMap::default(),
             left: BTreeMap::new(),
             requests: 0,
             has_asked: false,
@@ -291,7 +292,7 @@ impl Host {
                 self.advance(now, id);
             }
             Sniffed::Peer(beginning) => {
-                self.clients.connections.remove(&id);
+                self.clients.connections.swap_remove(&id);
                 self.links.accept(now.monotonic, id);
                 self.on_received(now, id, &beginning);
             }

@@ -12,7 +12,7 @@ impl<M: Machine> Reactor<M> {
     pub(super) fn close(&mut self, now: Now, id: ConnectionId, at_once: bool) {
         if at_once {
             self.dialer.forget(id);
-            self.connections.remove(&id);
+            self.connections.swap_remove(&id);
         } else if let Some(connection) = self.connections.get_mut(&id) {
             connection.phase = Phase::Closing;
             connection.has_output = true;
@@ -30,7 +30,7 @@ impl<M: Machine> Reactor<M> {
             self.lingering.push_back((now.monotonic + LINGER, id));
             self.enqueue(id);
         } else {
-            self.connections.remove(&id);
+            self.connections.swap_remove(&id);
         }
     }
 
@@ -53,7 +53,7 @@ impl<M: Machine> Reactor<M> {
     pub(super) fn end_lingering(&mut self, now: Now) {
         while self.lingering.front().is_some_and(|(until, _)| *until <= now.monotonic) {
             if let Some((_, id)) = self.lingering.pop_front() {
-                self.connections.remove(&id);
+                self.connections.swap_remove(&id);
             }
         }
     }
@@ -75,7 +75,7 @@ impl<M: Machine> Reactor<M> {
 
     /// Forgets a connection; the host is told next turn unless it was done with it.
     pub(super) fn drop_broken(&mut self, id: ConnectionId) {
-        if self.connections.remove(&id).is_some_and(|known| known.phase != Phase::Lingering) {
+        if self.connections.swap_remove(&id).is_some_and(|known| known.phase != Phase::Lingering) {
             self.pending.push(Pending::Broken(id));
         }
     }

@@ -30,6 +30,7 @@ use mio::{Events, Token};
 use quorra_core::replica::{JobId, JobResult, StopReason};
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Input, Listener, Machine, Measured, Step};
+use quorra_net::id_map::IdMap;
 use quorra_net::turn::{self, Driver, Ready};
 use signal_hook::consts::SIGTERM;
 
@@ -40,7 +41,7 @@ use crate::otlp::Exporter;
 use crate::process;
 use crate::workers::Workers;
 use complaints::Complaints;
-use connection::{Buffers, Connection, Connections, Phase, Received, Sent};
+use connection::{Buffers, Connection, Phase, Received, Sent};
 use dialer::{Attempt, Dialed, Dialer};
 use doors::Doors;
 use guest::Newcomer;
@@ -92,7 +93,7 @@ pub struct Reactor<M> {
     doors: Doors,
     complaints: Complaints,
     accepted: u64,
-    connections: Connections,
+    connections: IdMap<ConnectionId, Connection>,
     connections_max: usize,
     ready: Ready,
     /// Those that are being closed, in the order in which it is looked whether they have moved.
@@ -139,7 +140,7 @@ impl<M: Machine> Reactor<M> {
             workers,
             doors,
             accepted: 0,
-            connections: Connections::default(),
+            connections: IdMap::default(),
             connections_max: network.connections_max,
             ready: Ready::default(),
             closing: VecDeque::new(),
@@ -278,7 +279,7 @@ impl<M: Machine> Reactor<M> {
         while self.connections.len() + ACCEPTED_MAX > self.connections_max
             && let Some((_, id)) = self.lingering.pop_front()
         {
-            self.connections.remove(&id);
+            self.connections.swap_remove(&id);
         }
         self.connections_max.saturating_sub(self.connections.len()).max(1)
     }
