@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::time::{Instant, Now};
 
+use self::answers::Unsent;
+use super::echo::Echo;
 use super::frame::{self, ErrorCode};
 use super::head::{Head, HeadReader};
 use super::incoming::event_bytes;
@@ -49,29 +51,9 @@ const PIECES_BYTES_MAX: usize = 256 << 10;
 /// pair before it.
 const PIECES_PART: usize = 16;
 
-/// What is held of answers that wait for the peer's windows.
-#[derive(Debug, Default)]
-struct Unsent {
-    bytes: usize,
-    /// Of those that are asked for piece by piece.
-    pieces_bytes: usize,
-}
-
-impl Unsent {
-    fn add(&mut self, outgoing: &Outgoing) {
-        self.bytes += outgoing.bytes();
-        self.pieces_bytes += outgoing.pieces_bytes();
-    }
-
-    fn remove(&mut self, outgoing: &Outgoing) {
-        self.bytes -= outgoing.bytes();
-        self.pieces_bytes -= outgoing.pieces_bytes();
-    }
-}
-
 /// Appends a stream to one of the queues. Those that have gone stand there until they are met, which may
 /// be never while a window is closed: there are no more of them than of those that are there.
-fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Stream>) {
+fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Stream>>) {
     if queue.len() > 2 * streams.len() {
         queue.retain(|id| streams.contains_key(id));
     }
@@ -100,7 +82,8 @@ pub struct Connection {
     /// The peer will send no more.
     ended: bool,
     reader: Reader,
-    streams: BTreeMap<u32, Stream>,
+    /// Boxed: the oldest goes first, and all others of its node would be moved.
+    streams: BTreeMap<u32, Box<Stream>>,
     last_stream: u32,
     events: VecDeque<Event>,
     /// Requests that may not begin yet, in order. Nobody else waits behind them.
@@ -125,6 +108,7 @@ pub struct Connection {
     hungry: VecDeque<u32>,
     receiving: ReceiveWindow,
     keepalive: Keepalive,
+    echo: Echo,
     going: bool,
     done: bool,
 }
@@ -169,6 +153,7 @@ impl Connection {
             hungry: VecDeque::new(),
             receiving: ReceiveWindow::new(CONNECTION_WINDOW),
             keepalive: Keepalive::new(limits.pings, now.monotonic),
+            echo: Echo::default(),
             going: false,
             done: false,
         }
@@ -278,7 +263,7 @@ impl Connection {
 
     fn insert(&mut self, id: u32, stream: Stream) {
         self.held_bytes += stream.held_bytes();
-        self.streams.insert(id, stream);
+        self.streams.insert(id, Box::new(stream));
     }
 
     fn on_reset(&mut self, id: u32) -> Result<(), Fault> {
@@ -331,7 +316,7 @@ impl Connection {
     }
 
     fn on_ping(&mut self, now: Instant, payload: [u8; 8]) -> Result<(), Fault> {
-        frame::put_ping(&mut self.sender.output, frame::ACK, payload);
+        self.echo.on_ping(now, payload, &mut self.sender);
         if self.keepalive.on_ping(now, !self.streams.is_empty()) {
             return Err(Fault(ErrorCode::EnhanceYourCalm, "too_many_pings"));
         }
@@ -572,10 +557,12 @@ impl Protocol for Connection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        (!self.done).then(|| self.keepalive.deadline())
+        let deadline = self.keepalive.deadline();
+        (!self.done).then(|| self.echo.deadline().map_or(deadline, |echo| echo.min(deadline)))
     }
 
     fn expire(&mut self, now: Now) {
+        self.echo.answer(now.monotonic, &mut self.sender);
         match self.keepalive.expire(now.monotonic) {
             Due::Nothing => {}
             Due::Ping => frame::put_ping(&mut self.sender.output, 0, *b"quorra\0\0"),

@@ -16,6 +16,7 @@
 //! 5.3.2); there is no server push, and the encoder keeps no table.
 
 mod connection;
+mod echo;
 mod frame;
 mod head;
 pub mod hpack;

@@ -23,6 +23,8 @@ pub(super) struct Sender {
     pub(super) window: i64,
     /// The window with which the peer's streams begin.
     pub(super) window_initial: i64,
+    /// What all data frames until now have carried.
+    pub(super) data_bytes: u64,
     /// The next block must say that no table is used (RFC 7541, 4.2).
     table_given_up: bool,
     /// For the fields of one frame; kept for its memory.
@@ -35,6 +37,7 @@ impl Default for Sender {
             output: BytesMut::new(),
             window: WINDOW_DEFAULT,
             window_initial: WINDOW_DEFAULT,
+            data_bytes: 0,
             table_given_up: false,
             block: BytesMut::new(),
         }
@@ -139,6 +142,7 @@ impl Sender {
         );
         self.output.put_slice(bytes);
         self.window -= bytes.len() as i64;
+        self.data_bytes += bytes.len() as u64;
     }
 
     /// Appends a reset.

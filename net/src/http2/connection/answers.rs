@@ -10,6 +10,26 @@ use crate::http2::frame::ErrorCode;
 use crate::http2::incoming::Incoming;
 use crate::http2::sender::{self, Outgoing, Progress};
 
+/// What is held of answers that wait for the peer's windows.
+#[derive(Debug, Default)]
+pub(super) struct Unsent {
+    pub(super) bytes: usize,
+    /// Of those that are asked for piece by piece.
+    pub(super) pieces_bytes: usize,
+}
+
+impl Unsent {
+    pub(super) fn add(&mut self, outgoing: &Outgoing) {
+        self.bytes += outgoing.bytes();
+        self.pieces_bytes += outgoing.pieces_bytes();
+    }
+
+    pub(super) fn remove(&mut self, outgoing: &Outgoing) {
+        self.bytes -= outgoing.bytes();
+        self.pieces_bytes -= outgoing.pieces_bytes();
+    }
+}
+
 impl Connection {
     /// Puts a stream that has something to send into the queue.
     pub(super) fn make_ready(&mut self, id: u32) {

@@ -85,7 +85,7 @@ impl Connection {
 
     /// Lets a stream's client go on with its body; false if there is no room for more of it.
     pub(super) fn open_window(&mut self, id: u32) -> bool {
-        let stream = self.streams.get_mut(&id);
+        let stream = self.streams.get_mut(&id).map(Box::as_mut);
         let takes =
             |it: &&mut Stream| it.inbox.is_none() && !matches!(it.incoming, Incoming::Ended);
         let Some(stream) = stream.filter(takes) else { return true };
