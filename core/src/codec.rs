@@ -189,6 +189,7 @@ impl Reader {
 
 /// How many bytes a varint takes.
 #[must_use]
+#[inline]
 pub fn varint_bytes(value: u64) -> usize {
     // Seven bits a byte; zero takes one.
     let bits = (value | 1).ilog2() + 1;

@@ -70,13 +70,19 @@ pub struct Headers {
     /// For each field where its name ends and where its value ends; it starts where the one
     /// before it ends.
     ends: Vec<(u32, u32)>,
+    /// A bit for each length that a name has: most fields that are asked for are not there.
+    name_lengths: u32,
+}
+
+fn length_bit(name: &[u8]) -> u32 {
+    1 << (name.len() % 32)
 }
 
 impl Headers {
     /// No fields yet, with room for `bytes` of text in `fields` fields.
     #[must_use]
     pub fn with_capacity(fields: usize, bytes: usize) -> Self {
-        Self { text: Vec::with_capacity(bytes), ends: Vec::with_capacity(fields) }
+        Self { text: Vec::with_capacity(bytes), ends: Vec::with_capacity(fields), name_lengths: 0 }
     }
 
     /// Appends a field. False, and nothing appended, if the text would pass 4 GiB.
@@ -89,6 +95,7 @@ impl Headers {
         };
         self.text.extend_from_slice(name);
         self.text.extend_from_slice(value);
+        self.name_lengths |= length_bit(name);
         self.ends.push((name_end, value_end));
         true
     }
@@ -113,8 +120,12 @@ impl Headers {
     }
 
     /// The value of the first field of that name.
+    #[inline]
     #[must_use]
     pub fn first(&self, name: &str) -> Option<&[u8]> {
+        if self.name_lengths & length_bit(name.as_bytes()) == 0 {
+            return None;
+        }
         self.iter()
             .find(|(field, _)| field.eq_ignore_ascii_case(name.as_bytes()))
             .map(|(_, value)| value)

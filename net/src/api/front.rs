@@ -255,17 +255,19 @@ fn is_for_operators(path: &[u8]) -> bool {
 }
 
 /// Adds the CORS fields to an answer, if one begins.
-fn with_origin(origin: Option<&Bytes>, outcome: Outcome) -> Outcome {
-    match (origin, outcome) {
-        (Some(origin), Outcome::Respond(mut response)) => {
-            origins::allow(&mut response, origin);
-            Outcome::Respond(response)
+#[inline]
+fn with_origin(origin: Option<&Bytes>, mut outcome: Outcome) -> Outcome {
+    fn add(origin: &Bytes, outcome: &mut Outcome) {
+        match outcome {
+            Outcome::Respond(response) => origins::allow(response, origin),
+            Outcome::All(all) => all.iter_mut().for_each(|outcome| add(origin, outcome)),
+            _ => {}
         }
-        (Some(_), Outcome::All(all)) => {
-            Outcome::All(all.into_iter().map(|outcome| with_origin(origin, outcome)).collect())
-        }
-        (_, outcome) => outcome,
     }
+    if let Some(origin) = origin {
+        add(origin, &mut outcome);
+    }
+    outcome
 }
 
 /// What a page of another site is told that wants to change something.

@@ -103,9 +103,9 @@ pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Opti
 
 /// Whether somebody opened the server's address in a browser, and is led to the page.
 pub(super) fn leads(request: &Request, path: &[u8], view: View<'_>) -> bool {
-    let accept = request.headers.first("accept").unwrap_or_default();
-    let is_browser = accept.windows(9).any(|part| part == b"text/html");
-    path == b"/" && request.method == Method::Get && is_browser && view.options.ui != Ui::Off
+    let accept = || request.headers.first("accept").unwrap_or_default();
+    let is_browser = || accept().windows(9).any(|part| part == b"text/html");
+    path == b"/" && request.method == Method::Get && is_browser() && view.options.ui != Ui::Off
 }
 
 /// Leads there, wherever a proxy has put this server.

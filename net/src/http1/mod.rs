@@ -149,9 +149,15 @@ impl Connection {
     }
 
     /// The protocol that follows, once a client has asked for another.
+    #[inline]
     pub fn upgraded(&mut self) -> Option<websocket::Connection> {
         // Asked before every use of a connection: nothing is moved for it.
         let RequestPhase::Upgraded(_) = self.state else { return None };
+        self.upgrade()
+    }
+
+    #[cold]
+    fn upgrade(&mut self) -> Option<websocket::Connection> {
         let upgraded = std::mem::replace(&mut self.state, RequestPhase::Done);
         let RequestPhase::Upgraded(request) = upgraded else { return None };
         let limits = Limits { room: self.room, ..self.limits };

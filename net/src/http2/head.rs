@@ -114,7 +114,8 @@ impl HeadReader {
     fn pseudo(&mut self, name: &[u8], value: &[u8]) {
         self.malformed |= self.regular;
         // A proxy writes them into a line of HTTP/1.1, where a blank or a line end has a meaning.
-        self.malformed |= value.iter().any(|byte| byte.is_ascii_control() || *byte == b' ');
+        self.malformed |=
+            value.iter().fold(false, |found, byte| found | matches!(byte, 0..=b' ' | 0x7f));
         match name {
             b":method" => {
                 self.malformed |= value.is_empty();
@@ -152,7 +153,7 @@ impl HeadReader {
         {
             return Head::Refused(compressed(&encoding).response());
         }
-        let (path, query) = match path.iter().position(|byte| *byte == b'?') {
+        let (path, query) = match memchr::memchr(b'?', &path) {
             Some(mark) => (path.slice(..mark), Some(path.slice(mark + 1..))),
             None => (path, None),
         };

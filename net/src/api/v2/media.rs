@@ -85,7 +85,8 @@ fn behind_quoted(text: &[u8]) -> Option<&[u8]> {
 
 /// The token at the start of a text (RFC 2045, 5.1), and the rest.
 fn token(text: &[u8]) -> (&[u8], &[u8]) {
-    let special = |byte: &u8| b"()<>@,;:\\\"/[]?=".contains(byte);
+    let special =
+        |byte: &u8| matches!(byte, b'"' | b'(' | b')' | b',' | b'/' | b':'..=b'@' | b'['..=b']');
     let outside = |byte: &u8| !byte.is_ascii_graphic() || special(byte);
     text.split_at(text.iter().position(outside).unwrap_or(text.len()))
 }

@@ -87,6 +87,28 @@ const fn rows() -> [Row; BITS_MAX] {
     rows
 }
 
+/// [`first_symbol`] of each byte with zeros behind it. Letters, digits and most marks have codes of
+/// eight bits or fewer, which their first byte tells.
+static BY_FIRST_BYTE: [(u16, u32); 256] = {
+    let mut table = [(0, 0); 256];
+    let mut byte = 0;
+    while byte < table.len() {
+        table[byte] = first_symbol((byte as u64) << 24);
+        byte += 1;
+    }
+    table
+};
+
+/// The symbol that 32 bits begin with, and the length of its code. The code is complete: there is one.
+const fn first_symbol(ahead: u64) -> (u16, u32) {
+    let mut shorter = 0;
+    while ahead >= ROWS[shorter].limit {
+        shorter += 1;
+    }
+    let row = ROWS[shorter];
+    (SORTED[row.offset + ((ahead - row.first) >> (32 - row.bits)) as usize], row.bits)
+}
+
 /// Appends the text behind an encoded string.
 pub(super) fn decode(encoded: &[u8], text: &mut Vec<u8>) -> Result<(), Malformed> {
     text.reserve(encoded.len() * 2);
@@ -100,19 +122,18 @@ pub(super) fn decode(encoded: &[u8], text: &mut Vec<u8>) -> Result<(), Malformed
         }
         let ahead = if bits >= 32 { window >> (bits - 32) } else { window << (32 - bits) };
         let ahead = ahead & 0xffff_ffff;
-        // No code is shorter than five bits (RFC 7541, appendix B).
-        let Some(row) = ROWS[4..].iter().find(|row| ahead < row.limit) else {
-            return Err(Malformed::Huffman);
+        let (symbol, length) = match BY_FIRST_BYTE[(ahead >> 24) as usize] {
+            short @ (_, ..=8) => short,
+            _ => first_symbol(ahead),
         };
-        if row.bits > bits {
+        if length > bits {
             return padding(window, bits);
         }
-        let symbol = SORTED[row.offset + ((ahead - row.first) >> (32 - row.bits)) as usize];
         if symbol == END_OF_STRING {
             return Err(Malformed::Huffman);
         }
         text.push(symbol as u8);
-        bits -= row.bits;
+        bits -= length;
     }
 }
 

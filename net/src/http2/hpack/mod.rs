@@ -215,7 +215,9 @@ pub(super) fn encode_field(name: impl AsRef<[u8]>, value: &[u8], out: &mut Bytes
     } else {
         out.put_u8(0);
         encode_integer(name.len(), 7, 0, out);
-        out.extend(name.iter().map(u8::to_ascii_lowercase));
+        let start = out.len();
+        out.put_slice(name);
+        out[start..].make_ascii_lowercase();
     }
     encode_string(value, out);
 }
