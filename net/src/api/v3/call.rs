@@ -127,7 +127,7 @@ impl Call {
         view: View<'_>,
     ) -> Result<Sequel, Status> {
         let Route { method, format, .. } = self.route;
-        if !rights::are_open(view) {
+        if !rights::are_open(view) || view.identity.is_some() {
             self.credential = rights::credential(format, headers, view);
         }
         // A member that has just started answers by what it knows: it may never catch up.

@@ -125,6 +125,17 @@ fn quorractl_works_with_certificates_over_both_apis() {
     works_over_both_apis(&binaries::quorractl(), &Fortress::start("tls-quorractl"));
 }
 
+/// While users were switched off nobody looked at a caller's certificate, and history named no author.
+#[test]
+fn a_certificate_tells_who_has_changed_a_key() {
+    let (name, fortress) = (&binaries::quorractl(), &Fortress::start("tls-author"));
+    let tool = Tool { name, flags: ["--cacert", "--cert", "--key"], fortress };
+    let endpoint = format!("--endpoints={}", fortress.cluster.members[0].client);
+    tool.run(&[&endpoint, "put", "name", "value"]);
+    let history = tool.run(&[&endpoint, "history", "name"]);
+    assert!(history.contains("client"), "{history}");
+}
+
 /// Lets etcdctl, or what takes its flags, use a cluster that asks for certificates.
 fn works_over_both_apis(name: &str, fortress: &Fortress) {
     let v2 = Tool { name, flags: ["--ca-file", "--cert-file", "--key-file"], fortress };
