@@ -3,7 +3,7 @@
 use core::fmt;
 
 use bytes::Bytes;
-use crc::{CRC_32_ISCSI, Crc, Table};
+use crc32c::{crc32c, crc32c_append};
 use serde::{Deserialize, Serialize};
 
 /// A leader's term of office (Raft paper, 5.1). Zero is before the first.
@@ -117,15 +117,11 @@ impl Entry {
 }
 
 /// CRC-32C, as iSCSI and etcd use it.
-pub(crate) const CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
-
 fn checksum(term: Term, index: Index, kind: EntryKind, payload: &[u8]) -> u32 {
-    let mut digest = CASTAGNOLI.digest();
-    digest.update(&term.0.to_le_bytes());
-    digest.update(&index.0.to_le_bytes());
-    digest.update(&[kind.code()]);
-    digest.update(payload);
-    digest.finalize()
+    let mut head = [kind.code(); 17];
+    head[..8].copy_from_slice(&term.0.to_le_bytes());
+    head[8..16].copy_from_slice(&index.0.to_le_bytes());
+    crc32c_append(crc32c(&head), payload)
 }
 
 #[cfg(test)]

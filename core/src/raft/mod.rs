@@ -121,7 +121,6 @@ pub use configuration::Configuration;
 pub use door::{
     HardState, LogBatch, Notice, Options, Output, Position, ReadReady, Refused, Restored, RoleName,
 };
-pub(crate) use entry::CASTAGNOLI;
 pub use entry::{Entry, EntryKind, Index, Term};
 pub use member::Raft;
 pub use message::{Message, ReadContext, SnapshotChunk, SnapshotId};

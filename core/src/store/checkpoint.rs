@@ -18,13 +18,14 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
+use crc32c::crc32c;
 
 use super::state::{Particulars, State};
 use super::{v2, v3};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
-use crate::raft::{CASTAGNOLI, Index, Position, Term};
+use crate::raft::{Index, Position, Term};
 
 /// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
 const MAGIC: &[u8; 7] = b"quorra\0";
@@ -227,7 +228,7 @@ impl Writer {
         assert!(payload.len() <= CHECKPOINT_CHUNK_BYTES_MAX, "a chunk that is written can be read");
         let length = u32::try_from(payload.len()).expect("a chunk is smaller than 4 GiB");
         front[..4].copy_from_slice(&length.to_le_bytes());
-        front[4..].copy_from_slice(&CASTAGNOLI.checksum(payload).to_le_bytes());
+        front[4..].copy_from_slice(&crc32c(payload).to_le_bytes());
         self.chunks += 1;
         chunk
     }
@@ -388,7 +389,7 @@ impl Loader {
             return Err(error("a checkpoint's chunk is too long"));
         }
         let Some(payload) = behind.get(..length) else { return Ok(None) };
-        if CASTAGNOLI.checksum(payload) != checksum {
+        if crc32c(payload) != checksum {
             return Err(error("a checkpoint's chunk does not match its checksum"));
         }
         self.fed.advance(FRONT_BYTES);
@@ -499,7 +500,7 @@ pub fn reseal(bytes: &[u8]) -> Vec<u8> {
         let payload = behind.get(4..).and_then(|payload| payload.get(..wanted));
         let Some(payload) = payload else { break };
         out.put_bytes(length);
-        out.put_u32(CASTAGNOLI.checksum(payload));
+        out.put_u32(crc32c(payload));
         out.put_bytes(payload);
         rest = bytes.get(out.len()..).unwrap_or_default();
     }

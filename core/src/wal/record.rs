@@ -22,10 +22,11 @@
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use crc32c::crc32c;
 
 use super::Identity;
 use crate::identity::{ClusterId, Incarnation, MemberId};
-use crate::raft::{CASTAGNOLI, Entry, EntryKind, HardState, Index, Position, Term};
+use crate::raft::{Entry, EntryKind, HardState, Index, Position, Term};
 
 /// Where the first record begins.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 64;
@@ -132,7 +133,7 @@ impl SegmentHeader {
         out.put_u64_le(self.identity.incarnation.0);
         out.put_u64_le(self.sequence);
         out.put_bytes(0, 12);
-        let checksum = CASTAGNOLI.checksum(&out);
+        let checksum = crc32c(&out);
         out.put_u32_le(checksum);
         assert!(out.len() == SEGMENT_HEADER_BYTES, "the layout above adds up");
         out.freeze()
@@ -146,7 +147,7 @@ impl SegmentHeader {
         if fields.array() != Some(SEGMENT_MAGIC) {
             return Err(BadSegment::Corrupt("the segment does not begin with the log's magic"));
         }
-        if CASTAGNOLI.checksum(covered) != u32::from_le_bytes(*checksum) {
+        if crc32c(covered) != u32::from_le_bytes(*checksum) {
             return Err(BadSegment::Corrupt("the checksum of the segment's header does not match"));
         }
         let version = fields.u32().ok_or(short)?;
@@ -232,7 +233,7 @@ impl RecordHeader {
 }
 
 fn checksum_of(header: &[u8; RECORD_HEADER_BYTES]) -> u32 {
-    header.split_first_chunk::<ALIGNMENT>().map_or(0, |(_, rest)| CASTAGNOLI.checksum(rest))
+    header.split_first_chunk::<ALIGNMENT>().map_or(0, |(_, rest)| crc32c(rest))
 }
 
 fn header_front(checksum: u32) -> [u8; ALIGNMENT] {
@@ -266,7 +267,7 @@ pub(super) fn encode(out: &mut BytesMut, mut header: RecordHeader, entries: &[En
     }
     header.length = narrow(length);
     header.entries = narrow(entries.len());
-    header.table_checksum = CASTAGNOLI.checksum(&table);
+    header.table_checksum = crc32c(&table);
     let encoded = header.encode();
     let end = out.len().saturating_add(length);
     out.put_slice(&encoded);
@@ -292,7 +293,7 @@ pub(super) fn decode_entries(
         .filter(|end| *end <= length && length <= bytes.len())
         .ok_or(overrun)?;
     let table = bytes.get(RECORD_HEADER_BYTES..table_end).ok_or(overrun)?;
-    if CASTAGNOLI.checksum(table) != header.table_checksum {
+    if crc32c(table) != header.table_checksum {
         return Err("the checksum of a record's table does not match");
     }
     let mut entries = Vec::with_capacity(count);
@@ -338,7 +339,7 @@ pub(super) fn reseal(bytes: &[u8], segment: u64, mut chain: (u64, u32)) -> (Vec<
         let Some(body) = content.get(..length.saturating_sub(RECORD_HEADER_BYTES)) else { break };
         let count = usize::try_from(header.entries).unwrap_or(0);
         let table = body.get(..count.saturating_mul(ROW_BYTES)).unwrap_or_default();
-        header.table_checksum = CASTAGNOLI.checksum(table);
+        header.table_checksum = crc32c(table);
         (header.segment, header.offset) = (segment, wide(out.len()));
         (header.sequence, header.previous_checksum) = (chain.0.saturating_add(1), chain.1);
         header.durable_before = header.durable_before.min(chain.0);

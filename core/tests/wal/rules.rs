@@ -97,7 +97,7 @@ fn a_log_of_a_later_version_is_left_alone() {
     let mut disk = long_log().disk;
     let header = content(&mut disk, 1);
     header[8] = 2;
-    let checksum = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI).checksum(&header[..60]);
+    let checksum = crc32c::crc32c(&header[..60]);
     header[60..64].copy_from_slice(&checksum.to_le_bytes());
     let expected = "wal/0000000000000001.wal was written by a later version of Quorra";
     assert_eq!(reason(&disk, Position::default()), expected);

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use crc::{CRC_32_ISCSI, Crc};
+use crc32c::crc32c;
 
 use super::{Begun, View, respond};
 use crate::go::http::{method_not_allowed, not_found, plain_error, without_port};
@@ -56,8 +56,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// The first page, and the folder that all other files seem to lie in: its name changes with them, so that
 /// browsers may keep them for good.
 static FIRST: LazyLock<(String, String)> = LazyLock::new(|| {
-    let crc = Crc::<u32>::new(&CRC_32_ISCSI);
-    let sums = FILES.iter().map(|(_, _, content)| crc.checksum(content));
+    let sums = FILES.iter().map(|(_, _, content)| crc32c(content));
     let folder = format!("{:08x}", sums.fold(0, |all: u32, sum| all.rotate_left(5) ^ sum));
     let mut index = INDEX.to_owned();
     for (name, ..) in FILES {

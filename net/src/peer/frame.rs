@@ -8,7 +8,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions))]
 
 use bytes::{Bytes, BytesMut};
-use crc::{CRC_32_ISCSI, Crc, Table};
+use crc32c::crc32c;
 use quorra_core::codec::{DecodeError, Write};
 use quorra_core::limits;
 use quorra_core::peer_key::KEY_BYTES;
@@ -23,8 +23,6 @@ pub(super) const PREFACE_BYTES: usize = MAGIC.len() + 4;
 pub fn is_magic_so_far(bytes: &[u8]) -> bool {
     bytes.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected)
 }
-
-const CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
 /// Length and checksum.
 pub const FRAME_HEADER_BYTES: usize = 8;
@@ -112,7 +110,7 @@ pub(super) fn put(out: &mut BytesMut, kind: Kind, write: impl FnOnce(&mut BytesM
         return;
     };
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-    let checksum = CASTAGNOLI.checksum(body);
+    let checksum = crc32c(body);
     let word = u64::from(length) | u64::from(checksum) << 32;
     *header = word.to_le_bytes();
 }
@@ -147,7 +145,7 @@ pub fn next(
         return error("the length of a frame is out of bounds", 0);
     }
     let Some(body) = rest.get(..length) else { return Ok(None) };
-    if u64::from(CASTAGNOLI.checksum(body)) != word >> 32 {
+    if u64::from(crc32c(body)) != word >> 32 {
         return error("the checksum of a frame does not hold", 4);
     }
     let frame = input.split_to(FRAME_HEADER_BYTES.saturating_add(length)).freeze();
@@ -165,7 +163,7 @@ pub fn reseal(bytes: &[u8]) -> Vec<u8> {
         let word = u64::from_le_bytes(*header) & u64::from(u32::MAX);
         let length = usize::try_from(word).unwrap_or(usize::MAX);
         let Some((body, after)) = behind.split_at_checked(length) else { break };
-        out.put_u64(word | u64::from(CASTAGNOLI.checksum(body)) << 32);
+        out.put_u64(word | u64::from(crc32c(body)) << 32);
         out.put_bytes(body);
         rest = after;
     }

@@ -6,7 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions))]
 
 use bytes::{Bytes, BytesMut};
-use crc::{CRC_32_ISCSI, Crc, Table};
+use crc32c::crc32c;
 use quorra_core::codec::{DecodeError, Reader, Write};
 use quorra_core::identity::Incarnation;
 use quorra_core::raft::{
@@ -18,8 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use super::control;
 use super::frame::{self, Frame, Kind};
-
-const CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
 /// The messages without payload; see [`raft::Message`] for what they mean.
 #[derive(Serialize, Deserialize)]
@@ -215,7 +213,7 @@ fn read_chunk(mut reader: Reader) -> Result<Message, DecodeError> {
     let checksum = reader.u32()?;
     let bytes: Bytes = reader.block()?;
     reader.end()?;
-    if CASTAGNOLI.checksum(&bytes) != checksum {
+    if crc32c(&bytes) != checksum {
         return Err(reader.error("the checksum of a snapshot chunk does not hold"));
     }
     let chunk = SnapshotChunk { snapshot, offset, total, checksum, bytes };
@@ -259,7 +257,7 @@ mod tests {
         (term(), index(), term(), any::<u64>(), any::<Vec<u8>>()).prop_map(
             |(term, index, snapshot_term, offset, bytes)| {
                 let snapshot = SnapshotId { index, term: snapshot_term };
-                let checksum = CASTAGNOLI.checksum(&bytes);
+                let checksum = crc32c(&bytes);
                 let bytes = Bytes::from(bytes);
                 let total = offset;
                 let chunk = SnapshotChunk { snapshot, offset, total, checksum, bytes };

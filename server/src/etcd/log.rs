@@ -11,15 +11,13 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use crc::{CRC_32_ISCSI, Crc};
+use crc32c::crc32c_append;
 use quorra_core::codec::Reader;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::import::Message;
 use quorra_core::store::v3;
 use quorra_core::store::v3::auth::Caller;
 use quorra_net::api::v3::logged_write;
-
-static CHECKSUM: Crc<u32, crc::Table<16>> = Crc::<u32, crc::Table<16>>::new(&CRC_32_ISCSI);
 
 /// Types of records.
 mod kind {
@@ -133,7 +131,7 @@ impl Log {
             self.checksum = u32::try_from(checksum).map_err(|_| "a checksum that is none")?;
             return Ok(true);
         }
-        self.checksum = continued(self.checksum, &content);
+        self.checksum = crc32c_append(self.checksum, &content);
         if u64::from(self.checksum) != checksum {
             return Err("a record whose checksum does not match");
         }
@@ -199,13 +197,6 @@ fn is_torn(file: &[u8], start: usize, end: usize) -> bool {
     false
 }
 
-/// The checksum of what had this one and of what follows.
-fn continued(before: u32, bytes: &[u8]) -> u32 {
-    let mut digest = CHECKSUM.digest_with_initial((!before).reverse_bits());
-    digest.update(bytes);
-    digest.finalize()
-}
-
 #[cfg(test)]
 mod tests {
     use quorra_core::codec::Write;
@@ -219,7 +210,7 @@ mod tests {
         content.put_block(&[7; 3_000]);
         for (kind, content) in [(kind::METADATA, &b"\x08\x01\x10\x02"[..]), (9, &content)] {
             let log = Log::read_all(&file).expect("it is whole so far");
-            let checksum = continued(log.checksum, content);
+            let checksum = crc32c_append(log.checksum, content);
             let mut record = Vec::new();
             for (field, number) in [(1, kind), (2, u64::from(checksum))] {
                 record.put_byte(field << 3);
@@ -245,12 +236,5 @@ mod tests {
             let mut log = Self::default();
             log.take(Bytes::copy_from_slice(file), true, true).map(|()| log)
         }
-    }
-
-    #[test]
-    fn checksums_go_on_from_where_they_were() {
-        let first = CHECKSUM.checksum(b"one");
-        assert_eq!(continued(first, b"two"), CHECKSUM.checksum(b"onetwo"));
-        assert_eq!(continued(0, b"one"), first);
     }
 }

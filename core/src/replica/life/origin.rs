@@ -16,11 +16,12 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use crc32c::crc32c;
 
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, File};
 use crate::identity::{ClusterId, Incarnation, MemberId};
-use crate::raft::{CASTAGNOLI, Entry, EntryKind, HardState, Index, LogBatch, Position, Term};
+use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, Term};
 use crate::store::command::{self, Body, Command, Identity};
 use crate::store::membership::{Change, Member};
 use crate::time::WallTime;
@@ -122,7 +123,7 @@ impl Origin {
         out.put_u64(self.incarnation.0);
         out.put_count(self.bootstrap.members.len());
         self.bootstrap.members.iter().for_each(|member| command::put_member(&mut out, member));
-        let checksum = CASTAGNOLI.checksum(&out);
+        let checksum = crc32c(&out);
         out.put_u32(checksum);
         out.into()
     }
@@ -132,7 +133,7 @@ impl Origin {
         let covered = bytes.len().saturating_sub(CHECKSUM_BYTES);
         let mut sealed = Reader::new(bytes.slice(covered..));
         let mut reader = Reader::new(bytes.slice(..covered));
-        if sealed.u32()? != CASTAGNOLI.checksum(&bytes[..covered]) {
+        if sealed.u32()? != crc32c(&bytes[..covered]) {
             return Err(reader.error("its checksum does not match"));
         }
         if reader.bytes(MAGIC.len())? != MAGIC || reader.u32()? != VERSION {

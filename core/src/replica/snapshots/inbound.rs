@@ -13,11 +13,13 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crc32c::crc32c;
+
 use super::outbound::Published;
 use crate::disk::{DiskOp, File};
 use crate::identity::{ClusterId, MemberId};
 use crate::plant::Bug;
-use crate::raft::{CASTAGNOLI, Index, Position, SnapshotChunk, SnapshotId};
+use crate::raft::{Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::Effects;
 use crate::replica::storage::bulk_lane::{Attempt, BulkLane, Purpose};
 use crate::store::State;
@@ -166,7 +168,7 @@ impl Inbound {
         let Stage::Receiving(loader) = &mut self.stage else { return Taken::Not(self.written) };
         let in_place = chunk.offset == self.received && chunk.total == self.total;
         let fits = chunk.bytes.len() as u64 <= self.total.saturating_sub(chunk.offset);
-        let intact = CASTAGNOLI.checksum(&chunk.bytes) == chunk.checksum;
+        let intact = crc32c(&chunk.bytes) == chunk.checksum;
         if !in_place || !fits || !intact || chunk.bytes.is_empty() {
             return Taken::Not(self.written);
         }

@@ -13,10 +13,11 @@
 use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
+use crc32c::crc32c;
 
 use crate::disk::{DiskRead, File};
 use crate::identity::MemberId;
-use crate::raft::{CASTAGNOLI, Index, Position, SnapshotChunk, SnapshotId};
+use crate::raft::{Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::{Effect, Effects, ReadId};
 use crate::time::{Duration, Instant};
 
@@ -233,7 +234,7 @@ impl Outbound {
         if transfer.source.id() != snapshot {
             return None;
         }
-        let checksum = CASTAGNOLI.checksum(&bytes);
+        let checksum = crc32c(&bytes);
         let total = transfer.source.bytes;
         Some((to, SnapshotChunk { snapshot, offset, total, checksum, bytes }))
     }

@@ -262,7 +262,7 @@ mod tests {
             snapshot: SnapshotId { index: at.index, term: at.term },
             offset: 0,
             total: bytes.len() as u64,
-            checksum: raft::CASTAGNOLI.checksum(&bytes),
+            checksum: crc32c::crc32c(&bytes),
             bytes: bytes.into(),
         }
     }
@@ -303,7 +303,7 @@ mod tests {
     /// The part of a snapshot from `start` on, up to `end`.
     fn part(whole: &SnapshotChunk, start: usize, end: usize) -> SnapshotChunk {
         let bytes = whole.bytes.slice(start..end);
-        let checksum = raft::CASTAGNOLI.checksum(&bytes);
+        let checksum = crc32c::crc32c(&bytes);
         SnapshotChunk { offset: start as u64, checksum, bytes, ..whole.clone() }
     }
 

@@ -14,12 +14,13 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use crc32c::crc32c;
 
 use super::bulk_lane::{BulkLane, Purpose};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::MemberId;
-use crate::raft::{CASTAGNOLI, Index};
+use crate::raft::Index;
 use crate::replica::Effects;
 use crate::time::{Duration, Instant};
 use crate::wal::Mark;
@@ -67,7 +68,7 @@ impl Remembered {
         out.put_u64(self.mark.segment);
         out.put_u64(self.mark.last.0);
         out.put_u64(self.member.unwrap_or_default().0);
-        out.put_u32(CASTAGNOLI.checksum(&out));
+        out.put_u32(crc32c(&out));
         out.resize(SLOT_BYTES, 0);
         out.into()
     }
@@ -82,7 +83,7 @@ fn decode_slot(slot: Bytes) -> Result<Remembered, DecodeError> {
     let mark = Mark { record: reader.u64()?, segment: reader.u64()?, last: Index(reader.u64()?) };
     let member = Some(MemberId(reader.u64()?)).filter(|member| *member != MemberId::default());
     let covered = slot.len() - reader.remaining();
-    if CASTAGNOLI.checksum(&slot[..covered]) != reader.u32()? {
+    if crc32c(&slot[..covered]) != reader.u32()? {
         return Err(reader.error("the checksum of a note does not match"));
     }
     Ok(Remembered { number, mark, member })

@@ -414,7 +414,7 @@ proptest! {
         for (kind, content) in chunks {
             let payload = [&[kind][..], &content].concat();
             file.put_u32(u32::try_from(payload.len()).expect("the payload is short"));
-            file.put_u32(CASTAGNOLI.checksum(&payload));
+            file.put_u32(crc32c(&payload));
             file.put_bytes(&payload);
         }
         prop_assert!(load(&file, 1000).is_err());

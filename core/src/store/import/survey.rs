@@ -4,8 +4,9 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 
+use crc32c::crc32c_append;
+
 use super::record::{Message, read_revision};
-use crate::raft::CASTAGNOLI;
 use crate::store::bolt::{Bolt, Damage, File};
 
 /// The figures of a file.
@@ -29,13 +30,13 @@ pub struct Survey {
 /// When the file is damaged, or cannot be read.
 pub fn survey<F: File>(bolt: &Bolt<'_, F>) -> Result<Survey, F::Error> {
     let mut found = Survey { bytes: bolt.bytes(), ..Survey::default() };
-    let mut digest = CASTAGNOLI.digest();
+    let mut digest = 0;
     let mut alive = BTreeSet::<Box<[u8]>>::new();
     for (name, mut items) in bolt.buckets()? {
-        digest.update(&name);
+        digest = crc32c_append(digest, &name);
         while let Some((key, value)) = items.next_pair()? {
-            digest.update(&key);
-            digest.update(&value);
+            digest = crc32c_append(digest, &key);
+            digest = crc32c_append(digest, &value);
             match &name[..] {
                 b"key" => {
                     let damage = |rule| Damage { rule, offset: items.offset() };
@@ -54,6 +55,6 @@ pub fn survey<F: File>(bolt: &Bolt<'_, F>) -> Result<Survey, F::Error> {
             }
         }
     }
-    (found.keys, found.hash) = (alive.len(), digest.finalize());
+    (found.keys, found.hash) = (alive.len(), digest);
     Ok(found)
 }

@@ -8,18 +8,16 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use crc::{Digest, Table};
+use crc32c::{crc32c, crc32c_append};
 
 use super::content::Content;
 use super::hashed::Hashed;
 use super::history::Slot;
 use super::{Record, Revision};
 use crate::codec::Write;
-use crate::raft::CASTAGNOLI;
 
 /// Bytes that are read in about the time that a key is looked up in.
 const BYTES_PER_KEY: usize = 256;
-static CHECKSUM: crc::Crc<u32, Table<16>> = CASTAGNOLI;
 
 /// A hash under way.
 pub(super) struct Hashing {
@@ -27,7 +25,7 @@ pub(super) struct Hashing {
     compact_revision: i64,
     /// The next change: its main revision, and how many changes that has before it.
     next: (i64, usize),
-    digest: Digest<'static, u32, Table<16>>,
+    digest: u32,
     /// It is worked out for [`Remembered`](super::hashed::Remembered), not for somebody who waits.
     pub(super) is_remembered: bool,
 }
@@ -41,8 +39,7 @@ impl fmt::Debug for Hashing {
 impl Hashing {
     /// Of the store as it is compacted now.
     pub(super) fn new(revision: i64, compact_revision: i64, is_remembered: bool) -> Self {
-        let mut digest = CHECKSUM.digest();
-        digest.update(b"key");
+        let digest = crc32c(b"key");
         Self { revision, compact_revision, next: (0, 0), digest, is_remembered }
     }
 
@@ -81,7 +78,7 @@ impl Hashing {
                         }
                         _ => {}
                     }
-                    self.digest.update(&buffer);
+                    self.digest = crc32c_append(self.digest, &buffer);
                     self.next.1 = before + at + 1;
                     bytes += buffer.len();
                     *keys = keys.saturating_sub(1 + bytes / BYTES_PER_KEY);
@@ -109,7 +106,7 @@ impl Hashing {
 
     pub(super) fn finish(self) -> Hashed {
         let Self { revision, compact_revision, digest, .. } = self;
-        Hashed { hash: digest.finalize(), revision, compact_revision }
+        Hashed { hash: digest, revision, compact_revision }
     }
 }
 
