@@ -28,6 +28,8 @@ const MARK: &str = ":websocket";
 const CALL: StreamId = StreamId(1);
 /// Input that may wait while the call takes none.
 const INPUT_BYTES_MAX: usize = 64 << 10;
+/// Frames that make no message, such as pings, which are read before others have their turn.
+const FRAMES_PER_TURN: usize = 256;
 /// A message that leaves its buffer to whoever comes next.
 const LITTLE_BYTES: usize = 8 << 10;
 /// An answer is asked for in pieces of about this size.
@@ -217,7 +219,9 @@ impl Protocol for Connection {
     }
 
     fn next_event(&mut self, _now: Now) -> Option<Event> {
+        let mut frames = 0..FRAMES_PER_TURN;
         while self.reads() {
+            frames.next()?;
             let taken = frame::take(&mut self.input, self.message_bytes_max);
             if matches!(&taken, Ok(Some(frame)) if frame.payload.len() > LITTLE_BYTES) {
                 // Or an idle connection kept the buffer of its longest message.
@@ -344,7 +348,7 @@ impl Protocol for Connection {
     }
 
     fn is_full(&self) -> bool {
-        let waits = self.is_held && self.input.len() >= INPUT_BYTES_MAX;
+        let waits = (self.is_held || self.has_event()) && self.input.len() >= INPUT_BYTES_MAX;
         waits || self.wants_room() || self.output.len() >= self.limits.output_bytes
     }
 

@@ -121,3 +121,19 @@ fn what_breaks_the_rules_ends_the_connection() {
         assert!(connection.is_done() && connection.held_bytes() < 400);
     }
 }
+
+/// All pings that had come were answered in one step: 300 such clients made others wait for a second.
+#[test]
+fn a_flood_of_pings_takes_turns() {
+    let (mut connection, pings) = (connection(&[]), 100 * FRAMES_PER_TURN);
+    connection.output().clear();
+    connection.receive(NOW, &sent(0x89, b"").repeat(pings));
+    assert!(connection.next_event(NOW).is_none());
+    assert_eq!(connection.output().len(), 2 * FRAMES_PER_TURN);
+    assert!(connection.is_full(), "nothing more is read meanwhile");
+    while connection.has_event() {
+        assert!(connection.next_event(NOW).is_none());
+    }
+    assert_eq!(connection.output().len(), 2 * pings);
+    assert!(!connection.is_full());
+}
