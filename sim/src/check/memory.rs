@@ -46,8 +46,10 @@ pub fn bound(
     sizes.sort_unstable();
     let events: u64 = sizes.iter().rev().take(2 * knobs.v2_history_events).sum();
     let tail = log.min(knobs.tail_bytes_max as u64);
+    // Entries before the base leave the tail only as new ones come (`raft::log`), within its bound.
+    let surplus = sizes.iter().sum::<u64>().min(knobs.tail_bytes_max as u64) - tail;
     let buffers = 2 * (found + peers as u64 * sizes.iter().sum::<u64>());
-    BASE_BYTES + buffers + WASTE * (replica.status().state_bytes + tail + events)
+    BASE_BYTES + surplus + buffers + WASTE * (replica.status().state_bytes + tail + events)
 }
 
 /// Drops a member, and weighs it by that.
