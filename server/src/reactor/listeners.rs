@@ -160,10 +160,16 @@ impl Listening {
 /// Whoever listens on every address, of IPv4 or IPv6, means both, as far as there are both (as in Go).
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     if !address.ip().is_unspecified() {
-        return TcpListener::bind(address);
+        return bind_one(address);
     }
-    bind_both(address.port())
-        .or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()).into()))
+    bind_both(address.port()).or_else(|_| bind_one((Ipv4Addr::UNSPECIFIED, address.port()).into()))
+}
+
+fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address)?;
+    // mio lets only 128 wait.
+    net::listen(&listener, WAITING_MAX)?;
+    Ok(listener)
 }
 
 fn bind_both(port: u16) -> io::Result<TcpListener> {
@@ -190,4 +196,23 @@ fn bind_unix(path: &Path) -> io::Result<Server> {
         fs::remove_file(path)?;
     }
     UnixListener::bind(path).map(|listener| Server::Unix(listener, path.to_path_buf()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+
+    /// Whoever came behind 128 others that were not accepted yet lost a second, until his system
+    /// tried again.
+    #[test]
+    fn a_burst_of_connections_may_wait() {
+        let allowed = fs::read_to_string("/proc/sys/net/core/somaxconn").expect("Linux tells");
+        let listener = bind_tcp((Ipv4Addr::LOCALHOST, 0).into()).expect("loopback has a port");
+        let address = listener.local_addr().expect("it is bound");
+        for _ in 0..allowed.trim().parse::<u32>().expect("a number").min(300) {
+            TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("there is room");
+        }
+    }
 }
