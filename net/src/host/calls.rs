@@ -259,6 +259,9 @@ impl Host {
         let id = RequestId(self.requests);
         self.owners.insert(id, owner);
         self.has_asked = true;
+        if self.statistics.top.is_counting() {
+            self.count_request(id, &request);
+        }
         if matches!(request.asked(), replica::Request::Read(Read::Leases)) {
             self.asked_work += self.replica.state().v3().leases_len() * LEASE_WORK;
         }
@@ -267,6 +270,9 @@ impl Host {
     }
 
     pub(super) fn on_reply(&mut self, now: Now, request: RequestId, reply: Reply) {
+        if self.statistics.top.is_counting() {
+            self.count_reply(request, &reply);
+        }
         match self.owners.get(&request).copied() {
             Some(Owner::Publish) => {
                 self.owners.swap_remove(&request);

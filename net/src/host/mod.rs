@@ -43,6 +43,7 @@ mod leaving;
 mod observing;
 mod publish;
 mod shortage;
+mod traffic;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -329,6 +330,9 @@ impl Host {
     fn on_tick(&mut self, now: Now) {
         self.step(now, replica::Input::Tick);
         self.links.tick(now.monotonic);
+        if self.statistics.top.is_counting() {
+            self.count_watchers();
+        }
         self.expire_calls(now);
         self.expire_connections(now);
         let has_leader = self.replica.status().leader.is_some();

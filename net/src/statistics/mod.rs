@@ -8,8 +8,10 @@ mod histogram;
 mod peer;
 mod rate;
 mod requests;
+mod sizes;
 mod steps;
 mod story;
+mod traffic;
 mod vitals;
 
 use std::cell::OnceCell;
@@ -27,8 +29,11 @@ pub use rate::Rate;
 pub use requests::{
     Calls, Counter, KeysCount, KeysMethod, METHODS_MAX, Probe, REFUSALS, Requests, Versions,
 };
+pub(crate) use sizes::Sizes;
 pub use steps::{Seen, Step, Steps};
 pub use story::{Event, Happening, Reign, SAMPLE_INTERVAL, Sample, Story};
+pub use traffic::Measurements;
+pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub use vitals::{Heard, Vitals};
 
 /// What a member counts since its start.
@@ -77,6 +82,8 @@ pub struct Statistics {
     pub vitals: Vitals,
     /// What has happened.
     pub story: Story,
+    /// What `top` is measuring.
+    pub top: Measurements,
 }
 
 /// What only the operating system knows of a member: see `Action::Measure`.

@@ -10,13 +10,23 @@ fn encoded(text: &str) -> Value {
     STANDARD.encode(text).into()
 }
 
-/// Head and body of an answer.
-fn exchange(member: &mut Member, request: &str, fields: &str, body: &str) -> (String, String) {
+/// Sends a request on a connection of its own.
+fn send(member: &mut Member, request: &str, fields: &str, body: &str) -> u64 {
     let connection = member.connect();
     let length = body.len();
     let text = format!("{request} HTTP/1.1\r\n{fields}Content-Length: {length}\r\n\r\n{body}");
     member.send(connection, text.as_bytes());
+    connection
+}
+
+fn exchange(member: &mut Member, request: &str, fields: &str, body: &str) -> (String, String) {
+    let connection = send(member, request, fields, body);
     member.pass_for(5);
+    receive(member, connection)
+}
+
+/// Head and body of an answer.
+fn receive(member: &mut Member, connection: u64) -> (String, String) {
     let answer = String::from_utf8(member.take(connection)).expect("answers are text");
     let (head, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
     (head.to_owned(), body.to_owned())
@@ -141,6 +151,8 @@ fn keys_are_shown_to_those_who_may_read_them() {
     ask(&mut member, "auth/enable", &json!({}));
     let token = ask(&mut member, "auth/authenticate", &json!({ "name": "ann", "password": "p" }));
     let token = token["token"].as_str().expect("a token").to_owned();
+    let root = ask(&mut member, "auth/authenticate", &json!({ "name": "root", "password": "p" }));
+    let root = root["token"].as_str().expect("a token").to_owned();
     let mut status = |path: &str, body: Value, token: &str| {
         let fields = match token {
             "" => "Host: localhost\r\n".to_owned(),
@@ -158,11 +170,81 @@ fn keys_are_shown_to_those_who_may_read_them() {
         ("history", json!({ "key": encoded("/a/x") }), &token, "200"),
         ("history", json!({ "key": encoded("/b") }), &token, "403"),
         ("overview", json!({}), &token, "200"),
+        ("top", json!({}), &token, "403"),
+        ("top", json!({ "by": "size" }), &root, "200"),
         ("overview", json!({}), "", "400"),
         ("children", below, "", "400"),
         ("children", json!({}), "nonsense", "401"),
     ];
     for (path, body, token, expected) in rows {
         assert_eq!(status(path, body.clone(), token), expected, "{path} {body} {token}");
+    }
+}
+
+const HOST: &str = "Host: localhost\r\n";
+
+#[test]
+fn top_ranks_three_heavy_prefixes_of_both_apis() {
+    let mut member = Member::started();
+    put(&mut member, "/app/read/k", &"v".repeat(1_000));
+    let watch = json!({ "create_request": { "key": encoded("/app/read/k") } });
+    send(&mut member, "POST /v3/watch", HOST, &watch.to_string());
+    let calls = ["prefix", "key", "client"].map(|by| {
+        let asked = json!({ "by": by, "seconds": 2 });
+        send(&mut member, "POST /v3/quorra/top", HOST, &asked.to_string())
+    });
+    for round in 0..20 {
+        let put =
+            |key: u32| json!({ "request_put": { "key": encoded(&format!("/app/txn/{key}")) } });
+        ask(&mut member, "kv/txn", &json!({ "success": [put(1), put(2), put(3)] }));
+        for _ in 0..2 {
+            ask(&mut member, "kv/range", &json!({ "key": encoded("/app/read/k") }));
+        }
+        exchange(&mut member, &format!("PUT /v2/keys/old/api/{round}?value=1"), HOST, "");
+    }
+    member.pass_for(2_000);
+    let [prefixes, keys, clients] = calls.map(|call| {
+        let answer: Value = serde_json::from_str(&receive(&mut member, call).1).expect("JSON");
+        answer["rows"].clone()
+    });
+    let told = |row: &Value| json!([row["name"], row["writes"], row["reads"], row["watchers"]]);
+    assert_eq!(told(&prefixes[0]), json!([encoded("/app/txn/"), 30.0, 0.0, 0]));
+    assert_eq!(told(&prefixes[1]), json!([encoded("/app/read/"), 0.0, 20.0, 1]));
+    assert_eq!(told(&prefixes[2]), json!([encoded("/old/api/"), 10.0, 0.0, 0]));
+    assert_eq!(told(&keys[0]), json!([encoded("/app/read/k"), 0.0, 20.0, 1]));
+    assert_eq!(told(&clients[0]), json!([encoded("client"), 40.0, 20.0, 1]));
+    assert_eq!((&prefixes[0]["share"], &prefixes[0]["bytes"]), (&json!(0.5), &json!(300.0)));
+    assert!(prefixes[1]["bytes"].as_f64().is_some_and(|read| (20e3..21e3).contains(&read)));
+}
+
+#[test]
+fn top_by_size_is_exact_over_slices_and_around_folders() {
+    let mut member = Member::started();
+    for batch in 0..12 {
+        let key = |key| encoded(&format!("/a/m/{batch:02}{key:02}"));
+        let puts = (0..100).map(|number| json!({ "request_put": { "key": key(number) } }));
+        let txn = json!({ "success": Value::from_iter(puts) });
+        send(&mut member, "POST /v3/kv/txn", HOST, &txn.to_string());
+        member.pass_for(50);
+    }
+    for (key, value) in [("/a/a", "old"), ("/a/a", "1"), ("/a/z", "22"), ("b", "333")] {
+        put(&mut member, key, value);
+    }
+    let answer = ask(&mut member, "quorra/top", &json!({ "by": "size" }));
+    let rows = answer["rows"].as_array().expect("rows").iter();
+    let rows = Value::from_iter(rows.map(|row| json!([row["name"], row["keys"], row["bytes"]])));
+    let expected =
+        json!([[encoded("/a/m/"), 1_200, 10_800], [encoded("/a/"), 2, 11], [null, 1, 4]]);
+    assert_eq!((rows, &answer["total"]), (expected, &json!(10_815)));
+}
+
+#[test]
+fn only_so_many_measure_at_once() {
+    let mut member = Member::started();
+    for _ in 0..2 {
+        let calls = [(); 9].map(|()| send(&mut member, "POST /v3/quorra/top", HOST, "{}"));
+        member.pass_for(1_100);
+        let statuses = calls.map(|call| receive(&mut member, call).0[9..12].to_owned());
+        assert_eq!(statuses.join(" "), "200 ".repeat(8) + "429");
     }
 }

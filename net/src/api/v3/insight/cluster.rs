@@ -103,6 +103,7 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Value {
         Role::Silent(since) => ("silent", Some(millis(since))),
     };
     let mut told = json!({ "id": seen.member.id.to_string(), "name": seen.name(), "role": role });
+    told["urls"] = seen.member.client_urls.clone().into();
     if let Some(since) = since {
         told["since"] = since.into();
     }

@@ -1,7 +1,7 @@
 //! What people ask who look into a cluster: `/v3/quorra/`, on which the page at `/ui/` and some commands
 //! of `quorractl` stand. `docs/insight.md` is the contract.
 //!
-//! Every call reads what this member knows by itself, at once and within bounds; the replica is asked for
+//! Every call reads what this member knows by itself, within bounds; the replica is asked for
 //! nothing but whether the caller may. So all of them work without a leader.
 
 mod cluster;
@@ -9,13 +9,16 @@ mod fields;
 mod findings;
 mod keys;
 mod standing;
+mod top;
 
 use bytes::Bytes;
 use quorra_core::replica::{self, Need, Reply, Response as Content};
 use quorra_core::store::v3::Interval;
+use quorra_core::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::top::{By, Progress, Top};
 use super::errors;
 use super::format::Format;
 use super::rights;
@@ -34,12 +37,17 @@ const VISITS: usize = 10_000;
 const BYTES_OF_A_VISIT: usize = 64;
 /// The longest text that is looked for.
 const TEXT_BYTES_MAX: usize = 1_024;
+/// How often `top` looks whether it has been permitted to begin.
+const PERMISSION_POLL: Duration = Duration::from_millis(100);
 
 /// What is asked, with what it is asked about.
 #[derive(Debug)]
 struct Question {
     call: Call,
     asked: Asked,
+    /// Of `top`, the only call that takes time: its measurement, and when that goes on.
+    top: Option<Top>,
+    due: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,9 +61,10 @@ enum Call {
     Findings,
     Timeline,
     Series,
+    Top,
 }
 
-const CALLS: [(&str, Call); 9] = [
+const CALLS: [(&str, Call); 10] = [
     ("children", Call::Children),
     ("find", Call::Find),
     ("history", Call::History),
@@ -65,6 +74,7 @@ const CALLS: [(&str, Call); 9] = [
     ("findings", Call::Findings),
     ("timeline", Call::Timeline),
     ("series", Call::Series),
+    ("top", Call::Top),
 ];
 
 /// The fields of all calls; what a call does not know it passes over.
@@ -85,6 +95,9 @@ struct Asked {
     limit: Int64,
     count: Int64,
     ago: Int64,
+    by: By,
+    depth: Int64,
+    seconds: Int64,
 }
 
 impl Asked {
@@ -100,8 +113,9 @@ pub(in crate::api) fn begin(name: &[u8], request: &Request, view: View<'_>) -> B
     let Some((_, call)) = CALLS.iter().find(|(known, _)| known.as_bytes() == name) else {
         return respond(plain_error(404, "Not Found"));
     };
-    let question = match json::read_any(&request.body) {
-        Ok(asked) => Question { call: *call, asked },
+    let due = (*call == Call::Top).then(|| view.now.monotonic + top::PAUSE);
+    let mut question = match json::read_any(&request.body) {
+        Ok(asked) => Question { call: *call, asked, top: None, due },
         Err(text) => {
             return respond(Format::Json.failed(&Status::new(Code::InvalidArgument, text)));
         }
@@ -111,7 +125,10 @@ pub(in crate::api) fn begin(name: &[u8], request: &Request, view: View<'_>) -> B
         return respond(Format::Json.failed(&Status::new(Code::InvalidArgument, text)));
     }
     if !view.replica.state().v3_auth().is_enabled() {
-        return respond(question.respond(view));
+        return match question.respond(view) {
+            Outcome::Wait => (Outcome::Wait, Some(Box::new(question))),
+            answer => (answer, None),
+        };
     }
     let credential = rights::credential(Format::Json, &request.headers, view);
     let may = rights::by_client(&credential, replica::Request::Permission(question.need()));
@@ -125,6 +142,7 @@ impl Question {
             Call::Children | Call::Find | Call::Changes => {
                 Need::Keys(Interval::of_prefix(&self.asked.prefix.0))
             }
+            Call::Top => Need::Root,
             Call::History => Need::Keys(Interval::Key(self.asked.key.0.clone())),
             Call::Times | Call::Overview | Call::Findings | Call::Timeline | Call::Series => {
                 Need::Name
@@ -133,47 +151,73 @@ impl Question {
     }
 
     /// What it takes is counted: a connection that asks much has to wait for its turn.
-    fn respond(&self, view: View<'_>) -> Response {
+    fn respond(&mut self, view: View<'_>) -> Outcome {
         let mut visits = VISITS;
-        let answer = self.answer(view, &mut visits).map(|answer| answer.to_string());
-        let written = answer.as_ref().map_or(0, |answer| answer.len() / BYTES_OF_A_VISIT);
-        view.statistics.requests.looked.add((VISITS - visits + written) as u64);
+        let answer = self.answer(view, &mut visits);
+        view.statistics.requests.looked.add((VISITS - visits) as u64);
         match answer {
-            Ok(answer) => Response::new(200, Bytes::from(answer))
-                .with("Content-Type", &b"application/json"[..])
-                .with("Cache-Control", &b"no-store"[..]),
-            Err(status) => Format::Json.failed(&status),
+            Ok(Some(answer)) => succeeded(answer, view),
+            Ok(None) => Outcome::Wait,
+            Err(status) => Outcome::Respond(Format::Json.failed(&status)),
         }
     }
 
-    fn answer(&self, view: View<'_>, visits: &mut usize) -> Result<Value, Status> {
-        let Self { call, asked } = self;
+    /// None if it comes later.
+    fn answer(&mut self, view: View<'_>, visits: &mut usize) -> Result<Option<Value>, Status> {
         // It may not know yet who may see what; and what it has may be wrong.
-        if matches!(self.need(), Need::Keys(_)) && !view.replica.has_caught_up() {
+        if self.need() != Need::Name && !view.replica.has_caught_up() {
             let text = "etcdserver: this member has yet to catch up with the others";
             return Err(Status::new(Code::Unavailable, text));
         }
-        let answer = match call {
-            Call::Children => keys::children(asked, view, visits)?,
-            Call::Find => keys::find(asked, view, visits),
-            Call::History => keys::history(asked, view),
-            Call::Changes => keys::changes(asked, view, visits),
-            Call::Times => keys::times(asked, view, visits),
-            Call::Overview => return Ok(cluster::overview(view)),
-            Call::Findings => return Ok(findings::findings(view)),
-            Call::Timeline => return Ok(cluster::timeline(view)),
-            Call::Series => return Ok(cluster::series(view)),
-        };
-        Ok(answer.into())
+        let asked = &self.asked;
+        Ok(Some(match self.call {
+            Call::Children => keys::children(asked, view, visits)?.into(),
+            Call::Find => keys::find(asked, view, visits).into(),
+            Call::History => keys::history(asked, view).into(),
+            Call::Changes => keys::changes(asked, view, visits).into(),
+            Call::Times => keys::times(asked, view, visits).into(),
+            Call::Overview => cluster::overview(view),
+            Call::Findings => findings::findings(view),
+            Call::Timeline => cluster::timeline(view),
+            Call::Series => cluster::series(view),
+            Call::Top => {
+                self.top = Some(Top::begin(asked, view)?);
+                return Ok(None);
+            }
+        }))
     }
 }
 
 impl Exchange for Question {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        Outcome::Respond(match reply.outcome {
-            Ok(Content::V3(Err(error))) => Format::Json.failed(&errors::of_store(error)),
-            Ok(_) => self.respond(view),
-            Err(failure) => Format::Json.failed(&errors::of_replica(failure)),
-        })
+        Outcome::Respond(Format::Json.failed(&match reply.outcome {
+            Ok(Content::V3(Err(error))) => errors::of_store(error),
+            Ok(_) => return self.respond(view),
+            Err(failure) => errors::of_replica(failure),
+        }))
     }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    fn on_deadline(&mut self, view: View<'_>) -> Outcome {
+        self.due = Some(match self.top.as_mut().map(|top| top.advance(self.asked.rows(), view)) {
+            Some(Progress::Done(answer)) => return succeeded(answer.into(), view),
+            Some(Progress::Again(due)) => due,
+            None => view.now.monotonic + PERMISSION_POLL,
+        });
+        Outcome::Wait
+    }
+}
+
+/// Every answer says whose it is: a URL may lead to another member than it seems to.
+fn succeeded(mut answer: Value, view: View<'_>) -> Outcome {
+    answer["member"] = view.replica.status().member.to_string().into();
+    let answer = answer.to_string();
+    view.statistics.requests.looked.add((answer.len() / BYTES_OF_A_VISIT) as u64);
+    let response = Response::new(200, Bytes::from(answer))
+        .with("Content-Type", &b"application/json"[..])
+        .with("Cache-Control", &b"no-store"[..]);
+    Outcome::Respond(response)
 }

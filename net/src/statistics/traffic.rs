@@ -1,0 +1,235 @@
+//! Which prefixes, keys or clients make the most requests, counted only while somebody asks.
+//!
+//! A sketch of 256 counters: when all are taken the lighter half goes, and a name that comes later
+//! may have missed as much as the heaviest of those had. That is at most 1/128 of all operations.
+//! Under heavy load only a sample of the requests is counted, each with the weight of those passed
+//! over, so that measuring does not slow down what is measured.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use quorra_core::replica::RequestId;
+use quorra_core::store::v3::Watcher;
+
+const COUNTERS: usize = 256;
+/// Longer names are cut, so that all counters fit one answer.
+const NAME_BYTES_MAX: usize = 512;
+/// With every so many requests the sample becomes thinner: all, one of two, one of three.
+const REQUESTS_PER_WEIGHT: u64 = 4_096;
+const WEIGHT_MAX: u64 = 16;
+/// Reads whose answers are waited for; of further ones the answer's bytes are not counted.
+const READS_MAX: usize = 4_096;
+const MEASUREMENTS_MAX: usize = 8;
+
+/// The measurements of `top` that are under way. Each ends when its call drops it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Measurements {
+    pub(crate) traffic: RefCell<Vec<Rc<RefCell<Traffic>>>>,
+    permits: Rc<()>,
+}
+
+impl Measurements {
+    /// The right to measure, until it is dropped; none while too many do.
+    pub(crate) fn permit(&self) -> Option<Rc<()>> {
+        (Rc::strong_count(&self.permits) <= MEASUREMENTS_MAX).then(|| Rc::clone(&self.permits))
+    }
+
+    /// Requests are counted from now on.
+    pub(crate) fn begin(&self, grouping: Grouping) -> Rc<RefCell<Traffic>> {
+        self.forget_ended();
+        let traffic = Rc::new(RefCell::new(Traffic { grouping, ..Traffic::default() }));
+        self.traffic.borrow_mut().push(Rc::clone(&traffic));
+        traffic
+    }
+
+    pub(crate) fn forget_ended(&self) {
+        self.traffic.borrow_mut().retain(|traffic| Rc::strong_count(traffic) > 1);
+    }
+
+    /// All that a request costs while nobody measures.
+    pub(crate) fn is_counting(&mut self) -> bool {
+        !self.traffic.get_mut().is_empty()
+    }
+}
+
+/// What shares a counter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Grouping {
+    /// Keys with the same [`prefix`] of this depth.
+    Prefix(usize),
+    #[default]
+    Key,
+    Client,
+}
+
+/// The first `depth` folders of a key, or as many as it has: `/a/b/` of `/a/b/c/d`, `/a/` of `/a/b`.
+pub(super) fn prefix(key: &[u8], depth: usize) -> &[u8] {
+    let key = &key[..key.len().min(NAME_BYTES_MAX)];
+    let slashes = depth + usize::from(key.starts_with(b"/"));
+    &key[..memchr::memchr_iter(b'/', key).take(slashes).last().map_or(0, |last| last + 1)]
+}
+
+/// A read or write of a key, or of a range that begins there.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Access<'a> {
+    pub(crate) key: &'a [u8],
+    /// The length of the value; none for a read.
+    pub(crate) written: Option<usize>,
+}
+
+/// What was counted under one name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Load {
+    pub(crate) writes: u64,
+    pub(crate) reads: u64,
+    pub(crate) bytes: u64,
+    pub(crate) watchers: u64,
+    /// Operations that it may have had before it got its counter.
+    missed: u64,
+    /// Of the operations, by sampling.
+    variance: u64,
+}
+
+impl Load {
+    pub(crate) fn operations(&self) -> u64 {
+        self.writes + self.reads
+    }
+
+    /// How far the operations may be off: the sketch's bound, and three standard deviations.
+    pub(crate) fn error(&self) -> u64 {
+        self.missed + 3 * self.variance.isqrt()
+    }
+}
+
+/// How far a measurement is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    #[default]
+    Requests,
+    /// Its time is over; the watchers behind this one are yet to be counted.
+    Watchers(Option<Watcher>),
+    Done,
+}
+
+/// One measurement.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traffic {
+    pub(crate) phase: Phase,
+    pub(crate) loads: BTreeMap<Vec<u8>, Load>,
+    /// Of all names, with a counter or without.
+    pub(crate) operations: u64,
+    /// No name without a counter had more operations.
+    pub(crate) floor: u64,
+    grouping: Grouping,
+    requests: u64,
+    /// Under which name, and with what weight, an answer will count.
+    reads: BTreeMap<RequestId, (Vec<u8>, u64)>,
+}
+
+impl Traffic {
+    /// For how many requests the next one counts; none if it is passed over.
+    pub(crate) fn sample(&mut self) -> Option<u64> {
+        let weight = (1 + self.requests / REQUESTS_PER_WEIGHT).min(WEIGHT_MAX);
+        self.requests += 1;
+        // Scrambled, because every n-th request of clients that take turns is the same client's.
+        let mixed = self.requests.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (mixed ^ (mixed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
+        (self.phase == Phase::Requests && (mixed * weight) >> 32 == 0).then_some(weight)
+    }
+
+    pub(crate) fn count(&mut self, id: RequestId, client: &str, access: Access<'_>, weight: u64) {
+        let name = self.name(client, access.key);
+        if self.loads.len() == COUNTERS && !self.loads.contains_key(name) {
+            self.evict();
+        }
+        let new = Load { missed: self.floor, ..Load::default() };
+        let load = self.loads.entry(name.to_vec()).or_insert(new);
+        self.operations += weight;
+        load.variance += weight * (weight - 1);
+        if let Some(bytes) = access.written {
+            load.writes += weight;
+            load.bytes += weight * (access.key.len() + bytes) as u64;
+            return;
+        }
+        load.reads += weight;
+        if self.reads.len() < READS_MAX {
+            self.reads.entry(id).or_insert_with(|| (name.to_vec(), weight));
+        }
+    }
+
+    /// A request is answered; `bytes` is asked only if it was counted as a read.
+    pub(crate) fn count_answer(&mut self, id: RequestId, bytes: impl FnOnce() -> usize) {
+        if let Some((name, weight)) = self.reads.remove(&id)
+            && let Some(load) = self.loads.get_mut(&name)
+        {
+            load.bytes += weight * bytes() as u64;
+        }
+    }
+
+    /// What is only watched gets a counter as long as one is free.
+    pub(crate) fn count_watcher(&mut self, client: &str, key: &[u8]) {
+        let name = self.name(client, key);
+        if let Some(load) = self.loads.get_mut(name) {
+            load.watchers += 1;
+        } else if self.loads.len() < COUNTERS {
+            let load = Load { watchers: 1, missed: self.floor, ..Load::default() };
+            self.loads.insert(name.to_vec(), load);
+        }
+    }
+
+    fn name<'a>(&self, client: &'a str, key: &'a [u8]) -> &'a [u8] {
+        let name = match self.grouping {
+            Grouping::Prefix(depth) => prefix(key, depth),
+            Grouping::Key => key,
+            Grouping::Client => client.as_bytes(),
+        };
+        &name[..name.len().min(NAME_BYTES_MAX)]
+    }
+
+    fn evict(&mut self) {
+        let most = |load: &Load| load.operations() + load.missed;
+        let mut counts: Vec<_> = self.loads.values().map(most).collect();
+        self.floor = *counts.select_nth_unstable(COUNTERS / 2).1;
+        self.loads.retain(|_, load| most(load) > self.floor);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_is_whole_folders() {
+        let rows =
+            [("/a/b/c/d", "/a/b/"), ("a/b/c", "a/b/"), ("/a/b", "/a/"), ("/a", "/"), ("a", "")];
+        for (key, expected) in rows {
+            assert_eq!(prefix(key.as_bytes(), 2), expected.as_bytes(), "{key}");
+        }
+    }
+
+    #[test]
+    fn heavy_names_stand_out_of_many_within_the_error_that_is_told() {
+        let mut traffic = Traffic::default();
+        // The period is the sample's own, which is the worst for it.
+        for number in 0..320_000 {
+            let Some(weight) = traffic.sample() else { continue };
+            let key = match number % 16 {
+                0..4 => "a".to_owned(),
+                4..6 => "b".to_owned(),
+                6 => "c".to_owned(),
+                _ => number.to_string(),
+            };
+            let access = Access { key: key.as_bytes(), written: None };
+            traffic.count(RequestId(number), "", access, weight);
+            assert!(traffic.loads.len() <= COUNTERS && traffic.reads.len() <= READS_MAX);
+        }
+        assert!((1..=traffic.operations / 128).contains(&traffic.floor));
+        for (name, expected) in [("a", 80_000), ("b", 40_000), ("c", 20_000)] {
+            let load = traffic.loads[name.as_bytes()];
+            println!("{name}: {} of {expected}, +-{}", load.reads, load.error());
+            assert!(load.reads.abs_diff(expected) <= load.error(), "{name}: {load:?}");
+            assert!(load.error() <= expected / 10, "{name}: {load:?}");
+        }
+    }
+}
