@@ -5,7 +5,7 @@ use super::{Header, LeasesKept, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName};
 use crate::store::State;
-use crate::store::membership::Membership;
+use crate::store::membership::{Member, Membership};
 use crate::time::{Duration, Instant, Now, WallTime};
 
 impl Replica {
@@ -25,8 +25,27 @@ impl Replica {
             counted_bytes: state.v3().bytes(),
             state_bytes: state.bytes(),
             disk_bytes: self.storage.disk_bytes(),
-            is_learner: membership.members.get(&self.member).is_some_and(|m| m.is_learner),
+            is_learner: self.is_learner(),
         }
+    }
+
+    /// Which member this is.
+    #[must_use]
+    pub fn id(&self) -> MemberId {
+        self.member
+    }
+
+    /// What the cluster knows of this member, as applied here; none before it was added and after its
+    /// removal.
+    #[must_use]
+    pub fn member(&self) -> Option<&Member> {
+        self.membership().members.get(&self.member)
+    }
+
+    /// Whether this member has no vote yet.
+    #[must_use]
+    pub fn is_learner(&self) -> bool {
+        self.member().is_some_and(|member| member.is_learner)
     }
 
     /// Whether this member's disk holds anything of its log: a restart would know of this life.

@@ -38,7 +38,7 @@ pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(view));
     }
-    if view.replica.status().leader.is_none() {
+    if view.replica.raft().leader().is_none() {
         return respond(unhealthy(view));
     }
     let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT };
@@ -49,7 +49,7 @@ pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
 fn healthy(view: View<'_>) -> Response {
     view.statistics.requests.healthy.count();
     let has_alarm = view.replica.state().alarms().iter().next().is_some();
-    let text = match has_alarm || view.replica.status().is_learner {
+    let text = match has_alarm || view.replica.is_learner() {
         true => &br#"{"health":"true","reason":""}"#[..],
         false => &br#"{"health":"true"}"#[..],
     };
@@ -188,7 +188,7 @@ impl Probe {
                     is_corrupt.then(|| "alarm activated: CORRUPT".to_string())
                 }
                 Check::NonLearner => {
-                    let is_learner = view.replica.status().is_learner;
+                    let is_learner = view.replica.is_learner();
                     is_learner.then(|| "not supported for learner".to_string())
                 }
                 Check::LinearizableRead => unread.clone(),

@@ -94,7 +94,7 @@ impl Host {
 
     /// A member that was removed may have to wait.
     pub(super) fn tell_removal(&mut self) {
-        if self.replica.membership().removed.contains(&self.replica.status().member) {
+        if self.replica.membership().removed.contains(&self.replica.id()) {
             let line = "this member was removed from its cluster: it stays, and serves nobody, \
                         until the others say that they can do without it";
             self.log(Level::Warn, line.to_owned());

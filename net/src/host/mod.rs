@@ -128,7 +128,7 @@ impl Host {
     /// A member as recovery found it; it publishes itself when it can.
     #[must_use]
     pub fn new(options: Options, replica: Replica, now: Now) -> Self {
-        let me = replica.status().member;
+        let me = replica.id();
         let mut links = Links::new(me, options.incarnation, me.0 ^ options.incarnation.0);
         links.set_members(now.monotonic, replica.membership());
         let mut host = Self {
@@ -335,7 +335,7 @@ impl Host {
         }
         self.expire_calls(now);
         self.expire_connections(now);
-        let has_leader = self.replica.status().leader.is_some();
+        let has_leader = self.replica.raft().leader().is_some();
         if self.publish.is_due(now.monotonic, has_leader, self.replica.has_log()) {
             self.publish = Publish::Asked;
             self.ask(now, Owner::Publish, publish::request(&self.options));

@@ -12,7 +12,7 @@ use crate::http::Headers;
 
 /// A learner serves only the methods that say so.
 pub(super) fn check_learner(route: Route, view: View<'_>) -> Result<(), Status> {
-    if !route.method.is_on_learners && view.replica.status().is_learner {
+    if !route.method.is_on_learners && view.replica.is_learner() {
         return Err(errors::of_replica(replica::Failure::Learner));
     }
     Ok(())
@@ -34,7 +34,7 @@ pub(super) fn check_metadata(
     let version = std::str::from_utf8(version).map_err(|_| Nonsense::ApiVersion)?;
     view.statistics.requests.versions.count(version, flow != Flow::Unary);
     let needs_leader = format.metadata(headers, "hasleader") == Some(b"true");
-    if needs_leader && view.replica.status().leader.is_none() {
+    if needs_leader && view.replica.raft().leader().is_none() {
         return Err(errors::of_replica(replica::Failure::NoLeader));
     }
     Ok(timeout.map(|timeout| view.now.monotonic + timeout))

@@ -152,12 +152,12 @@ impl Format {
 
 /// The header of an answer by this member, as of now.
 pub(super) fn of_member(view: View<'_>) -> Header {
-    let status = view.replica.status();
+    let replica = view.replica;
     Header {
-        cluster: status.cluster.0,
-        member: status.member.0,
-        revision: view.replica.header().revision,
-        term: status.term.0,
+        cluster: replica.membership().cluster.0,
+        member: replica.id().0,
+        revision: replica.state().revision(),
+        term: replica.raft().term().0,
     }
 }
 

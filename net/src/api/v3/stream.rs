@@ -180,7 +180,7 @@ impl Stream {
             return Err(deadline_exceeded());
         }
         if let Some(lookout) = self.lookout.as_mut().filter(|lookout| lookout.next <= now) {
-            let has_leader = view.replica.status().leader.is_some();
+            let has_leader = view.replica.raft().leader().is_some();
             lookout.in_vain = if has_leader { 0 } else { lookout.in_vain + 1 };
             lookout.next = now + view.replica.election_timeout();
             if lookout.in_vain >= LOOKS_WITHOUT_LEADER_MAX {
