@@ -25,6 +25,7 @@ fn values<'a>(request: &'a Request, name: &'a str) -> impl Iterator<Item = &'a [
 }
 
 /// `/health`: healthy is who has a leader that can still confirm itself, and no alarm that counts.
+/// A new member also has to be in the member list by name: etcd serves nothing before that.
 pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
     let counts = |name: &str| values(request, "exclude").all(|other| other != name.as_bytes());
     let alarms = view.replica.state().alarms();
@@ -68,7 +69,9 @@ struct HealthCheck {
 
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        Outcome::Respond(if reply.outcome.is_ok() { healthy(view) } else { unhealthy(view) })
+        let is_published = view.replica.member().is_some_and(|member| !member.name.is_empty());
+        let is_well = reply.outcome.is_ok() && is_published;
+        Outcome::Respond(if is_well { healthy(view) } else { unhealthy(view) })
     }
 
     fn deadline(&self) -> Option<Instant> {

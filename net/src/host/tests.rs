@@ -92,6 +92,16 @@ impl Driver {
 
     /// The same, for requests that name one of these hosts; for all if there are none.
     fn allowing(hosts: &[&str]) -> Self {
+        let mut driver = Self::starting(hosts);
+        for _ in 0..200 {
+            driver.run(Duration::from_millis(10));
+        }
+        assert!(driver.ready, "a single member elects itself and publishes");
+        driver
+    }
+
+    /// One that has not had a turn yet.
+    fn starting(hosts: &[&str]) -> Self {
         let options = Options {
             name: "alone".to_owned(),
             client_urls: vec!["http://127.0.0.1:2379".to_owned()],
@@ -111,7 +121,7 @@ impl Driver {
             quota_bytes: None,
         };
         let now = Now { monotonic: Instant(1_000_000_000), wall: WallTime(0) };
-        let mut driver = Self {
+        Self {
             host: Host::new(options, replica(), now),
             now,
             ready: false,
@@ -122,12 +132,7 @@ impl Driver {
             closed: BTreeMap::new(),
             paused: BTreeMap::new(),
             turns: 0,
-        };
-        for _ in 0..200 {
-            driver.run(Duration::from_millis(10));
         }
-        assert!(driver.ready, "a single member elects itself and publishes");
-        driver
     }
 
     fn input(&mut self, input: Input<'_>) {

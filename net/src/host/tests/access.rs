@@ -126,3 +126,19 @@ fn a_watch_goes_on_as_a_guests_when_authentication_is_switched_on() {
         assert_eq!(driver.text(C), "0\r\n\r\n", "{login:?} hears no more");
     }
 }
+
+/// Scripts wait for `/health` and then look members up by name: now and then one had none yet.
+#[test]
+fn a_member_is_not_healthy_before_the_cluster_knows_its_name() {
+    let mut driver = Driver::starting(&[]);
+    driver.host.publish = Publish::Asked;
+    driver.open(C);
+    for expected in ["HTTP/1.1 503", "HTTP/1.1 200"] {
+        (0..200).for_each(|_| driver.run(Duration::from_millis(10)));
+        assert!(driver.host.replica.raft().leader().is_some());
+        driver.send(C, b"GET /health HTTP/1.1\r\nHost: h\r\n\r\n");
+        driver.settle();
+        assert!(driver.text(C).starts_with(expected), "{expected}");
+        driver.host.publish = Publish::Waiting(driver.now.monotonic);
+    }
+}
