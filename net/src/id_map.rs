@@ -2,12 +2,52 @@
 //!
 //! The invariant: its order follows from what was inserted and removed, never from a hash.
 
-use std::hash::{BuildHasherDefault, Hasher};
+use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::ops::{Deref, DerefMut};
 
 use indexmap::IndexMap;
 
 /// Values by their ids. Not for ids that strangers choose, who could make them collide.
-pub type IdMap<K, V> = IndexMap<K, V, BuildHasherDefault<IdHasher>>;
+#[derive(Debug)]
+pub struct IdMap<K, V> {
+    values: Values<K, V>,
+    /// Where the last id was found: a request looks its connection up some thirty times in a row. Only a
+    /// guess, since values move.
+    recent: usize,
+}
+
+type Values<K, V> = IndexMap<K, V, BuildHasherDefault<IdHasher>>;
+
+impl<K: Hash + Eq, V> IdMap<K, V> {
+    /// The value of an id.
+    #[inline]
+    pub fn get_mut(&mut self, id: &K) -> Option<&mut V> {
+        if self.values.get_index(self.recent).is_none_or(|(recent, _)| recent != id) {
+            self.recent = self.values.get_index_of(id)?;
+        }
+        self.values.get_index_mut(self.recent).map(|(_, value)| value)
+    }
+}
+
+impl<K, V> Default for IdMap<K, V> {
+    fn default() -> Self {
+        Self { values: Values::default(), recent: 0 }
+    }
+}
+
+impl<K, V> Deref for IdMap<K, V> {
+    type Target = Values<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.values
+    }
+}
+
+impl<K, V> DerefMut for IdMap<K, V> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.values
+    }
+}
 
 /// Spreads counted ids by one multiplication.
 #[derive(Debug, Default)]
@@ -25,5 +65,20 @@ impl Hasher for IdHasher {
 
     fn finish(&self) -> u64 {
         self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_has_moved_is_not_taken_for_the_one_before_it() {
+        let mut map = IdMap::default();
+        map.extend([(1_u64, 'a'), (2, 'b'), (3, 'c')]);
+        assert_eq!(map.get_mut(&2), Some(&mut 'b'));
+        map.swap_remove(&2);
+        assert_eq!(map.get_mut(&2), None);
+        assert_eq!(map.get_mut(&3), Some(&mut 'c'));
     }
 }

@@ -15,7 +15,7 @@ impl Host {
         assert_eq!(held, self.clients.budget.bytes(), "what is held is counted");
         let calls = sum(|it| it.calls.values().map(Waiting::weight).sum());
         assert_eq!((calls, calls), (sum(|it| it.calls_bytes), self.calls_bytes), "so are calls");
-        for (request, owner) in &self.owners {
+        for (request, owner) in self.owners.iter() {
             let Owner::Call(connection, stream) = owner else { continue };
             let call = self.clients.connections.get(connection).and_then(|c| c.calls.get(stream));
             let asked = call.into_iter().flat_map(|call| call.questions.iter());
