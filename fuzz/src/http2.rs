@@ -53,7 +53,7 @@ fn serve(connection: &mut Connection, out: &mut BytesMut) {
         connection.read_on(NOW);
         while let Some(event) = connection.next_event(NOW) {
             if let Event::Request(stream, request) = event {
-                answer(connection, stream, request);
+                answer(connection, stream, *request);
             }
         }
         connection.pump();

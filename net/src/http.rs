@@ -377,7 +377,7 @@ pub struct StreamId(pub u32);
 #[derive(Debug)]
 pub enum Event {
     /// A request: whole, or a gRPC call with its first message.
-    Request(StreamId, Request),
+    Request(StreamId, Box<Request>),
     /// A further message of a gRPC call, without its prefix.
     Message(StreamId, Bytes),
     /// A gRPC call's client has sent its last message. Not told of other requests.

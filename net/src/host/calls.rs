@@ -31,9 +31,9 @@ const LAST_PULL_BYTES_MIN: usize = 1 << 10;
 const SLOW_READ: Duration = Duration::from_millis(500);
 
 impl Server for Host {
-    type Call = Waiting;
+    type Call = Box<Waiting>;
 
-    fn parts(&mut self) -> (&mut Clients<Waiting>, &mut VecDeque<Action>) {
+    fn parts(&mut self) -> (&mut Clients<Self::Call>, &mut VecDeque<Action>) {
         (&mut self.clients, &mut self.actions)
     }
 
@@ -104,7 +104,7 @@ impl Host {
                 counted_bytes: 0,
                 stays,
             };
-            connection.calls.insert(stream, waiting);
+            connection.calls.insert(stream, Box::new(waiting));
             if is_held && let Some(protocol) = connection.protocol() {
                 protocol.hold(stream, true);
             }
@@ -401,7 +401,7 @@ impl Host {
                 outcome
             });
             let connection = self.clients.connections.get(&id);
-            match connection.and_then(|found| found.calls.get(&stream)) {
+            match connection.and_then(|found| found.calls.get(&stream)).map(Box::as_ref) {
                 Some(Waiting { deadline: None, .. }) => {
                     self.close_at_once(now, id);
                     continue;

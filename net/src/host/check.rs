@@ -8,12 +8,12 @@ impl Host {
     /// Panics if an invariant is broken; for the simulator and the fuzzer.
     pub fn check(&self) {
         self.replica.check();
-        let sum = |bytes: fn(&Connection<Waiting>) -> usize| {
+        let sum = |bytes: fn(&Connection<Box<Waiting>>) -> usize| {
             self.clients.connections.values().map(bytes).sum::<usize>()
         };
         let held = (sum(|it| it.held_bytes), sum(|it| it.due_bytes));
         assert_eq!(held, self.clients.budget.bytes(), "what is held is counted");
-        let calls = sum(|it| it.calls.values().map(Waiting::weight).sum());
+        let calls = sum(|it| it.calls.values().map(|call| call.weight()).sum());
         assert_eq!((calls, calls), (sum(|it| it.calls_bytes), self.calls_bytes), "so are calls");
         for (request, owner) in self.owners.iter() {
             let Owner::Call(connection, stream) = owner else { continue };

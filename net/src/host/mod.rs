@@ -87,7 +87,7 @@ pub struct Host {
     replica: Replica,
     effects: Effects,
     links: Links,
-    clients: Clients<Waiting>,
+    clients: Clients<Box<Waiting>>,
     /// What the calls of all connections hold that stay, or grow.
     calls_bytes: usize,
     owners: IdMap<RequestId, Owner>,
@@ -311,12 +311,12 @@ impl Host {
         // Nobody would notice that a watcher has gone: Go's server takes this for its leaving, too.
         // A stream that hears no more asks nothing, and would otherwise stay for ever.
         let measuring = |stream| self.measuring.contains(&(id, stream));
-        let leaves = |(stream, call): (&StreamId, &Waiting)| {
+        let has_left = connection.calls.iter().any(|(stream, call)| {
             let mut questions = call.questions.iter().peekable();
             let is_silent = questions.peek().is_none() && !measuring(*stream);
             is_silent || questions.any(|question| question.is_watch)
-        };
-        self.on_input_ended(now, id, connection.calls.iter().any(leaves));
+        });
+        self.on_input_ended(now, id, has_left);
     }
 
     fn on_closed(&mut self, now: Now, id: ConnectionId) {

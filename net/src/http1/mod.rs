@@ -193,7 +193,7 @@ impl Connection {
         let Incoming { head, body, .. } = incoming;
         let body = if oversized { Bytes::new() } else { body.into_bytes().freeze() };
         let (old, keep_alive) = (head.old, head.keep_alive);
-        let request = Request { oversized, ..self.request(head, body) };
+        let request = Box::new(Request { oversized, ..self.request(head, body) });
         give_back(&mut self.input);
         self.deadline = None;
         self.streams = self.streams.wrapping_add(1);
@@ -294,6 +294,9 @@ impl Protocol for Connection {
 
     fn next_event(&mut self, now: Now) -> Option<Event> {
         if self.output.len() >= self.limits.output_bytes {
+            return None;
+        }
+        if matches!(self.state, RequestPhase::Answer(_)) {
             return None;
         }
         let found = match std::mem::replace(&mut self.state, RequestPhase::Head) {

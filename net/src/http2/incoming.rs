@@ -35,7 +35,7 @@ pub(super) enum Incoming {
 #[derive(Debug)]
 pub(super) enum Told {
     /// The request, or the call with its first message.
-    Request(Request),
+    Request(Box<Request>),
     /// A further message.
     Message(Bytes),
     /// The call's last message has come.
@@ -57,9 +57,9 @@ impl Incoming {
     }
 
     /// The head of a call that is told before its first message.
-    pub(super) fn take_conversation(&mut self) -> Option<Request> {
+    pub(super) fn take_conversation(&mut self) -> Option<Box<Request>> {
         let Self::Call { head, .. } = self else { return None };
-        head.take_if(|head| head.is_conversation()).map(|head| *head)
+        head.take_if(|head| head.is_conversation())
     }
 
     /// Bytes that are kept: a head is, until it is told.
@@ -122,7 +122,7 @@ impl Incoming {
                 reader.read(bytes, message_bytes_max, |message| match head.take() {
                     Some(mut request) => {
                         request.body = message;
-                        tell(Told::Request(*request));
+                        tell(Told::Request(request));
                     }
                     None => tell(Told::Message(message)),
                 })
@@ -136,7 +136,7 @@ impl Incoming {
         match std::mem::replace(self, Self::Ended) {
             Self::Body { mut head, body, .. } => {
                 head.body = body.freeze();
-                tell(Told::Request(*head));
+                tell(Told::Request(head));
             }
             Self::Call { reader, .. } if reader.pending_bytes() > 0 => {
                 return Err(MessageError::Truncated);

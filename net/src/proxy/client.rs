@@ -19,7 +19,7 @@ impl Server for Proxy {
 
     fn serve(&mut self, now: Now, id: ConnectionId, event: Event) -> usize {
         match event {
-            Event::Request(stream, request) => self.begin(now, id, stream, request),
+            Event::Request(stream, request) => self.begin(now, id, stream, *request),
             Event::Cancelled(stream) => self.abandon(now, id, stream),
             // Only of gRPC calls, which were refused.
             Event::Message(..) | Event::End(_) => {}

@@ -241,7 +241,7 @@ impl Protocol for Connection {
                         Some(head) => {
                             let request = Request { body, ..*head };
                             self.answer = Sending::Due(request.bytes());
-                            Event::Request(CALL, request)
+                            Event::Request(CALL, Box::new(request))
                         }
                         None => Event::Message(CALL, body),
                     });
