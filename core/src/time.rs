@@ -19,6 +19,13 @@ impl Instant {
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// The earliest of this and of those others that are set.
+    #[inline]
+    #[must_use]
+    pub fn or_earlier(self, others: &[Option<Self>]) -> Self {
+        others.iter().fold(self, |earliest, other| earliest.min(other.unwrap_or(self)))
+    }
 }
 
 impl Add<Duration> for Instant {

@@ -263,6 +263,9 @@ impl Leader {
     }
 
     fn confirm_reads(&mut self, state: &Common, out: &mut Output) {
+        if !self.reads.have_round() {
+            return;
+        }
         let asked =
             if Bug::ReadWithoutQuorum.is_planted() { self.round } else { self.quorum_round(state) };
         for (Ask { from, contexts }, index) in self.reads.confirm(asked) {

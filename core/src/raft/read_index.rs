@@ -89,6 +89,11 @@ impl Reads {
         confirmed
     }
 
+    /// Whether a round waits to be confirmed.
+    pub(super) fn have_round(&self) -> bool {
+        !self.rounds.is_empty()
+    }
+
     /// Leadership has ended.
     pub(super) fn abandon(self) -> impl Iterator<Item = Ask> {
         self.rounds.into_iter().flat_map(|round| round.asks).chain(self.waiting)

@@ -220,7 +220,7 @@ impl Replica {
         let duty = leads.then(|| self.duties.deadline(self.now.monotonic, self.machine.state()));
         let handover = self.stopping_since.map(|since| since + life::ending::HANDOVER_TIME);
         let farewell = self.farewells.deadline(&self.options);
-        [
+        self.raft.deadline().or_earlier(&[
             self.proposals.writes.deadline(),
             self.reads.deadline(),
             self.early.deadline(),
@@ -234,10 +234,7 @@ impl Replica {
             duty,
             handover,
             farewell,
-        ]
-        .into_iter()
-        .flatten()
-        .fold(self.raft.deadline(), Instant::min)
+        ])
     }
 
     fn has_work(&self) -> bool {

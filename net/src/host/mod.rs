@@ -229,10 +229,14 @@ impl Machine for Host {
         let timer = self.clients.deadline();
         let call = self.call_deadlines.first().map(|(at, ..)| *at);
         let look = Some(self.observer.deadline());
-        [look, self.links.deadline(), timer, call, self.publish.deadline(), self.ending.deadline()]
-            .into_iter()
-            .flatten()
-            .fold(self.replica.deadline(), Instant::min)
+        self.replica.deadline().or_earlier(&[
+            look,
+            self.links.deadline(),
+            timer,
+            call,
+            self.publish.deadline(),
+            self.ending.deadline(),
+        ])
     }
 
     fn output(&mut self, connection: ConnectionId) -> &[u8] {

@@ -194,8 +194,12 @@ impl<M: Machine> Reactor<M> {
         let accept = self.doors.resume_at();
         let [closing, linger] =
             [&self.closing, &self.lingering].map(|queue| queue.front().map(|(until, _)| *until));
-        let others = [accept, closing, linger, self.stop_before].into_iter().flatten();
-        self.clock.until(others.fold(self.host.deadline(), Instant::min))
+        self.clock.until(self.host.deadline().or_earlier(&[
+            accept,
+            closing,
+            linger,
+            self.stop_before,
+        ]))
     }
 
     /// Remembers what the system named.
