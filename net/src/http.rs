@@ -145,7 +145,7 @@ impl Headers {
     }
 
     /// All fields, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
         let mut start = 0;
         self.ends.iter().map(move |(name_end, value_end)| {
             let (name_end, value_end) = (*name_end as usize, *value_end as usize);

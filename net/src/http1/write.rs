@@ -52,11 +52,9 @@ impl HeadLine<'_> {
         out.extend_from_slice(b" ");
         out.extend_from_slice(reason(self.status).as_bytes());
         out.extend_from_slice(b"\r\n");
-        for (name, value) in self.headers {
-            put_field(out, name.as_bytes(), value);
-        }
-        for (name, value) in self.forwarded.into_iter().flat_map(Headers::iter) {
-            put_field(out, name, value);
+        put_fields(out, self.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
+        if let Some(forwarded) = self.forwarded {
+            put_fields(out, forwarded.iter());
         }
         put_field(out, b"Date", self.date.as_bytes());
         if let Some(connection) = self.connection {
@@ -86,9 +84,7 @@ pub(super) fn put_question(out: &mut BytesMut, question: Question<'_>) {
         out.extend_from_slice(query);
     }
     out.extend_from_slice(b" HTTP/1.1\r\n");
-    for (name, value) in headers.iter() {
-        put_field(out, name, value);
-    }
+    put_fields(out, headers.iter());
     // A method that usually has a body says so when it has none (RFC 9110, 8.6).
     if !body.is_empty() || matches!(method, Method::Put | Method::Post | Method::Patch) {
         out.extend_from_slice(b"Content-Length: ");
@@ -129,16 +125,30 @@ pub(super) fn put_last_chunk(out: &mut BytesMut) {
     out.extend_from_slice(b"0\r\n\r\n");
 }
 
-/// A field. A line break inside a value would start another field: it becomes a blank, as in Go.
+/// Fields. A line break inside a value would start another field: it becomes a blank, as in Go.
+fn put_fields<'a>(out: &mut BytesMut, fields: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone) {
+    let (start, mut lines) = (out.len(), 0);
+    for (name, value) in fields.clone() {
+        put_field(out, name, value);
+        lines += 1;
+    }
+    // One look at all lines costs less than one at each short value.
+    let count = |byte| memchr::memchr_iter(byte, &out[start..]).count();
+    if count(b'\r') + count(b'\n') > 2 * lines {
+        out.truncate(start);
+        let safe = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
+        for (name, value) in fields {
+            put_field(out, name, &value.iter().map(safe).collect::<Vec<u8>>());
+        }
+    }
+}
+
+/// A field as it is.
+#[inline(always)]
 fn put_field(out: &mut BytesMut, name: &[u8], value: &[u8]) {
     out.extend_from_slice(name);
     out.extend_from_slice(b": ");
-    if memchr::memchr2(b'\r', b'\n', value).is_some() {
-        let safe = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
-        out.extend(value.iter().map(safe));
-    } else {
-        out.extend_from_slice(value);
-    }
+    out.extend_from_slice(value);
     out.extend_from_slice(b"\r\n");
 }
 
@@ -205,7 +215,12 @@ mod tests {
     #[test]
     fn a_value_cannot_start_another_field() {
         let mut out = BytesMut::new();
-        put_field(&mut out, b"Location", b"/a\r\nSet-Cookie: b");
-        assert_eq!(out, &b"Location: /a  Set-Cookie: b\r\n"[..]);
+        for value in ["/a\r\nb: c", "/a\r b: c", "/a \nb: c"] {
+            put_fields(
+                &mut out,
+                [(&b"A"[..], &b"1"[..]), (b"Location", value.as_bytes())].into_iter(),
+            );
+            assert_eq!(out.split(), &b"A: 1\r\nLocation: /a  b: c\r\n"[..]);
+        }
     }
 }

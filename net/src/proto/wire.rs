@@ -6,12 +6,17 @@ use bytes::{BufMut, BytesMut};
 use quorra_core::codec::varint_bytes;
 
 /// Appends a varint.
-pub(super) fn put_varint(out: &mut BytesMut, mut value: u64) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
+#[inline]
+pub(super) fn put_varint(out: &mut BytesMut, value: u64) {
+    if value < 0x80 { out.put_u8(value as u8) } else { put_long_varint(out, value) }
+}
+
+/// In one piece: each header has two ids of up to ten bytes.
+fn put_long_varint(out: &mut BytesMut, value: u64) {
+    let mut bytes: [u8; 10] = std::array::from_fn(|place| (value >> (7 * place)) as u8 | 0x80);
+    let length = varint_bytes(value);
+    bytes[length - 1] &= 0x7f;
+    out.put_slice(&bytes[..length]);
 }
 
 /// Bytes of a number field with a one-byte key.

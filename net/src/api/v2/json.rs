@@ -141,6 +141,7 @@ pub(super) fn put_tail(out: &mut BytesMut, node: &Seen<'_>) {
 }
 
 /// The name of the next field of an object, behind a comma unless it is the first.
+#[inline(always)]
 pub(super) fn put_name(out: &mut BytesMut, name: &str) {
     put_raw(out, if out.ends_with(b"{") { "\"" } else { ",\"" });
     put_raw(out, name);
@@ -166,11 +167,9 @@ pub(super) fn put_number(out: &mut BytesMut, number: u64) {
 
 /// Writes a hexadecimal number without leading zeros, as ids are written.
 pub(super) fn put_hexadecimal(out: &mut BytesMut, number: u64) {
-    let digits = (number | 1).ilog2() / 4;
-    for digit in (0..=digits).rev() {
-        let nibble = usize::try_from(number >> (4 * digit) & 15).expect("four bits");
-        out.put_u8(HEXADECIMAL[nibble]);
-    }
+    let digits: [u8; 16] =
+        std::array::from_fn(|place| HEXADECIMAL[(number >> (60 - 4 * place) & 15) as usize]);
+    out.extend_from_slice(&digits[(number | 1).leading_zeros() as usize / 4..]);
 }
 
 /// A decimal number.

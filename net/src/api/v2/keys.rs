@@ -176,15 +176,15 @@ fn success(header: &Header, index: u64, cluster: ClusterId) -> Response {
         json::put_number(&mut text, number);
         end
     });
-    let text = text.freeze();
+    let mut text = text.freeze();
     let [cluster_end, index_end, commit_end] = ends;
     let mut headers = Vec::with_capacity(FIELDS);
     headers.extend([
         ("Content-Type", Bytes::from_static(b"application/json")),
-        ("X-Etcd-Cluster-Id", text.slice(..cluster_end)),
-        ("X-Etcd-Index", text.slice(cluster_end..index_end)),
-        ("X-Raft-Index", text.slice(index_end..commit_end)),
-        ("X-Raft-Term", text.slice(commit_end..)),
+        ("X-Etcd-Cluster-Id", text.split_to(cluster_end)),
+        ("X-Etcd-Index", text.split_to(index_end - cluster_end)),
+        ("X-Raft-Index", text.split_to(commit_end - index_end)),
+        ("X-Raft-Term", text),
     ]);
     Response { headers, ..Response::new(200, Bytes::new()) }
 }
