@@ -85,6 +85,21 @@ pub enum Outcome {
     All(Vec<Self>),
 }
 
+impl Outcome {
+    /// This, and then that. Takes no list while one of them is nothing.
+    #[inline]
+    fn then(self, next: Self) -> Self {
+        match (self, next) {
+            (Self::Wait, only) | (only, Self::Wait) => only,
+            (Self::All(mut all), next) => {
+                all.push(next);
+                Self::All(all)
+            }
+            (first, next) => Self::All(vec![first, next]),
+        }
+    }
+}
+
 /// What an API can have a driver do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errand {

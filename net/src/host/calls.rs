@@ -94,8 +94,7 @@ impl Host {
             let deadline = call.deadline();
             let is_held = request.rpc && !call.takes_messages();
             let stays = request.is_conversation();
-            let grows = stays || call.held_bytes() > 0;
-            let waiting = Waiting {
+            let mut waiting = Waiting {
                 call,
                 questions: Questions::default(),
                 deadline,
@@ -104,15 +103,13 @@ impl Host {
                 counted_bytes: 0,
                 stays,
             };
+            waiting.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
             connection.calls.insert(stream, Box::new(waiting));
             if is_held && let Some(protocol) = connection.protocol() {
                 protocol.hold(stream, true);
             }
             if let Some(deadline) = deadline {
                 self.call_deadlines.insert((deadline, id, stream));
-            }
-            if grows {
-                self.weigh_call(id, stream);
             }
         }
         if is_etcd {
@@ -147,14 +144,11 @@ impl Host {
             call.is_held = !call.call.takes_messages();
         }
         let is_held = call.is_held;
-        let has_changed = call.weight() != call.counted_bytes;
+        call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
         if was_held != is_held
             && let Some(protocol) = connection.protocol()
         {
             protocol.hold(stream, is_held);
-        }
-        if has_changed {
-            self.weigh_call(id, stream);
         }
         self.carry_out(now, id, stream, outcome);
     }

@@ -23,6 +23,17 @@ impl Waiting {
     pub(super) fn weight(&self) -> usize {
         self.call.held_bytes() + if self.stays { self.bytes } else { 0 }
     }
+
+    /// Counts what it holds now in the sums of its connection and of all. What has grown counts whether
+    /// or not its client has taken any of the answer: who takes nothing can make a stream of watches as
+    /// large as anybody.
+    pub(super) fn weigh(&mut self, sums: [&mut usize; 2]) {
+        let after = self.weight();
+        let before = std::mem::replace(&mut self.counted_bytes, after);
+        for bytes in sums {
+            *bytes = *bytes + after - before;
+        }
+    }
 }
 
 impl Host {
@@ -33,19 +44,7 @@ impl Host {
             return;
         };
         call.stays = true;
-        self.weigh_call(id, stream);
-    }
-
-    /// Counts what a call holds now. What has grown counts whether or not its client has taken any of
-    /// the answer: who takes nothing can make a stream of watches as large as anybody.
-    pub(super) fn weigh_call(&mut self, id: ConnectionId, stream: StreamId) {
-        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let Some(call) = connection.calls.get_mut(&stream) else { return };
-        let after = call.weight();
-        let before = std::mem::replace(&mut call.counted_bytes, after);
-        for bytes in [&mut connection.calls_bytes, &mut self.calls_bytes] {
-            *bytes = *bytes + after - before;
-        }
+        call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
     }
 
     /// Sends greedy clients away if such calls hold too much.

@@ -44,8 +44,8 @@ struct KeepAlives {
 #[derive(Debug)]
 struct Renewal {
     id: i64,
-    /// As it will be sent, or why the stream ends.
-    answer: Option<Result<Bytes, Status>>,
+    /// The seconds that it has now, or why the stream ends.
+    answer: Option<Result<i64, Status>>,
 }
 
 /// Begins a stream.
@@ -63,7 +63,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     if calls.is_over() {
         return (calls.stream.end(Ok(()), view), None);
     }
-    (Outcome::All(calls.ask(view)), Some(Box::new(calls)))
+    (calls.ask(view), Some(Box::new(calls)))
 }
 
 impl Exchange for KeepAlives {
@@ -75,23 +75,13 @@ impl Exchange for KeepAlives {
         let place = question.wrapping_sub(self.told) as usize;
         let renewal = self.open.get_mut(place).expect("what was asked is told once it is answered");
         renewal.answer = Some(match reply.outcome {
-            Ok(Content::Lease(time)) => {
-                let ttl = time.map_or(0, |time| time.remaining);
-                let answer =
-                    LeaseKeepAliveResponse { header: of_member(view).field(), id: renewal.id, ttl };
-                let mut out = BytesMut::new();
-                self.stream.format.put_streamed(&mut out, &answer);
-                Ok(out.freeze())
-            }
+            Ok(Content::Lease(time)) => Ok(time.map_or(0, |time| time.remaining)),
             Ok(Content::V3(Err(error))) => Err(errors::of_store(error)),
             Ok(other) => unreachable!("{other:?} is not the time of a lease"),
             Err(failure) => Err(errors::of_replica(failure)),
         });
-        let mut outcomes = self.ask(view);
-        if place == 0 {
-            outcomes.push(self.stream.speak());
-        }
-        Outcome::All(outcomes)
+        let questions = self.ask(view);
+        if place == 0 { questions.then(self.stream.speak()) } else { questions }
     }
 
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
@@ -101,7 +91,7 @@ impl Exchange for KeepAlives {
             Err(_) if self.stream.format == Format::Json => return self.on_end(view),
             Err(status) => return self.stream.end(Err(status), view),
         }
-        Outcome::All(self.ask(view))
+        self.ask(view)
     }
 
     fn takes_messages(&self) -> bool {
@@ -118,23 +108,23 @@ impl Exchange for KeepAlives {
     }
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
-        let mut out = BytesMut::new();
+        let (mut out, header) = (BytesMut::new(), of_member(view));
         while out.len() < bytes
-            && let Some(Renewal { answer: Some(Ok(answer)), .. }) = self.open.front()
+            && let Some(&Renewal { id, answer: Some(Ok(ttl)) }) = self.open.front()
         {
-            out.extend_from_slice(answer);
+            let answer = LeaseKeepAliveResponse { header: header.field(), id, ttl };
+            self.stream.format.put_streamed(&mut out, &answer);
             self.open.pop_front();
             self.told = self.told.wrapping_add(1);
         }
         let next = self.open.front().and_then(|renewal| renewal.answer.as_ref());
+        let has_more = next.is_some() || !self.waiting.is_empty() || self.is_over();
         match next {
-            _ if !out.is_empty() => Outcome::Data(out.freeze()),
+            _ if !out.is_empty() && has_more => Outcome::Data(out.freeze()),
+            _ if !out.is_empty() => Outcome::Said(out.freeze()),
             Some(Err(status)) => self.stream.end(Err(status.clone()), view),
             _ if self.is_over() => self.stream.end(Ok(()), view),
-            _ => match self.ask(view) {
-                questions if questions.is_empty() => Outcome::Wait,
-                questions => Outcome::All(questions),
-            },
+            _ => self.ask(view),
         }
     }
 
@@ -156,7 +146,7 @@ impl Exchange for KeepAlives {
 
 impl KeepAlives {
     /// Asks about as many leases as there is room for.
-    fn ask(&mut self, view: View<'_>) -> Vec<Outcome> {
+    fn ask(&mut self, view: View<'_>) -> Outcome {
         let room = OPEN_MAX.saturating_sub(self.open.len()).min(self.waiting.len());
         let ids = self.waiting.drain(..room);
         let questions = ids.map(|id| {
@@ -167,7 +157,7 @@ impl KeepAlives {
                 false => rights::by_client(&self.credential, question),
             }))
         });
-        questions.collect()
+        questions.fold(Outcome::Wait, Outcome::then)
     }
 
     /// Whether everything was told that will ever be asked.
