@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -155,7 +156,7 @@ pub enum Read {
         /// Names the watch among those of this request.
         number: i64,
         /// What is watched.
-        interval: v3::Interval,
+        interval: Arc<v3::Interval>,
     },
     /// A v3 read.
     V3Range {

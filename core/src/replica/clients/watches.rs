@@ -10,6 +10,7 @@
 //! read there any more hears so, and nobody hears of anything new before that is done.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::limits::WATCHED_BYTES_PER_TURN;
@@ -58,7 +59,7 @@ impl Watches {
     pub(crate) fn watch(
         &mut self,
         id: RequestId,
-        (number, interval): (i64, v3::Interval),
+        (number, interval): (i64, Arc<v3::Interval>),
         caller: &Caller,
         state: &mut State,
     ) -> Response {

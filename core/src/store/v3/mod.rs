@@ -69,6 +69,7 @@ mod work;
 mod writes;
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use author::{Author, Authors, Authorship};
@@ -230,9 +231,9 @@ impl Store {
     }
 
     /// Adds a watcher: from now on [`Self::take_hits`] tells when something changes for him.
-    pub fn watch(&mut self, watcher: Watcher, interval: Interval) {
+    pub fn watch(&mut self, watcher: Watcher, interval: impl Into<Arc<Interval>>) {
         let newest = self.revision();
-        self.content.watches.add(watcher, interval, newest);
+        self.content.watches.add(watcher, interval.into(), newest);
     }
 
     /// Forgets a watcher.

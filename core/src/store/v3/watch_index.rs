@@ -9,6 +9,7 @@
 //! Local: this is no part of the replicated state, of its hash or of checkpoints.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -46,7 +47,7 @@ type Named = (u64, Bytes);
 /// - Whom a revision up to `shown` concerns was told.
 #[derive(Debug, Default)]
 pub(super) struct WatchIndex {
-    watchers: BTreeMap<Watcher, Interval>,
+    watchers: BTreeMap<Watcher, Arc<Interval>>,
     keys: BTreeSet<KeyWatcher>,
     ranges: Ranges,
     struck_keys: Struck<Named>,
@@ -90,14 +91,14 @@ impl WatchIndex {
     ) -> impl Iterator<Item = (Watcher, &Interval)> {
         let start = last.map_or(Bound::Unbounded, Bound::Excluded);
         let behind = self.watchers.range((start, Bound::Unbounded));
-        behind.map(|(watcher, interval)| (*watcher, interval))
+        behind.map(|(watcher, interval)| (*watcher, &**interval))
     }
 
     /// Adds a watcher, while `newest` is the newest revision; the one of the same name before him
     /// is forgotten.
-    pub(super) fn add(&mut self, watcher: Watcher, interval: Interval, newest: i64) {
+    pub(super) fn add(&mut self, watcher: Watcher, interval: Arc<Interval>, newest: i64) {
         self.remove(watcher);
-        match &interval {
+        match &*interval {
             Interval::Key(key) => {
                 self.keys.insert(KeyWatcher::new(key.clone(), watcher));
             }
@@ -127,11 +128,13 @@ impl WatchIndex {
 
     /// Forgets a watcher.
     pub(super) fn remove(&mut self, watcher: Watcher) {
-        match self.watchers.remove(&watcher) {
+        match self.watchers.remove(&watcher).map(Arc::unwrap_or_clone) {
             Some(Interval::Key(key)) => {
                 let named = named(&key);
                 self.keys.remove(&KeyWatcher { hash: named.0, key, watcher });
-                if watchers_of(&self.keys, &named).next().is_none() {
+                if self.struck_keys.contains(&named)
+                    && watchers_of(&self.keys, &named).next().is_none()
+                {
                     self.struck_keys.remove(&named);
                 }
             }

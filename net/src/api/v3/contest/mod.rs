@@ -327,8 +327,10 @@ impl Contender {
     }
 
     fn watch(&mut self, interval: Interval, from: i64, view: View<'_>) -> Outcome {
-        let question =
-            replica::Request::Read(Read::V3Watch { number: WATCH, interval: interval.clone() });
+        let question = replica::Request::Read(Read::V3Watch {
+            number: WATCH,
+            interval: interval.clone().into(),
+        });
         self.stage = Candidacy::Waiting(interval, from);
         match std::mem::replace(&mut self.is_known, true) {
             true => Outcome::Add(Box::new(by(&self.credential, question, view))),

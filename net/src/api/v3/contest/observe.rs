@@ -50,7 +50,7 @@ pub(in crate::api::v3) fn begin(stream: Stream, request: &Request, view: View<'_
         Err(status) => return (stream.end(Err(status), view), None),
     };
     let question =
-        replica::Request::Read(Read::V3Watch { number: WATCH, interval: queue::all(&name) });
+        replica::Request::Read(Read::V3Watch { number: WATCH, interval: queue::all(&name).into() });
     let observer =
         Observer { stream, name, stage: Leadership::Asking, is_stale: false, credential };
     (ask(&observer.credential, question, view), Some(Box::new(observer)))

@@ -1,5 +1,7 @@
 //! One watch.
 
+use std::sync::Arc;
+
 use quorra_core::limits;
 use quorra_core::plant::Bug;
 use quorra_core::store::v3::Interval;
@@ -27,7 +29,8 @@ enum Stage {
 /// - Everything before `next` was told; and, while there is no `start`, everything that is shown.
 #[derive(Debug)]
 pub(super) struct Cursor {
-    interval: Interval,
+    /// Shared with the store.
+    interval: Arc<Interval>,
     pub(super) options: Options,
     stage: Stage,
     /// It had an event since it was last looked whether it had.
@@ -44,7 +47,7 @@ const LAG_MAX: i64 = 1_000;
 
 impl Cursor {
     /// From `start` on; zero is the next revision.
-    pub(super) fn new(interval: Interval, options: Options, start: i64) -> Self {
+    pub(super) fn new(interval: Arc<Interval>, options: Options, start: i64) -> Self {
         let stage = Stage::New;
         Self { interval, options, stage, had_event: false, next: start, start: None, told: 0 }
     }

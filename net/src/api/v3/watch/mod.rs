@@ -16,6 +16,7 @@ mod reading;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorra_core::plant::Bug;
@@ -61,7 +62,7 @@ mod reasons {
 /// # Invariants
 /// - A cursor is in `awake` once while it has something to read. (One that was forgotten may still
 ///   be there.)
-/// - A cursor that is not live is in `late`. (Others may still be there.)
+/// - A cursor that is not live is in `late`. (Other cursors may still be there.)
 #[derive(Debug)]
 struct Watches {
     stream: Stream,
@@ -250,28 +251,29 @@ impl Watches {
     fn go_on(&mut self, id: i64, outcome: Outcome, view: View<'_>) -> Outcome {
         let was_opening = self.opening.take_if(|opening| *opening == id).is_some();
         match was_opening && !self.requests.is_empty() {
-            true => Outcome::All(vec![outcome, self.take_requests(view)]),
+            true => outcome.then(self.take_requests(view)),
             false => outcome,
         }
     }
 
     /// Takes what the client has asked for, up to the next watch.
     fn take_requests(&mut self, view: View<'_>) -> Outcome {
-        let mut outcomes = Vec::new();
+        let mut outcome = Outcome::Wait;
         while self.opening.is_none()
             && let Some(request) = self.requests.pop_front()
         {
-            outcomes.push(match request.request {
+            outcome = outcome.then(match request.request {
                 Some(WatchRequestKind::Create(request)) => self.create(request, view),
                 Some(WatchRequestKind::Cancel(request)) => self.cancel(request.watch_id, view),
                 Some(WatchRequestKind::Progress(_)) => self.progress(view),
                 None => Outcome::Wait,
             });
         }
-        match outcomes.len() {
-            1 => outcomes.remove(0),
-            _ => Outcome::All(outcomes),
+        if self.requests.is_empty() {
+            // A body may have brought thousands, and the stream may last for ever.
+            self.requests = VecDeque::new();
         }
+        outcome
     }
 
     fn create(&mut self, request: proto::WatchCreateRequest, view: View<'_>) -> Outcome {
@@ -292,7 +294,7 @@ impl Watches {
             return refused(self, reasons::COMPACTED);
         }
         let options = Options::of(&request);
-        let Some(interval) = interval(&request.key, &request.range_end) else {
+        let Some(interval) = interval(&request.key, &request.range_end).map(Arc::new) else {
             return refused(self, reasons::EMPTY);
         };
         let is_taken = |id| id == NO_WATCH || (id != ANY_ID && self.cursors.contains_key(&id));
@@ -328,18 +330,33 @@ impl Watches {
         if cursor.open(newest) {
             self.awake.push_back(id);
         }
+        if cursor.is_live(view.replica.state().v3().shown_revision()) {
+            self.late.remove(&id);
+        }
         let header = Header { revision: newest, ..of_member(view) };
         let answer = WatchAnswer { header, watch_id: id, created: true, ..WatchAnswer::default() };
         self.answers.push_back(answer);
     }
 
     fn cancel(&mut self, id: i64, view: View<'_>) -> Outcome {
-        let Some(over) = self.cursors.remove(&id) else { return Outcome::Wait };
-        self.interval_bytes -= over.interval_bytes();
+        if self.forget(id).is_none() {
+            return Outcome::Wait;
+        }
         let header = of_member(view);
         let answer = WatchAnswer { header, watch_id: id, canceled: true, ..WatchAnswer::default() };
         let forget = Outcome::Add(Box::new(replica::Request::V3Unwatch(id)));
         Outcome::All(vec![forget, self.say(answer)])
+    }
+
+    fn forget(&mut self, id: i64) -> Option<Cursor> {
+        let over = self.cursors.remove(&id)?;
+        self.interval_bytes -= over.interval_bytes();
+        self.late.remove(&id);
+        assert!(
+            self.late.len() <= self.cursors.len(),
+            "a watch that is over leaves nothing behind"
+        );
+        Some(over)
     }
 
     /// The client may not read what this one watches: it is refused, or ends.
@@ -348,8 +365,7 @@ impl Watches {
     }
 
     fn refuse(&mut self, id: i64, cancel_reason: &'static str, view: View<'_>) -> Outcome {
-        let Some(over) = self.cursors.remove(&id) else { return Outcome::Wait };
-        self.interval_bytes -= over.interval_bytes();
+        let Some(over) = self.forget(id) else { return Outcome::Wait };
         let (header, created) = (of_member(view), over.is_new());
         if created && id.checked_add(1) == Some(self.next_id) {
             // Nobody has heard of it: the next watch gets it (etcd).
