@@ -133,14 +133,19 @@ fn put_fields<'a>(out: &mut BytesMut, fields: impl Iterator<Item = (&'a [u8], &'
         lines += 1;
     }
     // One look at all lines costs less than one at each short value.
-    let count = |byte| memchr::memchr_iter(byte, &out[start..]).count();
-    if count(b'\r') + count(b'\n') > 2 * lines {
+    if line_break_bytes(&out[start..]) > 2 * lines {
         out.truncate(start);
         let safe = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
         for (name, value) in fields {
             put_field(out, name, &value.iter().map(safe).collect::<Vec<u8>>());
         }
     }
+}
+
+/// Counted in sums of one byte, which compile to vector instructions.
+fn line_break_bytes(text: &[u8]) -> usize {
+    let add = |sum: u8, byte: &u8| sum.wrapping_add(u8::from((*byte == b'\r') | (*byte == b'\n')));
+    text.chunks(128).map(|chunk| usize::from(chunk.iter().fold(0, add))).sum()
 }
 
 /// A field as it is.
