@@ -7,6 +7,8 @@ use crate::clients::Connection;
 impl Host {
     /// Panics if an invariant is broken; for the simulator and the fuzzer.
     pub fn check(&self) {
+        let deadline = self.deadline.get();
+        assert!(deadline.is_none_or(|it| *it == self.earliest_deadline()), "it is not stale");
         self.replica.check();
         let sum = |bytes: fn(&Connection<Box<Waiting>>) -> usize| {
             self.clients.connections.values().map(bytes).sum::<usize>()

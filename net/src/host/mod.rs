@@ -46,6 +46,7 @@ mod shortage;
 mod traffic;
 mod waiting;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorra_core::raft::Notice;
@@ -112,6 +113,8 @@ pub struct Host {
     actions: VecDeque<Action>,
     ending: Ending,
     stopped: bool,
+    /// Forgotten whenever the driver changes anything. It asks before it waits and again afterwards.
+    deadline: OnceCell<Instant>,
 }
 
 /// Who waits for a reply.
@@ -165,6 +168,7 @@ impl Host {
             actions: VecDeque::new(),
             ending: Ending::NotYet,
             stopped: false,
+            deadline: OnceCell::new(),
         };
         host.tell_removal();
         host.drain(now);
@@ -184,6 +188,7 @@ impl Machine for Host {
         if self.stopped {
             return;
         }
+        self.deadline.take();
         match input {
             Input::Accepted { connection, listener, remote, security } => {
                 if self.has_room(now, connection, listener, remote) {
@@ -223,23 +228,11 @@ impl Machine for Host {
     }
 
     fn deadline(&self) -> Instant {
-        if self.clients.have_work() || self.has_asked {
-            return Instant(0);
-        }
-        let timer = self.clients.deadline();
-        let call = self.call_deadlines.first().map(|(at, ..)| *at);
-        let look = Some(self.observer.deadline());
-        self.replica.deadline().or_earlier(&[
-            look,
-            self.links.deadline(),
-            timer,
-            call,
-            self.publish.deadline(),
-            self.ending.deadline(),
-        ])
+        *self.deadline.get_or_init(|| self.earliest_deadline())
     }
 
     fn output(&mut self, connection: ConnectionId) -> &[u8] {
+        self.deadline.take();
         match self.clients.connections.get_mut(&connection) {
             Some(found) => found.output(),
             None => self.links.output(connection),
@@ -247,6 +240,7 @@ impl Machine for Host {
     }
 
     fn written(&mut self, now: Now, connection: ConnectionId, bytes: usize) {
+        self.deadline.take();
         if self.on_written(now, connection, bytes) {
             self.statistics.client_sent += bytes as u64;
             return;
@@ -269,6 +263,23 @@ impl Host {
     #[must_use]
     pub fn requests_open(&self) -> usize {
         self.owners.values().filter(|owner| matches!(owner, Owner::Call(..))).count()
+    }
+
+    fn earliest_deadline(&self) -> Instant {
+        if self.clients.have_work() || self.has_asked {
+            return Instant(0);
+        }
+        let timer = self.clients.deadline();
+        let call = self.call_deadlines.first().map(|(at, ..)| *at);
+        let look = Some(self.observer.deadline());
+        self.replica.deadline().or_earlier(&[
+            look,
+            self.links.deadline(),
+            timer,
+            call,
+            self.publish.deadline(),
+            self.ending.deadline(),
+        ])
     }
 
     fn step(&mut self, now: Now, input: replica::Input) {
