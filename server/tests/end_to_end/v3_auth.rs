@@ -1,5 +1,8 @@
 //! v3's users with real passwords and tokens: three members, one of them killed and started again.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
 use quorra::client::{Client, Limits, Request};
 use serde_json::{Value, json};
 
@@ -85,6 +88,66 @@ fn who_logs_in_at_one_member_is_known_by_all_until_they_are_started_anew() {
     let again = log_in(last, "ann", "pass").expect("it is her password");
     assert_eq!(put(last, &again, "YQ=="), 200);
     assert_eq!(put(&cluster.members[0], &ann, "YQ=="), 200);
+}
+
+/// One member with the users of [`set_up`], which logs all that it can.
+fn guarded(test: &str) -> Cluster {
+    let mut cluster = Cluster::new(test, 1).with(&["--bcrypt-cost=4", "--log-level=debug"]);
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    set_up(&cluster.members[0]);
+    cluster
+}
+
+/// GHSA-xg4h-6gfc-h4m8: etcd judged a watch without an end as one of its first key alone.
+#[test]
+fn the_right_to_one_key_opens_no_watch_of_all_that_follow() {
+    let cluster = guarded("v3-auth-open-end");
+    let member = &cluster.members[0];
+    let ann = log_in(member, "ann", "pass").expect("it is her password");
+    for (end, is_refused) in [("", false), ("AA==", true)] {
+        let body = json!({"create_request": {"key": "YQ==", "range_end": end}}).to_string();
+        let mut stream = TcpStream::connect(&member.client.address).expect("the member listens");
+        stream.set_read_timeout(Some(REQUEST_TIMEOUT)).expect("the timeout is not zero");
+        let fields = format!("Host: x\r\nAuthorization: {ann}\r\nContent-Length: {}", body.len());
+        write!(stream, "POST /v3/watch HTTP/1.1\r\n{fields}\r\n\r\n{body}").expect("it reads");
+        let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+        let first = lines.find(|line| line.contains("created")).expect("it answers");
+        assert_eq!(first.contains("permission denied"), is_refused, "{first}");
+    }
+}
+
+/// CVE-2023-32082: etcd told the keys of a lease to users who may not read them.
+#[test]
+fn a_lease_tells_its_keys_only_to_who_may_read_them_all() {
+    let cluster = guarded("v3-auth-lease-keys");
+    let member = &cluster.members[0];
+    let root = log_in(member, "root", "secret").expect("it is his password");
+    let ann = log_in(member, "ann", "pass").expect("it is her password");
+    assert_eq!(call(member, &root, "lease/grant", &json!({"ID": 7, "TTL": 600})).0, 200);
+    for (key, status) in [("YQ==", 200), ("Yg==", 403)] {
+        assert_eq!(call(member, &root, "kv/put", &json!({"key": key, "lease": 7})).0, 200);
+        let asked = json!({"ID": 7, "keys": true});
+        assert_eq!(call(member, &ann, "lease/timetolive", &asked).0, status, "with {key}");
+    }
+}
+
+/// CVE-2021-28235: an etcd that was being debugged showed the passwords of those who logged in.
+#[test]
+fn debugging_shows_no_password_and_no_token() {
+    let mut cluster = guarded("v3-auth-debugging");
+    let member = &mut cluster.members[0];
+    let root = log_in(member, "root", "secret").expect("it is his password");
+    let change = json!({"name": "ann", "password": "swordfish"});
+    assert_eq!(call(member, &root, "auth/user/changepw", &change).0, 200);
+    assert!(log_in(member, "ann", "swordfish").is_ok());
+    assert_eq!(log_in(member, "root", "swordfish"), Err(400));
+    let pages = ["/debug/requests", "/debug/vars", "/metrics"];
+    let pages = pages.map(|path| member.get(path).expect("the member answers").text());
+    member.terminate();
+    for shown in pages.into_iter().chain([member.log()]) {
+        assert!(!shown.contains("swordfish") && !shown.contains(&root), "{shown}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use super::*;
+use crate::cluster::free_urls;
 
 /// Certificates that are no good, and what a member says of each.
 fn bad_certificates(fortress: &Fortress) -> Vec<(&'static str, Option<Pair>, &'static str)> {
@@ -41,6 +42,47 @@ fn clients_and_peers_without_a_good_certificate_get_nothing() {
                     .then_some(())
             });
         }
+    }
+}
+
+/// GHSA-3wh4-j44w-pg92: with gRPC and HTTP apart, one of etcd's listeners took revoked certificates.
+#[test]
+fn what_is_revoked_is_refused_by_the_listeners_of_grpc_and_of_http() {
+    let mut fortress = Fortress::new("tls-apart");
+    let revoked = Pair::at(&fortress.directory, "lost");
+    fortress.authority.issue(&Subject { serial: REVOKED, ..LOCAL }, &revoked);
+    let revoked = client(&fortress.ca, Some(&revoked));
+    let http = Url { scheme: Scheme::Https, ..free_urls(1).remove(0) };
+    let member = &mut fortress.cluster.members[0];
+    member.start_with(&[format!("--listen-client-http-urls={http}")]);
+    for url in [&member.client, &http] {
+        wait_for("a good certificate to be taken", || get(&fortress.tls, url, "/version").ok());
+        assert!(get(&revoked, url, "/version").is_err(), "{url}");
+    }
+}
+
+/// CVE-2018-16886: whoever came by etcd's gateway was the user that the member's certificate names.
+#[test]
+fn no_certificate_names_a_user_to_the_gateway() {
+    let mut fortress = Fortress::new("tls-gateway-user");
+    let member = &mut fortress.cluster.members[0];
+    let own = Pair::at(&fortress.directory, &member.name);
+    fortress.authority.issue(&Subject { common_name: "root", ..LOCAL }, &own);
+    member.start_with(&[format!("--initial-cluster={}={}", member.name, member.peer)]);
+    member.wait_until_healthy();
+    let post = |tls: &ClientTls, path: &str, body: &[u8]| {
+        let request = Request { method: "POST", path, content_type: "application/json", body };
+        let answer = client::exchange_by(Some(tls), &member.client, &request, REQUEST_TIMEOUT);
+        answer.expect("an answer").status
+    };
+    let tls = &fortress.tls;
+    let root = br#"{"name":"root","options":{"no_password":true}}"#;
+    assert_eq!(post(tls, "/v3/auth/user/add", root), 200);
+    assert_eq!(post(tls, "/v3/auth/user/grant", br#"{"user":"root","role":"root"}"#), 200);
+    assert_eq!(post(tls, "/v3/auth/user/list", b"{}"), 200);
+    assert_eq!(post(tls, "/v3/auth/enable", b"{}"), 200);
+    for tls in [tls, &client(&fortress.ca, Some(&own))] {
+        assert_eq!(post(tls, "/v3/auth/user/list", b"{}"), 400);
     }
 }
 
