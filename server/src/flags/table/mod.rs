@@ -137,9 +137,17 @@ pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
     std::time::Duration::try_from_secs_f64(seconds?).ok()
 }
 
-/// Go's units of time, in seconds.
-const UNITS: [(&str, f64); 6] =
-    [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+/// Go's units of time, in seconds. It writes the micro sign, and reads the Greek letter too.
+const UNITS: [(&str, f64); 8] = [
+    ("ns", 1e-9),
+    ("us", 1e-6),
+    ("\u{b5}s", 1e-6),
+    ("\u{3bc}s", 1e-6),
+    ("ms", 1e-3),
+    ("s", 1.0),
+    ("m", 60.0),
+    ("h", 3600.0),
+];
 
 #[cfg(test)]
 mod tests {
@@ -165,6 +173,8 @@ mod tests {
             ("1h30m", 5_400_000),
             ("+1.5s", 1_500),
             ("300ms", 300),
+            ("2000\u{b5}s", 2),
+            ("2000\u{3bc}s", 2),
             ("-2s", 0),
         ];
         for (good, millis) in rows {
