@@ -321,7 +321,7 @@ impl Leader {
     pub(super) fn on_reachable(&mut self, peer: MemberId, up: bool) {
         match self.progress.get_mut(&peer) {
             Some(progress) if up => progress.came_back(),
-            Some(progress) => progress.lost(),
+            Some(progress) => progress.went_away(),
             None => {}
         }
     }

@@ -55,6 +55,8 @@ pub(super) struct Progress {
     pub(super) next_index: Index,
     /// When anything in this term was heard from it.
     pub(super) heard_at: Instant,
+    /// The connection to it broke in this term, and is not up again.
+    pub(super) is_disconnected: bool,
     /// The last heartbeat round that it answered.
     pub(super) round: u64,
     /// The committed index that it was told last.
@@ -77,6 +79,7 @@ impl Progress {
             match_index: Index(0),
             next_index: last.next(),
             heard_at: now,
+            is_disconnected: false,
             round: 0,
             told_commit: Index(0),
             reading: false,
@@ -177,8 +180,15 @@ impl Progress {
         }
     }
 
+    /// The connection broke.
+    pub(super) fn went_away(&mut self) {
+        self.is_disconnected = true;
+        self.lost();
+    }
+
     /// The connection is up again; the follower may have restarted, even with an older disk.
     pub(super) fn came_back(&mut self) {
+        self.is_disconnected = false;
         self.returned = true;
         self.lost();
     }

@@ -239,6 +239,25 @@ fn a_member_that_is_asked_to_go_hands_over_first() {
     assert!(cluster.now.monotonic.0 - since.0 < 100_000_000, "nobody waited for a timeout");
 }
 
+/// A follower that had just gone held as much as the others and was heard of late: it was chosen, and
+/// nobody could write for a second and an election.
+#[test]
+fn leadership_is_not_handed_to_who_has_just_gone() {
+    for gone in 0..4 {
+        let mut cluster = Cluster::started(5);
+        let old = cluster.leader().expect("it was started");
+        let idle = cluster.now.monotonic.0 + 500_000_000;
+        cluster.wait(|cluster| cluster.now.monotonic.0 >= idle);
+        let gone = cluster.nodes.keys().copied().filter(|id| *id != old).nth(gone);
+        cluster.kill(gone.expect("four follow"));
+        cluster.turn();
+        let since = cluster.now.monotonic;
+        cluster.input(old, Input::Stop);
+        cluster.wait(|cluster| cluster.leader().is_some_and(|new| new != old));
+        assert!(cluster.now.monotonic.0 - since.0 < 100_000_000, "without {gone:?}");
+    }
+}
+
 /// When all were asked to go at once, the last one waited a second for somebody to follow it.
 #[test]
 fn who_has_nobody_to_hand_over_to_goes_at_once() {

@@ -59,12 +59,14 @@ impl Leader {
         Ok(())
     }
 
-    /// The voter that was heard of late and holds most.
+    /// The voter that was heard of late and holds most; one that is still connected, if any is.
     fn best(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let voters = self.progress.iter().filter(|&(&member, _)| {
             state.configuration.is_voter(member) && self.is_active(state, now, member)
         });
-        voters.max_by_key(|(_, progress)| progress.match_index).map(|(&member, _)| member)
+        voters
+            .max_by_key(|(_, to)| (!to.is_disconnected, to.match_index))
+            .map(|(&member, _)| member)
     }
 
     pub(super) fn order_target_to_campaign(&mut self, state: &Common, out: &mut Output) {
@@ -86,7 +88,8 @@ impl Leader {
 
     pub(super) fn leave(&self, state: &Common, out: &mut Output) -> Next {
         let voters = self.progress.iter().filter(|(to, _)| state.configuration.is_voter(**to));
-        if let Some((&best, _)) = voters.max_by_key(|(_, progress)| progress.match_index) {
+        if let Some((&best, _)) = voters.max_by_key(|(_, to)| (!to.is_disconnected, to.match_index))
+        {
             state.order(best, Message::TimeoutNow { term: state.term() }, out);
         }
         Next::Resign("it was removed from the configuration")
