@@ -31,7 +31,7 @@ pub use requests::{
 };
 pub(crate) use sizes::Sizes;
 pub use steps::{Seen, Step, Steps};
-pub use story::{Event, Happening, Reign, SAMPLE_INTERVAL, Sample, Story};
+pub use story::{Event, Happening, Reign, SAMPLE_INTERVAL, SAMPLES_MERGED, Sample, Story};
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub use vitals::{Heard, Vitals};

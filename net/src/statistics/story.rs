@@ -1,5 +1,5 @@
 //! What has happened lately, as this member saw it: who led, and what else people will ask about. And
-//! figures of the last quarter of an hour. Both are rings: the oldest goes.
+//! figures of the last quarter of an hour, and coarser ones of the last day. All are rings: the oldest goes.
 
 use std::collections::VecDeque;
 
@@ -13,6 +13,9 @@ const EVENTS_MAX: usize = 1_024;
 const SAMPLES_MAX: usize = 180;
 /// How far samples lie apart.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// So many samples make one of the day's: five minutes, which is about a pixel of a plot.
+pub const SAMPLES_MERGED: usize = 60;
+const DAY_MAX: usize = 288;
 
 /// A term with a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +86,11 @@ pub struct Story {
     pub events: VecDeque<Event>,
     /// The latest last.
     pub samples: VecDeque<Sample>,
+    /// The last 24 hours, the latest last. Each stands for [`SAMPLES_MERGED`] samples: the mean of their
+    /// rates, the worst of their latencies, the last of their sizes.
+    pub day: VecDeque<Sample>,
+    /// Samples since the last of the day's.
+    unmerged: usize,
     /// Why the last leader gives up, if he has said so.
     reason: String,
 }
@@ -148,6 +156,24 @@ impl Story {
 
     pub(crate) fn sampled(&mut self, sample: Sample) {
         push(&mut self.samples, SAMPLES_MAX, sample);
+        self.unmerged = (self.unmerged + 1) % SAMPLES_MERGED;
+        if self.unmerged > 0 {
+            return;
+        }
+        let all =
+            |figure: fn(&Sample) -> f64| self.samples.iter().rev().take(SAMPLES_MERGED).map(figure);
+        let mean = |figure| all(figure).sum::<f64>() / SAMPLES_MERGED as f64;
+        let worst = |figure| all(figure).fold(0.0, f64::max);
+        let merged = Sample {
+            changes: mean(|it| it.changes),
+            entries: mean(|it| it.entries),
+            reads: mean(|it| it.reads),
+            events: mean(|it| it.events),
+            answer: worst(|it| it.answer),
+            sync: worst(|it| it.sync),
+            ..sample
+        };
+        push(&mut self.day, DAY_MAX, merged);
     }
 }
 
@@ -185,6 +211,16 @@ mod tests {
         ];
         assert_eq!(told, expected);
         assert_eq!(story.events[0].to, Some(WallTime(9)));
+    }
+
+    #[test]
+    fn the_day_keeps_mean_rates_and_worst_latencies() {
+        let mut story = Story::default();
+        for number in 0..2 * DAY_MAX * SAMPLES_MERGED {
+            let peak = if number % SAMPLES_MERGED == 7 { 120.0 } else { 0.0 };
+            story.sampled(Sample { reads: peak, sync: peak, ..Sample::default() });
+        }
+        assert_eq!(story.day, [Sample { reads: 2.0, sync: 120.0, ..Sample::default() }; DAY_MAX]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::standing::{Role, Seen, Standing, campaigns};
 use crate::api::View;
 use crate::options::Ui;
-use crate::statistics::{Event, Happening, SAMPLE_INTERVAL, Sample};
+use crate::statistics::{Event, Happening, SAMPLE_INTERVAL, SAMPLES_MERGED, Sample};
 
 const MILLISECOND: i64 = 1_000_000;
 
@@ -192,9 +192,12 @@ pub(super) fn timeline(view: View<'_>) -> Value {
     })
 }
 
-/// `series`
-pub(super) fn series(view: View<'_>) -> Value {
-    let samples = &view.statistics.story.samples;
+/// `series`, of the day if `ago` (in milliseconds) is more than a quarter of an hour.
+pub(super) fn series(view: View<'_>, ago: i64) -> Value {
+    let (samples, merged) = match ago > 15 * 60_000 {
+        true => (&view.statistics.story.day, SAMPLES_MERGED as u64),
+        false => (&view.statistics.story.samples, 1),
+    };
     let plot = |name: &str, unit: &str, digits: u32, value: &dyn Fn(&Sample) -> f64| {
         let values = Value::from_iter(samples.iter().map(value));
         let lines = json!([{ "label": "", "values": values }]);
@@ -205,7 +208,7 @@ pub(super) fn series(view: View<'_>) -> Value {
         size["top"] = (quota as f64 / 1e6).into();
     }
     json!({
-        "interval": SAMPLE_INTERVAL.as_secs(),
+        "interval": SAMPLE_INTERVAL.as_secs() * merged,
         "series": [
             plot("Changes a second", "", 0, &|sample| sample.changes),
             plot("Reads a second, here", "", 0, &|sample| sample.reads),

@@ -179,7 +179,7 @@ impl Question {
             Call::Overview => cluster::overview(view),
             Call::Findings => findings::findings(view),
             Call::Timeline => cluster::timeline(view),
-            Call::Series => cluster::series(view),
+            Call::Series => cluster::series(view, asked.ago.0),
             Call::Top => {
                 self.top = Some(Top::begin(asked, view)?);
                 return Ok(None);
