@@ -9,7 +9,7 @@ import { key } from './key.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
 import { address, place } from './places.js';
-import { call, logOut, user } from './server.js';
+import { call, logOut, redeem, user } from './server.js';
 import { instead, loading } from './states.js';
 import { watch } from './watch.js';
 
@@ -155,6 +155,11 @@ document.querySelector('.tools').append(out, half, h('button.quiet.icon', { type
 document.body.append(help);
 document.body.prepend(h('button.hidden', { type: 'button', onclick: () => main.focus() }, 'Skip to the page'));
 theme(localStorage.theme ?? '');
+const [, secret] = /^#secret=(\w+)$/.exec(location.hash) ?? [];
+if (secret) {
+  history.replaceState(null, '', address('cluster'));
+  await redeem(secret);
+}
 addEventListener('hashchange', show);
 show();
 setTimeout(listen, 1000);

@@ -1,6 +1,7 @@
 // The first page: one sentence, the picture of the members, and the three things that matter.
 
 import { clock, copies, count, every, h, mark, name, s, visible } from './dom.js';
+import { memberButton } from './edits.js';
 import { address } from './places.js';
 import { call } from './server.js';
 
@@ -10,7 +11,7 @@ const RADIUS = 22;
 function role({ role: is, since, late = 0, has = 0 }) {
   if (is === 'silent') return since ? `silent since ${clock(since)}` : 'silent';
   if (is === 'asks') return 'asks for votes';
-  if (is === 'learns') return `learns, has ${Math.floor(has * 100)} %`;
+  if (is === 'learns') return has < 0.99 ? `learns, has ${Math.floor(has * 100)} %` : 'learns, waits to be promoted';
   return late > 0.5 ? [`${is}, `, h('span.late', `${late.toFixed(1)} s late`)] : is;
 }
 
@@ -76,7 +77,7 @@ const rows = [
 ];
 
 /** The same in figures. It continues the picture's columns, and is what a screen reader reads. */
-function table(now) {
+function table(now, page) {
   const live = [];
   const cell = (make, index) => {
     const figure = h('span.figure', h('span'), h('span'));
@@ -95,9 +96,11 @@ function table(now) {
     });
     return h('th', { scope: 'col' }, h('b', name(member.name, 10, 5)), words);
   });
+  const buttons = now.members.map((member) => page.edit && memberButton(page, now, member));
   const node = h('table.members', h('caption.hidden', 'Members'),
     h('thead', h('tr', h('td'), heads)),
-    h('tbody', rows.map(([what, more, make]) => h('tr', h('th', { scope: 'row' }, what, h('span.wide', more)), now.members.map((_, index) => cell(make, index))))));
+    h('tbody', rows.map(([what, more, make]) => h('tr', h('th', { scope: 'row' }, what, h('span.wide', more)), now.members.map((_, index) => cell(make, index)))),
+      buttons.some(Boolean) && h('tr', h('th', { scope: 'row' }, 'Change'), buttons.map((button) => h('td', button)))));
   return { node, live };
 }
 
@@ -136,11 +139,12 @@ export async function cluster(page) {
   const then = h('p.then');
   let now = whole(page.now);
   let silent = null;
+  let lastLed = '';
   let drawn = [];
   let live = [];
   const show = () => {
     const said = silent ? ['bad', `${now.answers} has not answered since ${clock(silent)}.`, 'These are its last figures. It may be restarting; the page tries again by itself.']
-      : [now.level, now.verdict, now.then ?? ''];
+      : [now.level, now.verdict, (now.leader ? '' : lastLed) + (now.then ?? '')];
     const wanted = [shape(now), frame.clientWidth, ...said];
     if (String(wanted.slice(2)) !== String(drawn.slice(2))) {
       verdict.replaceChildren(mark(said[0]), ...visible(said[1]));
@@ -149,18 +153,30 @@ export async function cluster(page) {
     }
     if (wanted[1] && String(wanted.slice(0, 2)) !== String(drawn.slice(0, 2))) {
       const side = parseInt(getComputedStyle(frame).getPropertyValue('--side'));
-      const [picture, figures] = [drawing(now, wanted[1], side), table(now)];
+      const [picture, figures] = [drawing(now, wanted[1], side), table(now, page)];
       live = [...picture.live, ...figures.live];
       frame.replaceChildren(picture.node, figures.node);
+      if (page.edit && now.leader && now.leader !== now.answers) frame.append(h('p.more.small', 'Only the leader hands over: to let another lead, open the page of ', visible(now.leader), '.'));
     }
     drawn = wanted;
     live.forEach((update) => update(now));
   };
+  /** Since when nobody leads. */
+  const recall = async () => {
+    lastLed = '';
+    if (now.leader) return;
+    const last = (await call('timeline', {}, page.signal).catch(() => ({}))).terms?.at(-1);
+    if (last) lastLed = `${last.leader} led until ${clock(last.to)}. `;
+    show();
+  };
+  recall();
   show();
   page.told = (next, since = null) => {
     silent = since;
     if (next.verdict !== now.verdict) look().catch(() => {});
+    const led = now.leader;
     now = whole(next);
+    if (led !== now.leader) recall();
     show();
   };
   const resized = new ResizeObserver(show);

@@ -132,7 +132,9 @@ export function inView(signal, action) {
 export function copy(label, text) {
   const button = h('button.quiet', { type: 'button' }, label);
   button.addEventListener('click', async () => {
-    await navigator.clipboard?.writeText(typeof text === 'function' ? text() : text).catch(() => {});
+    const words = typeof text === 'function' ? text() : text;
+    // A page that came by plain HTTP from another machine has no clipboard.
+    if (!await navigator.clipboard?.writeText(words).then(() => true, () => false)) return void prompt('Copy this:', words);
     button.style.minWidth = `${button.offsetWidth}px`;
     button.textContent = 'Copied';
     setTimeout(() => (button.textContent = label), 1200);

@@ -1,28 +1,28 @@
 // What is wrong and what mends it; how the last quarter of an hour went; who led, and why that changed.
 
 import { findings, urgency } from './cluster.js';
-import { clock, command, copies, count, every, h, s, visible, when } from './dom.js';
+import { bytes, choice, clock, command, copies, count, every, h, name, s, visible, when } from './dom.js';
 import { address } from './places.js';
 import { call } from './server.js';
-import { escaped } from './values.js';
+import { escaped, keyOf } from './values.js';
 
-/** One value each 5 seconds, for 15 minutes. */
-const full = 180;
+/** The times that plots can span, in seconds. */
+const spans = { '15 minutes': 900, '24 hours': 86400 };
 
-/** One figure over that time. The axis starts at zero, so that a small change looks small. */
-function plot({ name, unit = '', lines: given = [], digits = 0, top: end }) {
+/** One figure over a time that has room for `full` values. The axis starts at zero, so that a small change looks small. */
+function plot({ name, unit = '', lines: given = [], digits = 0, top: end }, full) {
   const lines = given.map(({ label = '', values = [] }) => [label, values]).filter(([, values]) => values.length);
   const all = lines[0]?.[1] ?? [];
   const top = end || Math.max(...lines.flatMap(([, values]) => values)) * 1.15 || 1;
   const print = (n) => n.toLocaleString('en', { minimumFractionDigits: digits, maximumFractionDigits: digits });
-  // The last figure is now, at the right edge; a young member has not filled its fifteen minutes yet.
+  // The last figure is now, at the right edge; a young member has not filled that time yet.
   const path = (values) => `M${values.map((value, i) => `${100 - ((values.length - 1 - i) / Math.max(1, full - 1)) * 100} ${60 - (value / top) * 60}`).join('L')}`;
   const last = (values) => [h('b', print(values.at(-1))), unit && ` ${unit}`];
   const start = 100 - ((all.length - 1) / (full - 1)) * 100;
   return h('figure.plot', h('figcaption', h('span', visible(name)), h('span', lines.map(([label, values], i) => [i > 0 && ' · ', label && [visible(label), ' '], last(values)]))),
     s('svg', { viewBox: '0 0 100 60', height: 72, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
       all.length > 1 && s('path.area', { d: `${path(all)}V60H${start}Z` }), lines.map(([, values], i) => s(i ? 'path.second' : 'path', { d: path(values) }))),
-    h('p.small.soft', all.length > 1 ? `between ${print(Math.min(...all))} and ${print(Math.max(...all))}` : 'The first figures are drawn after ten seconds.'));
+    h('p.small.soft', all.length > 1 ? `between ${print(Math.min(...all))} and ${print(Math.max(...all))}` : 'This member has not run long enough for a line.'));
 }
 
 /** Each kind of event has a form, the same in the lanes and in the list. */
@@ -66,6 +66,25 @@ function story({ from: first = 0, to = Date.now(), members = [], terms = [], eve
     events: events.filter((one) => one.member && Object.hasOwn(kinds, one.kind)).map((one) => ({ ...one, to: one.to && inside(one.to) })) };
 }
 
+/** Where the load of this member comes from. It counts only while it is asked, so the reader has to ask. */
+function load({ signal, now }) {
+  const result = h('div', { role: 'status' });
+  const measure = async (by, title) => {
+    result.replaceChildren(h('p.soft', 'Counting for two seconds…'));
+    try {
+      const { rows = [] } = await call('top', { by, seconds: 2, limit: 10 }, signal);
+      result.replaceChildren(!rows.length ? h('p.soft', 'No key was asked for in these two seconds.') : h('table.list.load',
+        h('thead', h('tr', h('th', title), ['Writes/s', 'Reads/s', 'Bytes/s'].map((one) => h('th.number', one)))),
+        h('tbody', rows.map((row) => h('tr', h('td', name(keyOf(row.name))),
+          [count(row.writes ?? 0), count(row.reads ?? 0), bytes(Math.round(row.bytes ?? 0))].map((one) => h('td.number', one)))))));
+    } catch (error) {
+      result.replaceChildren(h('p.soft', error.kind === 'denied' ? 'Only root may see this.' : escaped(error.message)));
+    }
+  };
+  return h('section', h('div.top', h('h2', 'What keeps ', visible(now.answers), ' busy'), ['Prefix', 'Key', 'Client'].map((title) =>
+    h('button', { type: 'button', onclick: () => measure(title.toLowerCase(), title) }, `Count by ${title.toLowerCase()}`))), result);
+}
+
 export async function health(page) {
   const { signal, now, given } = page;
   const item = (one) => {
@@ -78,8 +97,18 @@ export async function health(page) {
   };
   const plots = h('div.plots');
   const wrong = h('div');
+  const chosen = () => (Object.hasOwn(spans, given.last) ? given.last : '15 minutes');
+  const draw = async () => {
+    const last = chosen();
+    const { series = [], interval } = await call('series', { ago: spans[last] * 1000 }, signal);
+    if (last === chosen()) plots.replaceChildren(...series.map((one) => plot(one, spans[last] / interval)));
+  };
+  const choose = (last) => {
+    page.note({ last });
+    draw().catch(() => {});
+  };
   const [told] = await Promise.all([call('timeline', {}, signal),
-    every(5000, signal, async () => plots.replaceChildren(...((await call('series', {}, signal)).series ?? []).map(plot))),
+    every(5000, signal, draw),
     findings(signal, wrong, (found) => [found.length ? h('ol.findings', found.map(item)) : h('p.soft', 'Nothing needs you: no findings.')])]);
   const happened = story(told);
   const figure = h('figure.story');
@@ -93,10 +122,11 @@ export async function health(page) {
     h('dl.facts', [['Leader', visible(now.leader || 'none')], ['Term', count(now.term ?? 0)], ['Revision', count(now.revision ?? 0)], ['Store', self?.disk !== undefined && `${count(self.disk)} % of its quota`]]
       .map(([what, is]) => is && h('div', h('dt', what), h('dd', is)))),
     wrong,
-    h('section', h('h2', 'The last 15 minutes'), plots),
+    h('section', h('div.top', h('h2', 'The last'), choice('Time', Object.keys(spans).map((one) => [one, one]), chosen(), choose)), plots),
     happened.members.length > 0 && h('section', h('h2', 'Who led, and why it changed'), why && h('p.soft', visible(why)), figure,
       h('table.list.happened', h('tbody', [...happened.events].reverse().slice(0, 100).map((one) => h('tr',
         h('td', h('a.link', { href: past(one), title: 'The keys at that time' }, when(one.time))), h('td', visible(one.member)),
         h('td', s('svg.sign', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, kinds[one.kind](8, 8)), visible(one.text ?? ''))))))),
+    load(page),
   ];
 }

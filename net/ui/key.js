@@ -1,11 +1,12 @@
 // One key: its versions with time and author, each as what it is, and the difference of any two.
 
 import { bytes, choice, copies, copy, count, every, h, save, span, visible, walk, when } from './dom.js';
+import { deletion, editButton } from './edits.js';
 import { address, folderOf } from './places.js';
 import { version } from './rows.js';
 import { call, v2 } from './server.js';
 import { unsaved } from './states.js';
-import { base64, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, json, kubernetes, quoted, text, toBytes } from './values.js';
+import { base64, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
 
 /** Above this size a value is shown only on request: large ones can stop a browser. */
 const large = 256 * 1024;
@@ -17,6 +18,9 @@ const indent = (depth, ...parts) => {
   return line;
 };
 
+const outline = (lines) => h('div.code', lines.map(([depth, name, is]) =>
+  indent(depth, h('span.soft', visible(name), is !== undefined && ': '), is !== undefined && visible(is))));
+
 /** The forms that fit these bytes, the most telling first. */
 function forms(value) {
   const found = new Map();
@@ -24,10 +28,11 @@ function forms(value) {
   const string = text(value);
   const object = kubernetes(value);
   if (parsed) found.set('JSON', () => h('pre', JSON.stringify(parsed, null, 2).split(/("(?:[^"\\]|\\.)*":)/).map((part, i) => (i % 2 ? h('span.soft', visible(part)) : visible(part)))));
-  else if (object) found.set('Kubernetes', () => h('div.code', object.map(([depth, name, is]) =>
-    indent(depth, h('span.soft', visible(name), is !== undefined && ': '), is !== undefined && visible(is)))));
+  else if (object) found.set('Kubernetes', () => outline(object));
+  const message = !object && !writable(value) && protobuf(value);
   if (string !== null && !object) found.set('Text', () => h('pre', string ? visible(string) : h('span.soft', 'Empty')));
-  found.set('Hex', () => [h('pre.hex', hex(value)), value.length > 4096 && h('p.soft', 'These are the first 4,096 bytes.')]);
+  if (message) found.set('Protobuf', () => outline(message));
+  found.set('Hex', () => [h('pre.hex', { tabindex: 0 }, hex(value)), value.length > 4096 && h('p.soft', 'These are the first 4,096 bytes.')]);
   return found;
 }
 
@@ -43,7 +48,7 @@ function difference(before, after) {
     }
   }
   if (old !== null && old === now) return h('p.soft', 'They are the same.');
-  if (old === null || now === null || kubernetes(after)) return h('pre.hex', differentLines(hex(before), hex(after)).map(([kind, line]) => sign(kind, line)));
+  if (old === null || now === null || kubernetes(after)) return h('pre.hex', { tabindex: 0 }, differentLines(hex(before), hex(after)).map(([kind, line]) => sign(kind, line)));
   return h('pre', differentLines(old, now).map(([kind, line]) => sign(kind, visible(line))));
 }
 
@@ -121,7 +126,10 @@ export async function key(page) {
   async function draw() {
     const mine = ++turn;
     page.unsaved = false;
-    for (const row of body.children) row.setAttribute('aria-selected', String(versions[row.dataset.at] === chosen));
+    for (const row of body.children) {
+      const is = versions[row.dataset.at] === chosen;
+      Object.assign(row, { ariaSelected: is, tabIndex: is ? 0 : -1 });
+    }
     if (chosen.deleted) {
       tools.replaceChildren();
       return put(h('p.soft', 'Deleted by ', author(chosen), '. The version before it is still here, until it is compacted.'));
@@ -152,6 +160,7 @@ export async function key(page) {
         draw();
       } }, versions.map((one, i) => one !== chosen && !one.deleted && h('option', { value: i, selected: one === before }, `${at(one)}, ${escaped(one.by || 'unknown')}`)))),
       page.edit && !old && (chosen !== last || writable(is)) && h('button', { type: 'button', onclick: chosen === last ? write : restore }, chosen === last ? 'Edit' : 'Put this one back'),
+      page.edit && !old && chosen === last && editButton(page, 'Delete', () => deletion(name, false)),
       h('button.quiet', { type: 'button', onclick: () => save(name.slice(name.lastIndexOf('/') + 1) || 'value', is) }, 'Save as a file')].filter(Boolean));
       if (focused) tools.querySelector(focused === 'SELECT' ? 'select' : ':checked')?.focus();
       return put(was ? difference(was, is) : possible.get(now)());

@@ -1,6 +1,7 @@
 // One level of the key space at a time, as it is or as it was.
 
 import { bytes, choice, copies, count, h, inView, many, name, s, span, visible, walk, when } from './dom.js';
+import { copying, deletion, editButton } from './edits.js';
 import { address, folderOf, revisionAt, timeAt } from './places.js';
 import { difference, fromV2, fromV3, merge } from './rows.js';
 import { call, v2 } from './server.js';
@@ -98,12 +99,13 @@ export async function keys(page) {
   const up = folderOf(prefix);
   const kept = { tree: given.tree, find, values: given.values };
   const here = (changed) => address('keys', { ...kept, prefix, revision, ...changed });
-  const open = (row) => (location.hash = row.dataset.to);
+  const open = (row) => row && (location.hash = row.dataset.to);
   const to = (row) => (row.folder ? here({ prefix: row.key, find: null, values: null })
     : address('key', { tree: row.old ? 'v2' : null, key: row.key, revision: revision && row.revision }));
 
   const body = h('tbody');
   const more = h('p.more', { role: 'status' });
+  const edits = h('p.top.edits');
   /** What comes after the rows, and only for those in view: how many keys a folder has, and whether v2 has the same value. */
   const later = new Map();
   const visit = inView(signal, async (node) => later.get(node)());
@@ -141,6 +143,10 @@ export async function keys(page) {
     if (stop) stop.tabIndex = 0;
     if (at >= 0) stop?.focus();
     visit([...later.keys()]);
+    const onlyOld = tree === 'both' ? rows.filter((row) => row.old && !row.folder && !row.ends) : [];
+    edits.replaceChildren(...(!page.edit || revision || find ? [] : [
+      onlyOld.length > 0 && editButton(page, 'Copy from v2 to v3', () => copying(onlyOld)),
+      prefix.endsWith('/') && rows.some((row) => row.where.v3) && editButton(page, 'Delete this folder', () => deletion(prefix, true))].filter(Boolean)));
   }
   const next = (from) => h('a.button', { href: here({ after: from }) }, 'Show more');
   async function fill() {
@@ -182,7 +188,10 @@ export async function keys(page) {
     const values = Boolean(given.values);
     const said = [`“${escaped(find)}” in the ${values ? 'value' : 'name'}`];
     const wider = [' ', h('a.link', { href: here({ values: values ? null : 'yes', after: null }) }, values ? 'Look in the names' : 'Look in the values')];
+    const progress = h('span', { 'aria-live': 'off' });
     place([]);
+    // The button stays where it is: one that is put anew loses the focus, and a click that is under way.
+    more.replaceChildren(stop, ' ', progress);
     try {
       do {
         const found = await call('find', { prefix: base64(prefix), text: base64(find), in_values: values, after: base64(from), limit: limit - rows.length }, running.signal);
@@ -191,7 +200,7 @@ export async function keys(page) {
           rows.push(...merge({ rows: (found.rows ?? []).map((row) => fromV3(row)) }, []).rows);
           place(rows);
         }
-        more.replaceChildren(`${many(rows.length, 'key')} with ${said} so far, looked up to `, h('span.code', visible(from ?? '')), ' ', stop);
+        progress.replaceChildren(`${many(rows.length, 'key')} with ${said} so far, looked up to `, h('span.code', visible(from ?? '')));
       } while (from !== null && rows.length < limit);
       more.replaceChildren(...(from === null ? [`${many(rows.length, 'key')} with ${said}${after ? ' in this last part' : ''}.`] : [next(from), ` ${many(rows.length, 'key')} with ${said} so far.`]), ...wider);
     } catch (error) {
@@ -254,6 +263,7 @@ export async function keys(page) {
       copies(() => `etcdctl get --prefix --keys-only ${quoted(prefix)}${find ? ` | grep -aF -- ${quoted(find)}` : revision ? ` --rev=${revision}` : ''}`, find ? 'find' : 'children',
         () => (find ? { prefix: base64(prefix), text: base64(find) } : { prefix: base64(prefix), revision: revision ?? undefined }))),
     past && past.node,
+    edits,
     h('table.list.folds.keys', { role: 'treegrid', 'aria-label': 'Keys' },
       h('thead', h('tr', head('Name'), tree === 'both' && head('v2 and v3'), head('Size', true), head('Revision', true), head('Changed'), head('By'))), body),
     more,

@@ -1,9 +1,10 @@
 // Leases: how long each still lives, and which keys go with it.
 
 import { copies, count, every, h, inView, span, visible } from './dom.js';
+import { editButton, sample } from './edits.js';
 import { address } from './places.js';
 import { call } from './server.js';
-import { empty, unsaved } from './states.js';
+import { empty } from './states.js';
 import { hexadecimal, keyOf } from './values.js';
 
 const limit = 200;
@@ -20,34 +21,17 @@ export async function leases(page) {
   };
   const more = (keys, most) => keys.length > most && h('span.soft', `and ${count(keys.length - most)} more`);
 
-  const dialog = h('dialog', { 'aria-labelledby': 'revoke' });
-  let turn = 0;
-  async function revoke(id) {
-    const mine = ++turn;
-    const { keys } = await ask(id).catch(() => ({ keys: null }));
-    if (mine !== turn) return;
-    const wrong = h('p.bad', { role: 'alert' });
-    const yes = h('button', { type: 'button', onclick: async () => {
-      try {
-        await call('lease/revoke', { ID: id });
-        dialog.close();
-        page.again();
-      } catch (error) {
-        wrong.textContent = unsaved(error);
-      }
-    } }, keys?.length ? 'Revoke and delete' : 'Revoke');
-    dialog.replaceChildren(h('h1', { id: 'revoke' }, `Revoke ${hexadecimal(id)}?`),
-      h('p.soft', !keys ? 'Its keys are unknown: nobody answers for it. They would be deleted at once.' : keys.length ? 'These keys are deleted at once:' : 'No key goes with it.'),
-      keys?.length > 0 && h('ul.code', keys.slice(0, 10).map((key) => h('li', visible(key))), keys.length > 10 && h('li', more(keys, 10))), wrong,
-      h('form.top', { method: 'dialog' }, yes, h('button.main', { autofocus: true }, 'Keep')));
-    dialog.showModal();
+  async function revocation(id) {
+    const { keys } = await ask(id);
+    return { title: `Revoke ${hexadecimal(id)}?`, body: keys.length ? [h('p.soft', 'These keys are deleted at once:'), sample(keys)] : h('p.soft', 'No key goes with it.'),
+      yes: keys.length ? 'Revoke and delete' : 'Revoke', no: 'Keep', action: async () => void await call('lease/revoke', { ID: id }) };
   }
 
   const known = new Map();
   const rows = found.slice(from, from + limit).map(({ ID: id }) => {
     const [bar, left, granted, keys] = [h('i'), h('span.number'), h('td.number'), h('td')];
     const row = h('tr', h('td', h('span.code', hexadecimal(id))), h('td.number', h('span.left', h('span.bar', bar), left)), granted, keys,
-      page.edit && h('td', h('button', { type: 'button', onclick: () => revoke(id) }, 'Revoke')));
+      page.edit && h('td', editButton(page, 'Revoke', () => revocation(id))));
     known.set(row, { id, bar, left, granted, keys, is: null });
     return row;
   });
@@ -71,6 +55,5 @@ export async function leases(page) {
     h('table.list.folds.leases', h('thead', h('tr', h('th', 'Lease'), h('th.number', 'Time left'), h('th.number', 'Granted'), h('th', 'Keys that go with it'), page.edit && h('th', h('span.hidden', 'Revoke')))),
       h('tbody', rows)),
     found.length > from + limit && h('p.more', h('a.button', { href: address('leases', { after: from + limit }) }, 'Show more'), ` ${count(from + 1)} to ${count(from + limit)} of ${count(found.length)}.`),
-    dialog,
   ];
 }

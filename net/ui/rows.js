@@ -15,7 +15,7 @@ export const version = (row) => ({ revision: Number(row.mod_revision ?? row.revi
 /** The nodes below one of v2, in the order of v3. It knows no time and no author. */
 export const fromV2 = (node, prefix) => (node?.nodes ?? []).map((one) => {
   const key = one.key + (one.dir ? '/' : '');
-  return { key, name: key.slice(prefix.length), folder: Boolean(one.dir), size: toBytes(one.value ?? '').length, value: one.value, revision: one.modifiedIndex, time: 0, by: '', old: true };
+  return { key, name: key.slice(prefix.length), folder: Boolean(one.dir), size: toBytes(one.value ?? '').length, value: one.value, revision: one.modifiedIndex, time: 0, by: '', old: true, ends: one.expiration };
 }).sort((a, b) => order(a.name, b.name));
 
 /** The place behind a row: the next one begins there or later. */
@@ -42,4 +42,19 @@ export function difference({ where: { v3, v2 }, folder }) {
   if (!v3 || !v2) return v3 ? 'only v3' : 'only v2';
   if (folder) return 'v2 and v3';
   return v3.size === v2.size ? null : 'different';
+}
+
+/** Pairs in base64, in parts that one transaction can hold: servers take 128 operations and 1.5 MB. */
+export function batches(pairs) {
+  const parts = [];
+  let letters = Infinity;
+  for (const pair of pairs) {
+    const size = pair.key.length * 2 + (pair.value?.length ?? 0);
+    if ((letters += size) > 1e6 || parts.at(-1).length === 50) {
+      parts.push([]);
+      letters = size;
+    }
+    parts.at(-1).push(pair);
+  }
+  return parts;
 }

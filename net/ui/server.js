@@ -20,6 +20,7 @@ export class Refusal extends Error {
 async function send(path, signal, body) {
   const headers = { 'X-Quorra-UI': '1' };
   if (sessionStorage.token) headers.Authorization = sessionStorage.token;
+  if (sessionStorage.secret) headers['X-Quorra-Secret'] = sessionStorage.secret;
   const answer = await fetch(`../${path}`, { method: body ? 'POST' : 'GET', headers, signal, cache: 'no-store', body: body && JSON.stringify(body) });
   if (answer.ok) return answer;
   // The gateway refuses in JSON, whatever stands before it in plain words or a page of its own.
@@ -98,4 +99,11 @@ export async function logIn(name, password) {
 export function logOut() {
   sessionStorage.removeItem('token');
   sessionStorage.removeItem('user');
+}
+
+/** `quorractl ui` puts a secret into the address, where histories keep it: it is good once, for one that only this tab knows. */
+export async function redeem(secret) {
+  const before = sessionStorage.secret ?? '';
+  sessionStorage.secret = secret;
+  sessionStorage.secret = (await whole('secret', null, {}).catch(() => ({}))).secret ?? before;
 }

@@ -67,12 +67,12 @@ export function order(a, b) {
 
 /** Control and bidirectional characters and bytes that are no text, each as an escape. Odd places hold the escapes. */
 export const pieces = (string) => String(string)
-  .split(/([\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff\udc80-\udcff])/u)
+  .split(/([\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff\udc80-\udcff])/u)
   .map((part, i) => {
     if (i % 2 === 0) return part;
     const code = part.charCodeAt(0);
     const stray = code >= 0xdc80 && code <= 0xdcff;
-    return code > 0xff && !stray ? `\\u${code.toString(16)}` : `\\x${digits(stray ? code - 0xdc00 : code)}`;
+    return code > 0xff && !stray ? `\\u${code.toString(16).padStart(4, '0')}` : `\\x${digits(stray ? code - 0xdc00 : code)}`;
   });
 export const escaped = (string) => pieces(string).join('');
 
@@ -128,38 +128,38 @@ export function fields(bytes) {
   }
 }
 
-/** A Kubernetes object as lines of [depth, name, value]: metadata by name, the rest by number. */
+/** The fields of a field's value; none where it is missing, a number, or no message. */
+const inside = (value) => (value instanceof Uint8Array && fields(value)) || [];
+const words = (value) => (value instanceof Uint8Array ? fromBytes(value) : String(value ?? ''));
+/** Messages that lie deeper are shown as bytes: a stored value must not exhaust the stack. */
+const deepest = 24;
+
+/** A field without a schema, as lines of [depth, name, value]. */
+function numbered([number, value], depth, name = `field ${number}`) {
+  const string = typeof value === 'number' ? String(value) : text(value);
+  if (string !== null && !/[\0-\x08\x0e-\x1f]/.test(string)) return [[depth, name, string]];
+  const inner = depth < deepest ? inside(value) : [];
+  return inner.length ? [[depth, name], ...inner.flatMap((one) => numbered(one, depth + 1))] : [[depth, name, Array.from(value, digits).join(' ')]];
+}
+
+/** Any protobuf message as such lines, or null where the bytes are none. */
+export const protobuf = (bytes) => fields(bytes)?.flatMap((one) => numbered(one, 0)) ?? null;
+
+/** A Kubernetes object as such lines: metadata by name, the rest by number. */
 export function kubernetes(bytes) {
   if (text(bytes.subarray(0, 4)) !== 'k8s\0') return null;
-  const envelope = new Map(fields(bytes.subarray(4)) ?? []);
-  const type = new Map(fields(envelope.get(1) ?? new Uint8Array()) ?? []);
-  const object = fields(envelope.get(2) ?? new Uint8Array());
-  if (!object) return null;
-  const lines = [[0, 'apiVersion', text(type.get(1))], [0, 'kind', text(type.get(2))], [0, 'metadata']];
+  const envelope = new Map(inside(bytes.subarray(4)));
+  const type = new Map(inside(envelope.get(1)));
+  const object = inside(envelope.get(2));
+  if (!object.length) return null;
   const names = { 1: 'name', 3: 'namespace', 5: 'uid', 11: 'labels', 12: 'annotations' };
-  const plain = (value, depth, name) => {
-    if (typeof value === 'number') return void lines.push([depth, name, String(value)]);
-    const inner = value.length > 1 && fields(value);
-    const string = text(value);
-    if (string !== null && !/[\0-\x08\x0e-\x1f]/.test(string)) lines.push([depth, name, string]);
-    else if (inner) {
-      lines.push([depth, name]);
-      for (const [number, part] of inner) plain(part, depth + 1, `field ${number}`);
-    } else lines.push([depth, name, Array.from(value, digits).join(' ')]);
-  };
-  const pairs = new Set();
-  for (const [number, value] of object.flatMap(([n, v]) => (n === 1 ? fields(v) ?? [] : []))) {
-    if (number !== 11 && number !== 12) {
-      plain(value, 1, names[number] ?? `field ${number}`);
-      continue;
-    }
-    if (!pairs.has(number)) lines.push([1, names[number]]);
-    pairs.add(number);
-    const pair = new Map(fields(value) ?? []);
-    lines.push([2, text(pair.get(1)) ?? '', text(pair.get(2) ?? new Uint8Array()) ?? '']);
-  }
-  for (const [number, value] of object) if (number !== 1) plain(value, 0, `field ${number}`);
-  return lines;
+  const metadata = object.flatMap(([number, value]) => (number === 1 ? inside(value) : [])).flatMap(([number, value], i, all) => {
+    if (number !== 11 && number !== 12) return numbered([number, value], 1, names[number]);
+    const pair = new Map(inside(value));
+    return [...(all[i - 1]?.[0] === number ? [] : [[1, names[number]]]), [2, words(pair.get(1)), words(pair.get(2))]];
+  });
+  return [[0, 'apiVersion', words(type.get(1))], [0, 'kind', words(type.get(2))], [0, 'metadata'], ...metadata,
+    ...object.flatMap((one) => (one[0] === 1 ? [] : numbered(one, 0)))];
 }
 
 export function hex(bytes, limit = 4096) {

@@ -23,7 +23,9 @@ export async function watch(page) {
   let trouble = '';
   const folders = new Map();
   const body = h('tbody');
-  const state = h('p.soft', { role: 'status' });
+  const state = h('p.soft');
+  /** Screen readers are told of trouble, not of figures. */
+  const announced = h('p.hidden', { role: 'status' });
   const sums = h('tbody');
   /** What this list lacks: it stays in sight, however much comes after. */
   const lacks = h('p.lacks');
@@ -36,7 +38,7 @@ export async function watch(page) {
     held.push(one);
     if (held.length > kept) held.shift();
     const [folder] = /^\/?[^/]*\/([^/]*\/)?/.exec(one.key) ?? [''];
-    if (folders.size < 100 || folders.has(folder)) folders.set(folder, (folders.get(folder) ?? 0) + 1);
+    if (folders.size < 90 || folders.has(folder)) folders.set(folder, (folders.get(folder) ?? 0) + 1);
     if (!one.live) return;
     const at = Math.floor(Date.now() / 1000);
     if (at !== second.at) second = { at, n: 0, before: at === second.at + 1 ? second.n : 0 };
@@ -65,6 +67,7 @@ export async function watch(page) {
     const words = trouble || (held.length ? `${held.length === kept ? 'The last ' : ''}${many(held.length, 'change')} held back while you read`
       : rate() > fast ? `${count(rate())} changes a second: the newest are listed, all are counted` : body.children.length ? 'Live' : 'Live. Nothing has changed yet; the next change appears here.');
     if (state.textContent !== words) state.textContent = words;
+    if (announced.textContent !== trouble) announced.textContent = trouble;
   }
   function hold(still) {
     paused = still;
@@ -107,14 +110,15 @@ export async function watch(page) {
         await past();
       }
       caught = true;
-      for await (const { header = {}, events = [], canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
+      for await (const { events = [], canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
         { create_request: { ...below(prefix), start_revision: next } }, AbortSignal.any([signal, mine.signal]))) {
         if (Number(compacted ?? 0)) missed(Number(compacted));
         else if (canceled) throw Object.assign(new Error(why || 'The server ended this watch'), { kind: /PermissionDenied/.test(why) ? 'denied' : 'other' });
         if (canceled) break;
         trouble = '';
         for (const one of events) take({ ...fromEvent(one), live: true });
-        if (events.length) next = Number(header.revision ?? events.at(-1).kv.mod_revision) + 1;
+        // Not the header's revision: a watch that catches up is told the present one there.
+        if (events.length) next = Number(events.at(-1).kv.mod_revision) + 1;
       }
     } catch (error) {
       if (error.kind === 'denied') return void (trouble = 'This user may not watch here.');
@@ -133,6 +137,7 @@ export async function watch(page) {
   follow();
 
   let asking = false;
+  let counted = { at: 0, folders: new Map() };
   every(700, signal, async () => {
     if (asking) return;
     asking = true;
@@ -141,11 +146,15 @@ export async function watch(page) {
     if (signal.aborted) return;
     if (!reading()) release();
     tell();
-    const most = Math.max(...folders.values());
-    sums.replaceChildren(...[...folders].sort(([a], [b]) => (a < b ? -1 : 1)).map(([folder, n]) => {
+    const seconds = rate() > fast && Math.max(1, Date.now() - counted.at) / 1000;
+    const figures = [...folders].map(([folder, n]) => [folder, seconds ? (n - (counted.folders.get(folder) ?? 0)) / seconds : n]);
+    counted = { at: Date.now(), folders: new Map(folders) };
+    if (sums.contains(document.activeElement)) return;
+    const most = Math.max(1, ...figures.map(([, n]) => n));
+    sums.replaceChildren(...figures.sort(([a], [b]) => (a < b ? -1 : 1)).map(([folder, n]) => {
       const bar = h('i');
       bar.style.width = `${(n / most) * 100}%`;
-      return h('tr', h('td', h('a.code', { href: address('watch', { prefix: folder }) }, folder ? visible(folder) : 'no folder'), h('span.bar', bar)), h('td.number', count(n)));
+      return h('tr', h('td', h('a.code', { href: address('watch', { prefix: folder }) }, folder ? visible(folder) : 'no folder'), h('span.bar', bar)), h('td.number', count(n), seconds && '/s'));
     }));
   });
   walk(body, (row) => (location.hash = row.dataset.to));
@@ -159,9 +168,9 @@ export async function watch(page) {
       location.hash = address('watch', { prefix: field.value, from: start.value });
     } }, field, h('label.soft', 'from revision ', start), pause, h('button.hidden', { tabindex: -1 }, 'Watch'),
       copies(() => `etcdctl watch --prefix ${quoted(prefix)}`, 'watch', () => ({ create_request: below(prefix) }))),
-    h('div.stream', h('div', lacks, state,
+    h('div.stream', h('div', lacks, state, announced,
       h('table.list.folds.events', { role: 'grid', 'aria-label': 'Changes, newest first' }, h('thead', h('tr', ['Time', 'Key', 'Change', 'Revision', 'By'].map((title, i) =>
         h(i === 3 ? 'th.number' : 'th', { scope: 'col' }, title)))), body)),
-    h('aside', h('h2', 'By folder'), h('table.sums', sums))),
+    h('div', h('h2', 'By folder'), h('table.sums', sums))),
   ];
 }

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "app.js": "text/javascript; charset=utf-8",
     "cluster.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
+    "edits.js": "text/javascript; charset=utf-8",
     "health.js": "text/javascript; charset=utf-8",
     "key.js": "text/javascript; charset=utf-8",
     "keys.js": "text/javascript; charset=utf-8",
@@ -46,6 +47,8 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "watch.js": "text/javascript; charset=utf-8",
 };
 const INDEX: &str = include_str!("../../ui/index.html");
+/// It acts when the other files are missing, so its address is the same in every version.
+const RELOAD: &[u8] = include_bytes!("../../ui/reload.js");
 
 /// What browsers are to enforce: nothing from elsewhere, and no markup out of text.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -56,7 +59,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// The first page, and the folder that all other files seem to lie in: its name changes with them, so that
 /// browsers may keep them for good.
 static FIRST: LazyLock<(String, String)> = LazyLock::new(|| {
-    let sums = FILES.iter().map(|(_, _, content)| crc32c(content));
+    let sums =
+        FILES.iter().map(|(_, _, content)| crc32c(content)).chain([crc32c(INDEX.as_bytes())]);
     let folder = format!("{:08x}", sums.fold(0, |all: u32, sum| all.rotate_left(5) ^ sum));
     let mut index = INDEX.to_owned();
     for (name, ..) in FILES {
@@ -86,7 +90,7 @@ pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Opti
         let authority = url.split_once("://")?.1;
         std::str::from_utf8(without_port(authority.as_bytes())).ok()
     });
-    let is_listed = |name: &String| name == "*" || name.eq_ignore_ascii_case(host);
+    let is_listed = |name: &String| name.eq_ignore_ascii_case(host);
     let is_known = is_address
         || host.eq_ignore_ascii_case("localhost")
         || names.any(|name| name.eq_ignore_ascii_case(host))
@@ -94,7 +98,7 @@ pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Opti
     (!is_known).then(|| {
         let text = format!(
             "{host:?} is no name of this member. Open the page by an address, or start the member with \
-             that name among its --advertise-client-urls, or with --host-whitelist='*'"
+             that name among its --advertise-client-urls, or in its --host-whitelist"
         );
         plain_error(421, &text)
     })
@@ -126,6 +130,13 @@ pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let (folder, index) = &*FIRST;
     if name.is_empty() {
         return respond(first(request, folder, index));
+    }
+    if name == b"reload.js" {
+        let script = Response::new(200, Bytes::from_static(RELOAD));
+        return respond(
+            guarded(script, "text/javascript; charset=utf-8")
+                .with("Cache-Control", &b"no-cache"[..]),
+        );
     }
     let name = name.strip_prefix(folder.as_bytes()).and_then(|name| name.strip_prefix(b"/"));
     let file = FILES.iter().find(|(known, ..)| Some(known.as_bytes()) == name);

@@ -115,7 +115,7 @@ fn the_page_is_for_its_own_origin() {
     assert!(!head.to_lowercase().contains("access-control"), "{head}");
     let script = index
         .split("src=\"")
-        .find_map(|rest| rest.split('"').next().filter(|it| it.ends_with(".js")));
+        .find_map(|rest| rest.split('"').next().filter(|it| it.ends_with("/app.js")));
     let script = script.expect("the page has a script");
     let (head, _) = get(&format!("/ui/{script}"), "Host: 10.0.0.7\r\n");
     assert!(

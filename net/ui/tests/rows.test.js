@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { difference, fromV2, fromV3, merge } from '../rows.js';
+import { batches, difference, fromV2, fromV3, merge } from '../rows.js';
 
 const row = (name, more) => ({ name, key: name, folder: name.endsWith('/'), size: 1, ...more });
 const names = ({ rows }) => rows.map((one) => one.name);
@@ -25,4 +25,10 @@ test('a part of v3 takes only as much of v2, so that no row is lost or doubled',
   assert.deepEqual([names(second), second.next], [['e', 'f', 'z'], null]);
   const short = merge({ rows: [row('b/'), row('d')], next: 'd\0' }, old, '', 2);
   assert.deepEqual([names(short), short.next], [['a', 'b/'], 'b0']);
+});
+
+test('a transaction holds what servers take', () => {
+  const counts = (sizes) => batches(sizes.map((size) => ({ key: 'aw==', value: 'A'.repeat(size) }))).map((part) => part.length);
+  assert.deepEqual(counts([2e6, 6e5, 3e5, 3e5]), [1, 2, 1]);
+  assert.deepEqual(counts(Array(120).fill(0)), [50, 50, 20]);
 });

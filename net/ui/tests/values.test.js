@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { base64, below, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, keyOf, kubernetes, order, quoted, toAddress, toBytes } from '../values.js';
+import { base64, below, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
 
 const nasty = ['', '/app/价格/€', '\0\x1b\udc8f\udcfe', 'a\u202eb', '<img src=x onerror=alert(1)>', "it's", 'a%2fb?c&d=e#f'];
 
@@ -59,4 +59,24 @@ test('a difference too large for a page is found at once', () => {
 test('bytes that only begin like a Kubernetes object do no harm', () => {
   assert.equal(kubernetes(toBytes('text')), null);
   assert.doesNotThrow(() => kubernetes(toBytes('k8s\0\udcff\udcff')));
+});
+
+const field = (number, ...parts) => {
+  const bytes = parts.flatMap((part) => [...(typeof part === 'string' ? toBytes(part) : part)]);
+  return [number * 8 + 2, ...(bytes.length < 128 ? [bytes.length] : [(bytes.length % 128) + 128, bytes.length >> 7]), ...bytes];
+};
+const object = (...parts) => kubernetes(Uint8Array.from([...toBytes('k8s\0'), ...parts.flat()]));
+
+test('protobuf is shown by field number, to a bounded depth', () => {
+  assert.deepEqual(protobuf(Uint8Array.from([8, 150, 1, ...field(2, field(1, 'web'))])), [[0, 'field 1', '150'], [0, 'field 2'], [1, 'field 1', 'web']]);
+  assert.equal(protobuf(Uint8Array.of(10, 5, 1)), null);
+  let deep = [8, 1];
+  for (let i = 0; i < 200; i++) deep = field(1, deep);
+  assert.equal(protobuf(Uint8Array.from(deep)).length, 25);
+});
+
+test('a Kubernetes object has its metadata by name', () => {
+  const label = (name) => field(11, field(1, name), field(2, 'x'));
+  assert.deepEqual(object(field(1, field(1, 'v1'), field(2, 'Pod')), field(2, field(1, field(1, 'web'), label('a'), label('b')), [16, 7])),
+    [[0, 'apiVersion', 'v1'], [0, 'kind', 'Pod'], [0, 'metadata'], [1, 'name', 'web'], [1, 'labels'], [2, 'a', 'x'], [2, 'b', 'x'], [0, 'field 2', '7']]);
 });

@@ -1,0 +1,122 @@
+// Changes beyond one value. Each says first what it would do, and none overwrites what its author has not seen.
+
+import { count, h, many, visible } from './dom.js';
+import { batches } from './rows.js';
+import { Refusal, call } from './server.js';
+import { unsaved } from './states.js';
+import { base64, below, escaped, keyOf } from './values.js';
+
+const examples = 10;
+/** To delete more keys than this, the folder's name must be typed. */
+const few = 100;
+
+/**
+ * Leads through a change in a dialog. `first` gives a step: a `title`, a `body`, the words of the buttons `yes` and
+ * `no`, and the `action` behind `yes`, which may give the next step. The page is shown anew if any action was tried.
+ */
+async function decide(page, first) {
+  if (document.querySelector('#decision')) return;
+  let tried = false;
+  const dialog = h('dialog', { id: 'decision', 'aria-labelledby': 'question', onclose: () => {
+    dialog.remove();
+    if (tried && !page.signal.aborted) page.again();
+  } });
+  function show({ title, body, yes, no = 'Close', action }) {
+    const wrong = h('p.bad', { role: 'alert' });
+    const [go, leave] = [yes && h('button', yes), h('button.main', { type: 'button', onclick: () => dialog.close() }, no)];
+    const submit = async (event) => {
+      event.preventDefault();
+      tried = go.disabled = leave.disabled = true;
+      try {
+        const next = await action();
+        if (next) show(next);
+        else dialog.close();
+      } catch (error) {
+        wrong.textContent = unsaved(error);
+        go.disabled = leave.disabled = false;
+        leave.focus();
+      }
+    };
+    dialog.replaceChildren(h('h1', { id: 'question' }, title), h('form', { onsubmit: submit }, body, wrong, h('p.top', go, leave)));
+    if (!dialog.isConnected) return;
+    dialog.showModal();
+    leave.focus();
+  }
+  document.body.append(dialog);
+  page.signal.addEventListener('abort', () => dialog.remove());
+  try {
+    show(await first());
+  } catch (error) {
+    show({ title: 'Nothing was changed', body: h('p.bad', escaped(error.message)) });
+  }
+}
+
+/** A button that begins such a dialog. */
+export const editButton = (page, words, first) => h('button', { type: 'button', onclick: () => decide(page, first) }, words);
+
+/** The first of `all` keys. */
+export const sample = (keys, all = keys.length) => h('ul.code', keys.slice(0, examples).map((key) => h('li', visible(key))),
+  all > examples && h('li.soft', `and ${count(all - examples)} more`));
+
+/** Writes those of the pairs, in base64, whose keys do not exist. Answers how many these were. */
+async function create(pairs) {
+  let made = 0;
+  for (const batch of batches(pairs)) {
+    const { responses } = await call('kv/txn', { success: batch.map(({ key, value }) => ({
+      request_txn: { compare: [{ key, target: 'MOD', result: 'EQUAL', mod_revision: '0' }], success: [{ request_put: { key, value } }] } })) });
+    made += responses.filter((one) => one.response_txn.succeeded).length;
+  }
+  return made;
+}
+
+/** Deletes a key, or with `folder` all below a name that ends with `/`: so `test/` never takes `test2` along. */
+export async function deletion(name, folder) {
+  const range = folder ? below(name) : { key: base64(name) };
+  const seen = await call('kv/range', { ...range, keys_only: true, limit: examples });
+  const all = Number(seen.count ?? 0);
+  if (!all) return { title: 'v3 has no key here' };
+  const typed = all > few && h('input.path', { id: 'typed', type: 'text', autocomplete: 'off', spellcheck: 'false' });
+  const action = async () => {
+    if (typed && typed.value !== escaped(name)) throw new Refusal(3, 'that is not the name of this folder.', 400);
+    const { succeeded, header, responses } = await call('kv/txn', {
+      compare: [{ ...range, target: 'MOD', result: 'LESS', mod_revision: String(BigInt(seen.header.revision) + 1n) }], success: [{ request_delete_range: range }] });
+    const deleted = succeeded && Number(responses[0].response_delete_range.deleted ?? 0);
+    if (!deleted) return { title: 'Nothing was deleted', body: h('p.soft', 'Somebody has written here meanwhile.'), yes: 'Look again', action: () => deletion(name, folder) };
+    return { title: `${many(deleted, 'key')} deleted`, body: h('p.soft', 'Until the next compaction, quorractl undo can take this back as well.'),
+      yes: 'Undo', action: () => undo(range, String(BigInt(header.revision) - 1n), deleted) };
+  };
+  return { title: `Delete ${many(all, 'key')} of v3?`, yes: `Delete ${many(all, 'key')}`, no: 'Keep', action,
+    body: [sample(seen.kvs.map((one) => keyOf(one.key)), all), typed && [h('p.ask', h('label', { for: 'typed' }, 'To go on, type ', h('code', escaped(name)))), h('p.ask', typed)]] };
+}
+
+/** Puts back what the range held at a revision. A key that had a lease stays away, as with `quorractl undo`. */
+async function undo(range, revision, deleted) {
+  let back = 0;
+  for (let { key } = range; key; ) {
+    const { kvs = [], more } = await call('kv/range', { ...range, key, revision, limit: 500 });
+    back += await create(kvs.filter((one) => !Number(one.lease)));
+    key = more && base64(`${keyOf(kvs.at(-1).key)}\0`);
+  }
+  return { title: `${many(back, 'key')} put back`, body: back < deleted && h('p.soft', `${count(deleted - back)} had a lease, or had been written anew.`) };
+}
+
+/** Copies those that are chosen of some rows of v2 to v3. */
+export function copying(rows) {
+  const boxes = rows.map(() => h('input', { type: 'checkbox', checked: true }));
+  const action = async () => {
+    const chosen = rows.filter((_, i) => boxes[i].checked);
+    const made = await create(chosen.map(({ key, value = '' }) => ({ key: base64(key), value: base64(value) })));
+    return { title: `${many(made, 'key')} copied`, body: made < chosen.length && h('p.soft', `${count(chosen.length - made)} had been written in v3 meanwhile.`) };
+  };
+  return { title: 'Copy from v2 to v3?', yes: 'Copy the chosen', no: 'Leave as it is', action,
+    body: [h('p.soft', 'v2 keeps its keys. Those with a TTL are left to their owners.'), h('ul.code.plain', rows.map((row, i) => h('li', h('label', boxes[i], ' ', visible(row.key)))))] };
+}
+
+/** What can be done with a member, if anything: a learner gets its vote, and a leader hands over to a follower. */
+export function memberButton(page, now, { id, name, role }) {
+  const button = (yes, title, follows, path, field) => editButton(page, [yes, h('span.hidden', ' ', visible(name))], () => ({
+    title, body: h('p.soft', follows), yes, no: 'Leave as it is', action: async () => void await call(path, { [field]: String(BigInt(`0x${id}`)) }) }));
+  if (role === 'learns') return button('Promote', ['Give ', visible(name), ' a vote?'], 'From then on it counts for the majority. It is refused until it has caught up.', 'cluster/member/promote', 'ID');
+  return role === 'follows' && now.answers === now.leader
+    && button('Let lead', ['Let ', visible(name), ' lead?'], 'Writes wait for a moment; none is lost.', 'maintenance/transfer-leadership', 'targetID');
+}
