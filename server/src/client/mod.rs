@@ -9,13 +9,13 @@ mod stream;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
-use std::net::IpAddr;
+use std::io::{self, Write};
+use std::net::{IpAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use incoming::Incoming;
-use stream::Stream;
 pub(crate) use stream::{Carrier, Socket, connect_tcp, shake_hands};
+use stream::{Stream, is_quiet};
 
 use crate::tls::ClientTls;
 use crate::urls::{Scheme, Url};
@@ -245,6 +245,38 @@ impl Client {
         let deadline = [patience, limits.until_head()].into_iter().flatten().min();
         let stream = Stream::connect(url, self.tls.as_ref(), deadline)?;
         self.ask(stream, url, request, limits).map_err(|(error, _)| error)
+    }
+
+    /// Sends somebody else's request on a connection of its own, and copies the answer to him as it
+    /// comes, until either side closes. An `Authorization` among `fields` replaces the client's.
+    /// An error means that the request could not be sent, and that nothing was copied.
+    pub fn relay(
+        &self,
+        url: &Url,
+        request: &Request<'_>,
+        fields: &[(&str, &str)],
+        mut asker: &TcpStream,
+    ) -> Result<(), ClientError> {
+        let mut all = BTreeMap::from([("Connection", "close")]);
+        all.extend(self.authorization.as_deref().map(|value| ("Authorization", value)));
+        all.extend(fields.iter().copied());
+        let lines = String::from_iter(
+            all.into_iter().flat_map(|(name, value)| [name, ": ", value, "\r\n"]),
+        );
+        let soon = || Some(Instant::now() + self.connect_timeout);
+        let mut stream = Stream::connect(url, self.tls.as_ref(), soon())?;
+        stream.write_all(&encode(url, request, &lines), soon())?;
+        let mut piece = [0; 16 << 10];
+        loop {
+            let goes_on = match stream.read(&mut piece, soon()) {
+                Ok(count) => count > 0 && asker.write_all(&piece[..count]).is_ok(),
+                // A watch may be silent for as long as somebody waits for it.
+                Err(error) => error.kind() == io::ErrorKind::TimedOut && is_quiet(asker),
+            };
+            if !goes_on {
+                return Ok(());
+            }
+        }
     }
 
     /// Uses a connection, and keeps it if it can be used again. With an error: whether any of the

@@ -119,9 +119,7 @@ impl Stream {
     pub(super) fn is_idle(&self) -> bool {
         // The standard library cannot look into a unix socket: none is used twice.
         let Carrier::Tcp(stream) = &self.socket.carrier else { return false };
-        let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));
-        stream.set_nonblocking(false).is_ok()
-            && peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        is_quiet(stream)
     }
 
     /// Reads what has come, and waits for some of it no longer than to the deadline.
@@ -151,6 +149,13 @@ impl Stream {
             }
         }
     }
+}
+
+/// Whether the other side has neither closed the connection nor written to it.
+pub(super) fn is_quiet(stream: &TcpStream) -> bool {
+    let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));
+    stream.set_nonblocking(false).is_ok()
+        && peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 fn dial_error(target: &str, error: io::Error) -> ClientError {

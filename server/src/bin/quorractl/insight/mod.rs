@@ -8,6 +8,7 @@ mod history;
 mod ls;
 mod source;
 mod top;
+mod ui;
 mod undo;
 
 use std::io::Write;
@@ -25,11 +26,12 @@ const UNREACHABLE: u8 = 3;
 /// How a verb's command line looks, and what performs it.
 type Verb = (fn() -> Command, fn(&Flags<'_>, &mut dyn Write) -> Outcome);
 
-const VERBS: [Verb; 5] = [
+const VERBS: [Verb; 6] = [
     (doctor::command, doctor::run),
     (history::command, history::run),
     (ls::command, ls::run),
     (top::command, top::run),
+    (ui::command, ui::run),
     (undo::command, undo::run),
 ];
 

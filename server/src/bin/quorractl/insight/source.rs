@@ -46,6 +46,11 @@ impl Source {
         Ok(source)
     }
 
+    /// Who answered last, and the client that has asked it.
+    pub(super) fn answering(&self) -> (&Client, &Endpoint) {
+        (&self.client, &self.endpoints[self.at])
+    }
+
     fn log_in(&mut self, flags: &Flags<'_>, out: &mut dyn Write) -> Result<(), Failure> {
         if let Some(token) = flags.text_or("auth-jwt-token", &["AUTH_JWT_TOKEN"]) {
             self.client.authorize(token.to_owned());

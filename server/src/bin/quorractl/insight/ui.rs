@@ -1,0 +1,151 @@
+//! `ui`: a member's page at a port of this machine, asked with this tool's certificate and login.
+//!
+//! Other users of the machine reach that port too, and so do other sites in the browser. So nothing but
+//! the page's own files is forwarded without a secret. The secret in the printed address is good once, for
+//! another that only one tab knows: addresses stay in histories.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use clap::Command;
+use quorra::client::{Client, Request};
+use quorra::entropy::Entropy;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::source::Source;
+use crate::connect;
+use crate::endpoints::Endpoint;
+use crate::failure::{Failure, Outcome};
+use crate::flags::{Flags, number, verb};
+
+/// Requests that are served at once; a browser makes six.
+const THREADS: usize = 16;
+const HEAD_BYTES_MAX: u64 = 64 << 10;
+const FIELDS_MAX: usize = 64;
+const BODY_BYTES_MAX: usize = 16 << 20;
+/// How long a browser may pause in a request, or leave an answer unread.
+const PATIENCE: Duration = Duration::from_secs(30);
+const NO_SECRET: &str =
+    "The address of quorractl ui opens one tab, once. Start it again for a new one.";
+
+/// The verb.
+pub(super) fn command() -> Command {
+    verb("ui", "Show the page with this tool's certificate and login, until Ctrl-C.", "")
+        .arg(number("port", "The port on 127.0.0.1 [default: a free one]."))
+}
+
+/// Performs it.
+pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let port = u16::try_from(flags.given_number("port").unwrap_or(0))
+        .map_err(|_| Failure::usage("--port goes up to 65535"))?;
+    let mut source = Source::open(flags, out)?;
+    source.call("quorra/overview", &json!({}))?;
+    let (client, endpoint) = source.answering();
+    let forwarder = Forwarder {
+        client,
+        endpoint,
+        secret_of_address: secret()?,
+        secret_of_tab: secret()?,
+        is_redeemed: AtomicBool::new(false),
+    };
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    writeln!(out, "http://{}/ui/#secret={}", listener.local_addr()?, forwarder.secret_of_address)?;
+    out.flush()?;
+    eprintln!("Open this in a browser, once: it shows {endpoint} until Ctrl-C.");
+    std::thread::scope(|threads| {
+        for _ in 0..THREADS {
+            threads.spawn(|| {
+                for browser in listener.incoming().flatten() {
+                    let _has_left = forwarder.serve(&browser);
+                }
+            });
+        }
+    });
+    Ok(())
+}
+
+fn secret() -> io::Result<String> {
+    let mut entropy = Entropy::open()?;
+    Ok(format!("{:016x}{:016x}", entropy.seed()?, entropy.seed()?))
+}
+
+struct Forwarder<'a> {
+    client: &'a Client,
+    endpoint: &'a Endpoint,
+    secret_of_address: String,
+    secret_of_tab: String,
+    is_redeemed: AtomicBool,
+}
+
+impl Forwarder<'_> {
+    /// Answers one request.
+    fn serve(&self, browser: &TcpStream) -> io::Result<()> {
+        browser.set_read_timeout(Some(PATIENCE))?;
+        browser.set_write_timeout(Some(PATIENCE))?;
+        let (mut reader, mut head) = (BufReader::new(browser).take(HEAD_BYTES_MAX), Vec::new());
+        while !head.ends_with(b"\r\n\r\n") {
+            if reader.read_until(b'\n', &mut head)? == 0 {
+                return Ok(());
+            }
+        }
+        let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
+        let mut asked = httparse::Request::new(&mut fields);
+        asked.parse(&head).map_err(io::Error::other)?;
+        let (method, path) = (asked.method.unwrap_or_default(), asked.path.unwrap_or_default());
+        let field = |name: &str| {
+            let field = asked.headers.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
+            std::str::from_utf8(field.value).ok()
+        };
+        let Ok(length @ ..=BODY_BYTES_MAX) = field("content-length").unwrap_or("0").parse() else {
+            return answer(browser, "413 Content Too Large", "The request is too long.");
+        };
+        let mut body = vec![0; length];
+        reader.into_inner().read_exact(&mut body)?;
+
+        // The time that it takes to compare digests tells nothing of a secret.
+        let shown = Sha256::digest(field("x-quorra-secret").unwrap_or_default());
+        let shows = |secret: &str| shown == Sha256::digest(secret);
+        let redeems = path == "/secret" && shows(&self.secret_of_address);
+        if redeems && !self.is_redeemed.swap(true, Ordering::Relaxed) {
+            return answer(browser, "200 OK", &json!({ "secret": self.secret_of_tab }).to_string());
+        }
+        if !(shows(&self.secret_of_tab) || method == "GET" && is_file(path)) {
+            return answer(browser, "403 Forbidden", NO_SECRET);
+        }
+        let path = format!("{}{path}", self.endpoint.base);
+        let request = Request { method, path: &path, content_type: "", body: &body };
+        // Once this tool's token has expired, the page asks for a login of its own.
+        let login = field("authorization").map(|token| ("Authorization", token));
+        let fields = Vec::from_iter(login.into_iter().chain([("X-Quorra-UI", "1")]));
+        self.client
+            .relay(&self.endpoint.url, &request, &fields, browser)
+            .or_else(|error| answer(browser, "502 Bad Gateway", &connect::describe(&error)))
+    }
+}
+
+/// Whether the path is of the page's files, however a server decodes and cleans it.
+fn is_file(path: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.".contains(&byte);
+    path.starts_with("/ui/") && !path.contains("..") && path.bytes().all(is_plain)
+}
+
+fn answer(mut browser: &TcpStream, status: &str, text: &str) -> io::Result<()> {
+    let fields = format!("Connection: close\r\nContent-Length: {}", text.len());
+    write!(browser, "HTTP/1.1 {status}\r\n{fields}\r\nContent-Type: text/plain\r\n\r\n{text}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_way_leads_from_the_files_to_the_keys() {
+        assert!(is_file("/ui/") && is_file("/ui/0a1b2c3d/app.js"));
+        for path in ["/v2/keys", "/ui/../v2/keys", "/ui/%2e%2e/v2/keys", "/uix", "//ui/"] {
+            assert!(!is_file(path), "{path}");
+        }
+    }
+}
