@@ -59,6 +59,7 @@ spec:
       containers:
         - name: quorra
           image: quorra:latest
+          imagePullPolicy: IfNotPresent
           env:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
