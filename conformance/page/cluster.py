@@ -4,6 +4,7 @@ import base64
 import concurrent.futures
 import json
 import pathlib
+import signal
 import subprocess
 import sys
 import tempfile
@@ -17,6 +18,9 @@ from ports import free_ports
 
 PATIENCE = 60
 PUTS_OF_A_TXN = 1_000
+
+# So that a time limit leaves no member behind.
+signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
 
 
 def encoded(text):

@@ -4,16 +4,20 @@ import { addressOf } from './server.js';
 import { escaped, pieces, quoted } from './values.js';
 
 const build = (create) => (name, ...parts) => {
-  const [tag, ...classes] = name.split('.');
-  const element = create(tag);
-  if (classes.length) element.setAttribute('class', classes.join(' '));
-  for (const part of parts.flat(Infinity)) {
-    if (part == null || part === false) continue;
-    if (part instanceof Node || typeof part !== 'object') element.append(part);
-    else set(element, part);
-  }
+  const dot = name.indexOf('.');
+  const element = create(dot < 0 ? name : name.slice(0, dot));
+  if (dot >= 0) element.setAttribute('class', name.slice(dot + 1).replaceAll('.', ' '));
+  add(element, parts);
   return element;
 };
+
+function add(element, part) {
+  if (part == null || part === false) return;
+  if (typeof part !== 'object') element.append(part);
+  else if (Array.isArray(part)) for (const one of part) add(element, one);
+  else if (part instanceof Node) element.appendChild(part);
+  else set(element, part);
+}
 
 /** Sets attributes; `on…` adds a listener, and a boolean sets the property of that name. */
 export function set(element, attributes) {

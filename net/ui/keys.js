@@ -113,13 +113,13 @@ export async function keys(page) {
 
   const line = (row) => {
     const known = difference(row);
-    const differs = h(known === 'different' ? 'span' : 'span.soft', known ?? 'the same size');
-    const size = h('span', !row.folder && bytes(row.size));
-    const parts = [
-      h('span.entry', h('a', { href: to(row), tabindex: -1 }, name(row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
-      tree === 'both' && differs, size, !row.folder && count(row.revision), !row.folder && row.time > 0 && when(row.time), !row.folder && (row.by ? visible(row.by) : !row.old && h('span.soft', 'unknown'))];
-    const node = h(row.folder ? 'tr.folder' : 'tr', { tabindex: -1, 'data-to': to(row), role: 'row', 'aria-level': 1, 'aria-expanded': row.folder ? 'false' : null },
-      parts.map((cell, i) => (i !== 1 || tree === 'both') && h(i === 2 || i === 3 ? 'td.number' : 'td', { role: 'gridcell' }, cell)));
+    const differs = tree === 'both' && h(known === 'different' ? 'td' : 'td.soft', known ?? 'the same size');
+    const size = h('td.number', !row.folder && bytes(row.size));
+    const href = to(row);
+    const node = h(row.folder ? 'tr.folder' : 'tr', { tabindex: -1, 'data-to': href, 'aria-level': 1, 'aria-expanded': row.folder ? 'false' : null },
+      h('td.entry', h('a', { href, tabindex: -1 }, name(row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
+      differs, size, h('td.number', !row.folder && count(row.revision)), h('td', !row.folder && row.time > 0 && when(row.time)),
+      row.by ? h('td', visible(row.by)) : h('td.soft', !row.folder && !row.old && 'unknown'));
     if (row.folder && row.where.v3) {
       later.set(node, async () => (size.textContent = many(Number((await read({ ...below(row.key), count_only: true })).count ?? 0), 'key')));
     } else if (known === null && row.size <= 16384) {
@@ -132,8 +132,8 @@ export async function keys(page) {
     return node;
   };
 
-  const parent = prefix && !find && h('tr', { tabindex: -1, 'data-to': here({ prefix: up }), role: 'row', 'aria-level': 1 },
-    h('td', { role: 'gridcell', colspan: tree === 'both' ? 6 : 5 }, h('span.name.soft', '..  ', up ? visible(up) : 'all keys')));
+  const parent = prefix && !find && h('tr', { tabindex: -1, 'data-to': here({ prefix: up }), 'aria-level': 1 },
+    h('td', { colspan: tree === 'both' ? 6 : 5 }, h('span.name.soft', '..  ', up ? visible(up) : 'all keys')));
   /** One tab stop, where it was before if there is still a row. */
   function place(rows) {
     const at = [...body.children].indexOf(document.activeElement);

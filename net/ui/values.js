@@ -41,7 +41,10 @@ const digits = (byte) => byte.toString(16).padStart(2, '0');
 /** Bytes travel as base64; `base64` takes a string of `fromBytes` or the bytes themselves. */
 export const base64 = (key) => btoa(Array.from(typeof key === 'string' ? toBytes(key) : key, (byte) => String.fromCharCode(byte)).join(''));
 export const fromBase64 = (letters = '') => Uint8Array.from(atob(letters), (letter) => letter.charCodeAt(0));
-export const keyOf = (letters) => fromBytes(fromBase64(letters));
+export function keyOf(letters = '') {
+  const plain = atob(letters);
+  return /[\x80-\xff]/.test(plain) ? fromBytes(fromBase64(letters)) : plain;
+}
 
 /** Leases are numbers of 64 bits, which the command line writes like this. */
 export const hexadecimal = (id) => BigInt.asUintN(64, BigInt(id)).toString(16).padStart(16, '0');
