@@ -92,7 +92,7 @@ async function listen() {
     } catch (error) {
       if (error.kind === 'silent') current.page.told?.(now, silent ??= Date.now());
       // Whoever is writing keeps his text.
-      else if (error.kind === 'login' && !current.page.unsaved) show(true);
+      else if (error.kind === 'login' && !current.page.unsaved && current.failed?.kind !== 'login') show(true);
     }
     head();
   }
