@@ -30,6 +30,7 @@ const kinds = {
   vote: (x, y) => s('circle.vote', { cx: x, cy: y, r: 4 }),
   slow: (x, y) => s('path.slow-sync', { d: `M${x} ${y - 5}l5.500 10h-11Z` }),
   checkpoint: (x, y) => s('path.checkpoint', { d: `M${x} ${y - 5}v10` }),
+  members: (x, y) => s('rect.vote', { x: x - 4, y: y - 4, width: 8, height: 8 }),
   away: (x, y) => s('path.cross', { d: `M${x - 4} ${y - 4}l8 8m0-8l-8 8` }),
 };
 
