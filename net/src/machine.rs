@@ -10,7 +10,7 @@ use quorra_core::replica::{Job, JobId, JobResult, ReadId, StopReason};
 use quorra_core::time::{Instant, Now};
 
 use crate::statistics::Measured;
-use crate::tls::Identity;
+use crate::tls::{Expiry, Identity};
 use crate::trace::Span;
 
 /// Names a connection. Chosen by whoever opens it: even numbers by the driver for accepted
@@ -120,6 +120,8 @@ pub enum Input<'a> {
         /// Beyond it the member refuses to grow.
         bytes_max: u64,
     },
+    /// Which of its certificates ends first: told now and then where there are any.
+    Expiry(Box<Expiry>),
     /// Time has passed.
     Tick,
     /// The turn has no more inputs. Ends every turn.

@@ -26,7 +26,9 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         return refused(Code::ResourceExhausted, "grpc: received message larger than max");
     }
     let is_named = view.identity.is_some_and(|identity| !identity.common_name.is_empty());
-    if is_named && view.replica.state().v3_auth().is_enabled() {
+    // A proxy lends its certificate to all its clients: so that is enough only where no key is told.
+    let is_about_health = matches!(insight, Some(b"overview" | b"findings"));
+    if is_named && !is_about_health && view.replica.state().v3_auth().is_enabled() {
         return respond(plain_error(400, IGNORED_NAME));
     }
     match (method, insight) {

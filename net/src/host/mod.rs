@@ -49,6 +49,7 @@ mod waiting;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorra_core::disk::Lane;
 use quorra_core::raft::Notice;
 use quorra_core::replica::{self, Effect, Effects, Replica, RequestId, StopReason};
 use quorra_core::time::{Instant, Now};
@@ -216,6 +217,7 @@ impl Machine for Host {
             Input::Memory { resident_bytes, bytes_max } => {
                 self.on_memory(now, resident_bytes, bytes_max);
             }
+            Input::Expiry(expiry) => self.statistics.expiry = Some(*expiry),
             Input::Tick => self.on_tick(now),
             Input::Flush => self.on_flush(now),
             Input::Stop => self.on_stop(now),
@@ -407,6 +409,9 @@ impl Host {
         match effect {
             Effect::Disk(lane, ticket, operations) => {
                 self.observer.ordered(now.monotonic, lane, ticket);
+                if lane == Lane::Bulk {
+                    self.note_checkpoint(now, &operations);
+                }
                 self.actions.push_back(Action::Disk(lane, ticket, operations));
             }
             Effect::Read(id, read) => self.actions.push_back(Action::Read(id, read)),

@@ -1,15 +1,18 @@
 //! The member looks at itself once a second, remembers some of it, and tells the others.
 
-use quorra_core::disk::{Lane, Ticket};
+use quorra_core::disk::{DiskOp, File, Lane, Ticket};
+use quorra_core::limits;
 use quorra_core::raft::{Notice, RoleName};
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Host, Statistics};
-use crate::statistics::{Happening, Histogram, SAMPLE_INTERVAL, Sample, Vitals};
+use crate::statistics::{Condition, Happening, Histogram, SAMPLE_INTERVAL, Sample, Vitals};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A sync of the log that took longer is told.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// A disk is slow while one sync of a hundred takes longer.
+const SLOW_DISK_MICROS: u64 = 25_000;
 
 /// What is counted between two looks.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub(super) struct Observer {
     syncing: Option<(Ticket, Instant)>,
     /// What had been counted at the last sample.
     before: Counted,
+    /// How many members there were at the last look, and how many of them voted.
+    members: Option<(usize, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,7 +40,14 @@ struct Counted {
 impl Observer {
     pub(super) fn new(now: Instant) -> Self {
         let syncs = Histogram::of_operations();
-        Self { due: now, sampled: now, syncs, syncing: None, before: Counted::default() }
+        Self {
+            due: now,
+            sampled: now,
+            syncs,
+            syncing: None,
+            before: Counted::default(),
+            members: None,
+        }
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -95,6 +107,8 @@ impl Host {
             self.sample(now, since);
         }
         self.statistics.vitals = self.vitals(now);
+        self.note_members(now);
+        self.note_trends(now.monotonic);
         for (peer, known) in &mut self.statistics.peers {
             if known.is_up && known.heard.listens(now.monotonic) {
                 let heard = known.heard.echo(now.monotonic);
@@ -102,6 +116,47 @@ impl Host {
                 self.links.tell_vitals(now.monotonic, *peer, &vitals);
             }
         }
+    }
+
+    /// These go to the disk.
+    pub(super) fn note_checkpoint(&mut self, now: Now, operations: &[DiskOp]) {
+        for operation in operations {
+            if let DiskOp::Publish(File::Checkpoint(index)) = operation {
+                let me = self.replica.status().member;
+                self.statistics.story.happened(now.wall, me, (Happening::Checkpoint, *index));
+            }
+        }
+    }
+
+    fn note_members(&mut self, now: Now) {
+        let members = &self.replica.membership().members;
+        let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
+        if self.observer.members.replace((all, voters)).is_some_and(|was| was != (all, voters)) {
+            let me = self.replica.status().member;
+            self.statistics.story.happened(now.wall, me, (Happening::Members(voters), all as u64));
+        }
+    }
+
+    fn note_trends(&mut self, now: Instant) {
+        let Statistics { trends, vitals: own, peers, .. } = &mut self.statistics;
+        let members = self.replica.membership().members.values();
+        let mut holding: Vec<_> =
+            members.filter(|it| it.is_learner).map(|it| (it.id, Condition::Learner)).collect();
+        let heard = peers.iter().filter_map(|(id, peer)| Some((*id, &peer.heard.last.as_ref()?.1)));
+        for (id, vitals) in heard.chain([(self.replica.status().member, &*own)]) {
+            if vitals.sync_micros > SLOW_DISK_MICROS {
+                holding.push((id, Condition::SlowDisk));
+            }
+            for (peer, micros) in &vitals.round_trips {
+                if Duration::from_micros(*micros) > self.replica.election_timeout() / 10 {
+                    holding.push((id, Condition::SlowLink(*peer)));
+                }
+            }
+        }
+        trends.note_conditions(now, holding);
+        trends.note_size(now, own.state_bytes);
+        let quota = self.options.quota_bytes.unwrap_or(limits::QUOTA_BYTES_DEFAULT);
+        trends.scan(now, self.replica.state().v3(), own.state_bytes > quota / 2);
     }
 
     fn vitals(&self, now: Now) -> Vitals {

@@ -11,10 +11,13 @@ use quorra_core::time::{Duration, WallTime};
 use super::*;
 
 mod access;
+mod cluster;
 mod contests;
+mod findings;
 mod greed;
 mod listings;
 mod reflection;
+mod setup;
 mod watches;
 
 const URL: &str = "http://127.0.0.1:2380";
@@ -35,55 +38,6 @@ struct Driver {
     turns: usize,
 }
 
-fn replica() -> Replica {
-    let urls = vec![URL.to_owned()];
-    let id = MemberId::of_bootstrap(&urls, "token");
-    let member = membership::Member {
-        id,
-        name: String::new(),
-        peer_urls: urls,
-        client_urls: Vec::new(),
-        is_learner: false,
-    };
-    let options = replica::Options {
-        raft: raft::Options {
-            id,
-            election_timeout: Duration::from_secs(1),
-            heartbeat_interval: Duration::from_millis(100),
-            pre_vote: true,
-            check_quorum: true,
-            inflight_messages_max: limits::INFLIGHT_MESSAGES_MAX,
-            inflight_bytes_max: limits::INFLIGHT_BYTES_MAX,
-            append_bytes_target: limits::APPEND_BYTES_TARGET,
-            tail_bytes_max: limits::LOG_TAIL_BYTES_MAX,
-            uncommitted_bytes_max: limits::UNCOMMITTED_BYTES_MAX,
-        },
-        incarnation: Incarnation(1),
-        seed: 1,
-        segment_bytes: 16 << 20,
-        checkpoint_log_bytes: limits::CHECKPOINT_LOG_BYTES_MIN,
-        entries_kept: 1_000,
-        checkpoint_chunk_bytes: limits::CHECKPOINT_CHUNK_BYTES,
-        snapshot_part_bytes: limits::SNAPSHOT_PART_BYTES,
-        v2_history_events: limits::V2_HISTORY_EVENTS,
-        slice_keys: limits::SLICE_KEYS,
-        request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
-        quota_bytes: None,
-        auto_compaction: AutoCompaction::Off,
-        learners: Default::default(),
-        lease_checkpoint_interval: None,
-        strict_reconfig_check: true,
-        token_ttl: Some(Duration::from_secs(300)),
-        version: crate::api::VERSION.to_owned(),
-    };
-    let bootstrap = Bootstrap { cluster: ClusterId::of(&[id]), member: id, members: vec![member] };
-    let mut recovery = Recovery::start(options, Vec::new(), Some(bootstrap), Now::default());
-    match recovery.next(None) {
-        RecoveryStep::Ready(replica) => *replica,
-        _ => panic!("an empty directory is enough"),
-    }
-}
-
 impl Driver {
     /// A member that has published itself.
     fn new() -> Self {
@@ -102,28 +56,11 @@ impl Driver {
 
     /// One that has not had a turn yet.
     fn starting(hosts: &[&str]) -> Self {
-        let options = Options {
-            name: "alone".to_owned(),
-            client_urls: vec!["http://127.0.0.1:2379".to_owned()],
-            v2: true,
-            answers_as_3_4: true,
-            discovery_service: false,
-            request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
-            cors: Vec::new(),
-            host_whitelist: hosts.iter().map(|host| (*host).to_owned()).collect(),
-            incarnation: Incarnation(1),
-            connections_max: 3,
-            command_line: Vec::new(),
-            file_descriptor_limit: 1_024,
-            v3: V3Options::default(),
-            ui: Ui::Read,
-            extensive_metrics: false,
-            sets_local_address: false,
-            quota_bytes: None,
-        };
+        let host_whitelist = hosts.iter().map(|host| (*host).to_owned()).collect();
+        let options = Options { host_whitelist, ..setup::options() };
         let now = Now { monotonic: Instant(1_000_000_000), wall: WallTime(0) };
         Self {
-            host: Host::new(options, replica(), now),
+            host: Host::new(options, setup::replica(&[URL.to_owned()], 0, |_| {}), now),
             now,
             ready: false,
             log: Vec::new(),

@@ -12,6 +12,7 @@ mod sizes;
 mod steps;
 mod story;
 mod traffic;
+mod trends;
 mod vitals;
 
 use std::cell::OnceCell;
@@ -23,6 +24,7 @@ use quorra_core::raft;
 use quorra_core::replica::{Message, Operation};
 use quorra_core::time::{Duration, Instant, WallTime};
 
+use crate::tls::Expiry;
 pub use histogram::Histogram;
 pub use peer::{Latency, Peer};
 pub use rate::Rate;
@@ -34,6 +36,8 @@ pub use steps::{Seen, Step, Steps};
 pub use story::{Event, Happening, Reign, SAMPLE_INTERVAL, SAMPLES_MERGED, Sample, Story};
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
+pub(crate) use trends::Condition;
+pub use trends::Trends;
 pub use vitals::{Heard, Vitals};
 
 /// What a member counts since its start.
@@ -84,6 +88,10 @@ pub struct Statistics {
     pub story: Story,
     /// What `top` is measuring.
     pub top: Measurements,
+    /// What shows only over time.
+    pub trends: Trends,
+    /// The certificate that ends first, if there is any.
+    pub expiry: Option<Expiry>,
 }
 
 /// What only the operating system knows of a member: see `Action::Measure`.

@@ -41,6 +41,10 @@ pub enum Happening {
     Slow,
     /// A member was not connected.
     Away,
+    /// A checkpoint was written.
+    Checkpoint,
+    /// Members came, went or were promoted: so many vote now.
+    Members(usize),
 }
 
 /// Something that has happened.
@@ -54,7 +58,8 @@ pub struct Event {
     pub member: MemberId,
     /// What.
     pub kind: Happening,
-    /// A number that belongs to it: of a vote the term, of a sync its milliseconds.
+    /// A number that belongs to it: of a vote the term, of a sync its milliseconds, of a checkpoint its
+    /// last entry, of members how many there are.
     pub number: u64,
 }
 

@@ -1,7 +1,8 @@
-//! Whom a certificate names.
+//! Whom a certificate names, and for how long.
 
 use std::net::IpAddr;
 
+use quorra_core::time::WallTime;
 use rustls::pki_types::CertificateDer;
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner};
@@ -83,4 +84,20 @@ pub fn is_in_force(certificate: &CertificateDer<'_>, at: u64) -> bool {
         let from = validity.not_before.to_unix_duration().as_secs();
         (from..=validity.not_after.to_unix_duration().as_secs()).contains(&at)
     })
+}
+
+/// The end of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// The path of its file.
+    pub file: String,
+    /// Its last moment in force.
+    pub at: WallTime,
+}
+
+/// A certificate's last moment in force, in the year 2262 at the latest; none if it cannot be read.
+#[must_use]
+pub fn not_after(certificate: &CertificateDer<'_>) -> Option<WallTime> {
+    let validity = CertificateInner::<Raw>::from_der(certificate).ok()?.tbs_certificate.validity;
+    Some(WallTime(validity.not_after.to_unix_duration().as_nanos().try_into().unwrap_or(i64::MAX)))
 }

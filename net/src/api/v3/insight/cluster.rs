@@ -4,6 +4,7 @@
 use quorra_core::time::WallTime;
 use serde_json::{Value, json};
 
+use super::ROWS_MAX;
 use super::standing::{Role, Seen, Standing, campaigns};
 use crate::api::View;
 use crate::options::Ui;
@@ -59,6 +60,13 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     let since = standing.led_since().unwrap_or(view.statistics.leader_since.0);
     let led = span(view.now.wall.0.saturating_sub(since));
     let led = format!("{} has led for {led}.", standing.name(leader));
+    if view.replica.state().alarms().iter().next().is_some() {
+        let more = standing.margin();
+        let what = format!(
+            "Writes are refused: {answering} of {voters} {members}, survives the loss of {more}."
+        );
+        return ("bad", what, format!("An alarm is raised. {led}"));
+    }
     if answering < voters {
         let what = match standing.margin() {
             0 => format!("Working without reserve: {answering} of {voters} {members}."),
@@ -152,12 +160,13 @@ fn links(standing: &Standing<'_>, view: View<'_>) -> Value {
     links.into()
 }
 
-/// `timeline`
-pub(super) fn timeline(view: View<'_>) -> Value {
+/// `timeline`: the newest of what has happened from `since` on, in milliseconds.
+pub(super) fn timeline(since: i64, view: View<'_>) -> Value {
     let standing = Standing::of(view);
     let story = &view.statistics.story;
     let now = millis(view.now.wall);
-    let terms = story.reigns.iter().map(|reign| {
+    let terms = story.reigns.iter().filter(|reign| reign.to.is_none_or(|to| millis(to) >= since));
+    let terms = terms.map(|reign| {
         json!({
             "term": reign.term.0,
             "leader": standing.name(reign.leader),
@@ -166,12 +175,19 @@ pub(super) fn timeline(view: View<'_>) -> Value {
             "why": reign.why,
         })
     });
-    let events = story.events.iter().map(|event| {
+    let events =
+        story.events.iter().filter(|event| millis(event.to.unwrap_or(event.time)) >= since);
+    let older = events.clone().count().saturating_sub(ROWS_MAX as usize);
+    let events = events.skip(older).map(|event| {
         let Event { time, to, member, kind, number } = event;
         let name = standing.name(*member);
         let (kind, text) = match kind {
             Happening::Vote => ("vote", format!("Term {number}: {name} asked for votes")),
             Happening::Slow => ("slow", format!("One sync took {number} ms")),
+            Happening::Checkpoint => ("checkpoint", format!("A checkpoint up to entry {number}")),
+            Happening::Members(voters) => {
+                ("members", format!("The cluster has {number} members, {voters} of them voting"))
+            }
             Happening::Away if to.is_none() => ("away", format!("{name} is not connected")),
             Happening::Away => ("away", format!("{name} was not connected")),
         };

@@ -8,9 +8,14 @@ use serde_json::{Value, json};
 use super::cluster::{span, verdict};
 use super::standing::{Role, Seen, Standing};
 use crate::api::View;
-use crate::statistics::Vitals;
+use crate::statistics::{Condition, Vitals};
 
-const SLOW_SYNC_MICROS: u64 = 25_000;
+/// How long a disk or a link is slow, and a member a learner, before people hear of it.
+const SLOW_FOR: Duration = Duration::from_secs(15);
+const LEARNS_FOR: Duration = Duration::from_secs(600);
+/// How long before a quota is full, or a certificate ends, they do; in nanoseconds.
+const NOTICE: i64 = 14 * 24 * HOUR;
+const HOUR: i64 = 3_600_000_000_000;
 /// A member that lags more entries than this, and longer.
 const LAG_ENTRIES: u64 = 1_000;
 const LAG_SECONDS: f64 = 3.0;
@@ -19,7 +24,7 @@ const SKEW: Duration = Duration::from_secs(1);
 const LATELY: Duration = Duration::from_secs(900);
 const ELECTIONS_MAX: usize = 2;
 /// The part of the quota from which on people hear of it.
-const FULL_PERCENT: u64 = 80;
+const FULL_PERCENT: u128 = 80;
 const FILES_MIN: u64 = 4_096;
 
 /// How much it matters.
@@ -37,6 +42,8 @@ enum Level {
 struct Finding {
     id: &'static str,
     level: Level,
+    /// The name of the member that it concerns; none for the whole cluster.
+    about: Option<String>,
     what: String,
     evidence: String,
     follows: String,
@@ -49,10 +56,11 @@ pub(super) fn findings(view: View<'_>) -> Value {
     let mut found = Vec::new();
     of_cluster(&standing, view, &mut found);
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
+    of_process(&standing, view, &mut found);
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {
-        let Finding { id, level, what, evidence, follows, mend } = finding;
+        let Finding { id, level, about, what, evidence, follows, mend } = finding;
         let level = match level {
             Level::Bad => "bad",
             Level::Warn => "warn",
@@ -60,7 +68,7 @@ pub(super) fn findings(view: View<'_>) -> Value {
         };
         json!({
             "id": id, "level": level, "what": what, "evidence": evidence, "follows": follows,
-            "mend": mend,
+            "mend": mend, "about": about,
         })
     });
     let (level, verdict, _) = verdict(&standing, view);
@@ -80,10 +88,27 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         };
         found.push(Finding {
             id: "no-leader",
+            about: None,
             level: Level::Bad,
             what: "No member leads".into(),
             evidence,
             follows: "Writes wait, and so do reads that must be current.".into(),
+            mend: mend.into(),
+        });
+    }
+    let (voters, answering) = (standing.voters(), standing.answering());
+    if standing.leader.is_some() && voters > 1 && standing.margin() == 0 {
+        let mend = match answering < voters {
+            true => "systemctl start quorra",
+            false => "quorractl member add NAME --peer-urls=URL",
+        };
+        found.push(Finding {
+            id: "no-margin",
+            about: None,
+            level: Level::Warn,
+            what: "No further member may fail".into(),
+            evidence: format!("{answering} of {voters} answer, {} are needed.", standing.needed()),
+            follows: "The next failure or restart stops all writes.".into(),
             mend: mend.into(),
         });
     }
@@ -98,6 +123,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         };
         found.push(Finding {
             id: "alarm",
+            about: Some(standing.name(alarm.member)),
             level: Level::Bad,
             what: format!("{} {what}", standing.name(alarm.member)),
             evidence: "The alarm is raised.".into(),
@@ -111,6 +137,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     if elections > ELECTIONS_MAX {
         found.push(Finding {
             id: "elections",
+            about: None,
             level: Level::Warn,
             what: format!("{elections} elections in the last quarter of an hour"),
             evidence: "A healthy cluster has none.".into(),
@@ -125,6 +152,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     if versions.len() > 1 {
         found.push(Finding {
             id: "mixed-versions",
+            about: None,
             level: Level::Warn,
             what: "Members run different versions".into(),
             evidence: format!("There are {}.", versions.join(" and ")),
@@ -138,14 +166,41 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     let name = seen.name();
     let mut warn = |id, what: String, evidence: String, follows: &str, mend: &str| {
         let (follows, mend) = (follows.to_owned(), mend.to_owned());
-        found.push(Finding { id, level: Level::Warn, what, evidence, follows, mend });
+        found.push(Finding {
+            id,
+            about: Some(name.clone()),
+            level: Level::Warn,
+            what,
+            evidence,
+            follows,
+            mend,
+        });
     };
+    let (id, trends) = (seen.member.id, &view.statistics.trends);
+    let lasted = |condition| trends.lasted(view.now.monotonic, id, condition);
+    let is_stuck = lasted(Condition::Learner) > LEARNS_FOR;
+    if is_stuck {
+        let (evidence, mend) = match seen.behind {
+            _ if seen.is_silent() => ("It is silent.".into(), format!("member remove {id}")),
+            0..=LAG_ENTRIES => ("It has caught up.".into(), format!("member promote {id}")),
+            behind => (format!("It has {behind} entries to apply."), "top".into()),
+        };
+        let long = span(lasted(Condition::Learner).as_nanos() as i64);
+        let what = format!("{name} has been a learner for {long}");
+        warn(
+            "learner-stuck",
+            what,
+            evidence,
+            "It helps no majority.",
+            &format!("quorractl {mend}"),
+        );
+    }
     if let Role::Silent(since) = seen.role {
-        if standing.leader.is_some() {
+        if standing.leader.is_some() && !is_stuck {
             let ago = span(view.now.wall.0.saturating_sub(since.0));
-            let follows = match standing.margin() {
-                0 => "No further member may fail.",
-                _ => "The cluster survives fewer losses than it could.",
+            let follows = match seen.member.is_learner {
+                true => "It cannot catch up.",
+                false => "The cluster survives fewer losses than it could.",
             };
             let evidence = format!("It has said nothing for {ago}.");
             warn(
@@ -160,7 +215,7 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     }
     let Some(vitals) = seen.vitals else { return };
     let Vitals { sync_micros, state_bytes, quota_bytes, .. } = *vitals;
-    if sync_micros > SLOW_SYNC_MICROS {
+    if lasted(Condition::SlowDisk) >= SLOW_FOR {
         let evidence = format!("One sync of a hundred takes {} ms or more.", sync_micros / 1_000);
         let follows = "A write is answered when a majority of disks has it.";
         warn(
@@ -184,9 +239,10 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
             "quorractl endpoint status --cluster",
         );
     }
-    if seen.ahead.unsigned_abs() > SKEW.as_nanos() as u64 {
-        let way = if seen.ahead > 0 { "ahead of" } else { "behind" };
-        let evidence = format!("It is {} {way} this member's.", span(seen.ahead.saturating_abs()));
+    let skew = standing.skew(seen);
+    if skew.unsigned_abs() > SKEW.as_nanos() as u64 {
+        let way = if skew > 0 { "ahead of" } else { "behind" };
+        let evidence = format!("It is {} {way} the others'.", span(skew.saturating_abs()));
         let follows = "Times in the log are the leader's: they jump when another one leads.";
         warn(
             "clock-skew",
@@ -196,24 +252,22 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
             "timedatectl set-ntp true",
         );
     }
-    let is_full = quota_bytes > 0 && state_bytes / 100 * 100 > quota_bytes / 100 * FULL_PERCENT;
-    if is_full && !view.replica.state().alarms().iter().any(|alarm| alarm.member == seen.member.id)
-    {
+    if quota_bytes > 0 && view.replica.state().alarms().iter().next().is_none() {
         let percent = u128::from(state_bytes) * 100 / u128::from(quota_bytes);
-        let evidence =
-            format!("It holds {} MB of {} MB.", state_bytes / 1_000_000, quota_bytes / 1_000_000);
-        let follows = "At 100 % writes are refused.";
-        warn(
-            "quota",
-            format!("{name} is {percent} % full"),
-            evidence,
-            follows,
-            "quorractl compaction REVISION",
-        );
+        let hours = |growth| quota_bytes.saturating_sub(state_bytes) as f64 / growth as f64;
+        let what = match trends.growth().map(|growth| (hours(growth) * HOUR as f64) as i64) {
+            Some(left @ ..NOTICE) => Some(format!("{name} is full in {}", span(left))),
+            _ => (percent >= FULL_PERCENT).then(|| format!("{name} is {percent} % full")),
+        };
+        if let Some(what) = what {
+            let evidence =
+                format!("It holds {} of {}.", megabytes(state_bytes), megabytes(quota_bytes));
+            let follows = "When it is full, writes are refused.";
+            warn("quota-forecast", what, evidence, follows, "quorractl top --by size");
+        }
     }
-    let slow = view.replica.election_timeout() / 10;
     for (peer, micros) in &vitals.round_trips {
-        if name < standing.name(*peer) && Duration::from_micros(*micros) > slow {
+        if name < standing.name(*peer) && lasted(Condition::SlowLink(*peer)) >= SLOW_FOR {
             let what = format!("The way between {name} and {} is slow", standing.name(*peer));
             let evidence = format!("There and back takes {} ms.", micros / 1_000);
             let follows =
@@ -223,11 +277,52 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     }
 }
 
+/// What only this member knows of itself.
+fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
+    let name = standing.name(view.replica.status().member);
+    if let Some(expiry) = &view.statistics.expiry
+        && let left @ ..NOTICE = expiry.at.0.saturating_sub(view.now.wall.0)
+    {
+        let (level, when) = match left {
+            1.. => (Level::Warn, format!("ends in {}", span(left))),
+            _ => (Level::Bad, format!("ended {} ago", span(left.saturating_neg()))),
+        };
+        found.push(Finding {
+            id: "cert-expiry",
+            about: Some(name.clone()),
+            level,
+            what: format!("A certificate of {name} {when}"),
+            evidence: format!("It is in {}.", expiry.file),
+            follows: "From then on no new connection is made. A new one needs no restart.".into(),
+            mend: format!("cp RENEWED.pem {}", expiry.file),
+        });
+    }
+    if let files @ 1..FILES_MIN = view.options.file_descriptor_limit {
+        found.push(Finding {
+            id: "few-files",
+            level: Level::Advice,
+            what: format!("Few clients have room on {name}"),
+            about: Some(name),
+            evidence: format!("The process may open {files} files."),
+            follows: "Each client takes one: further ones are turned away.".into(),
+            mend: "ulimit -n 65536".into(),
+        });
+    }
+}
+
 /// What could be better where nothing is wrong.
 fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let mut advise = |id, what: &str, evidence: String, follows: &str, mend: &str| {
         let (what, follows, mend) = (what.to_owned(), follows.to_owned(), mend.to_owned());
-        found.push(Finding { id, level: Level::Advice, what, evidence, follows, mend });
+        found.push(Finding {
+            id,
+            about: None,
+            level: Level::Advice,
+            what,
+            evidence,
+            follows,
+            mend,
+        });
     };
     let voters = standing.voters();
     if voters > 1 && voters.is_multiple_of(2) {
@@ -262,12 +357,32 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
             "quorractl user add root && quorractl auth enable",
         );
     }
-    let files = view.options.file_descriptor_limit;
-    if files > 0 && files < FILES_MIN {
-        let evidence = format!("The process may open {files}.");
-        let follows = "Each client takes one: further ones are turned away.";
-        advise("few-files", "Few clients have room", evidence, follows, "ulimit -n 65536");
+    let Some(usage) = view.statistics.trends.usage else { return };
+    let (store, held) = (view.replica.state().v3(), view.replica.status().counted_bytes);
+    let part = |bytes| format!("{} of {}", megabytes(bytes), megabytes(held));
+    // Many tiny keys also take far more than their bytes, with no old version among them.
+    let revisions = store.revision() - store.compact_revision().max(1);
+    if usage.present < held / 4 && revisions.unsigned_abs() > store.live_keys() as u64 {
+        let evidence = format!("The present keys and values are {}.", part(usage.present));
+        let follows = "The rest stays until it is compacted: see --auto-compaction-retention.";
+        let mend = format!("quorractl compaction {}", store.revision());
+        advise("no-compaction", "Old versions fill the store", evidence, follows, &mend);
     }
+    if usage.largest_prefix > held / 2 {
+        let evidence = format!("It holds {}.", part(usage.largest_prefix));
+        let follows = "If it uses up the quota, everybody's writes are refused.";
+        advise(
+            "big-prefix",
+            "One prefix fills the store",
+            evidence,
+            follows,
+            "quorractl top --by size",
+        );
+    }
+}
+
+fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
 }
 
 /// The host of a URL.

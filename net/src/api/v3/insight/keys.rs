@@ -134,6 +134,11 @@ pub(super) fn times(asked: &Asked, view: View<'_>, visits: &mut usize) -> Fields
         let point = Fields::default().number("time", time / MILLISECOND);
         Some(point.number("revision", revision))
     };
+    if asked.at.0 > 0 {
+        // Times are told without their fractions: a version is there at the time that it shows.
+        let end = asked.at.0.saturating_mul(MILLISECOND).saturating_add(MILLISECOND - 1);
+        return headed(view).list("points", point(end));
+    }
     if asked.ago.0 > 0 {
         let ago = asked.ago.0.saturating_mul(MILLISECOND);
         return headed(view).list("points", point(now.saturating_sub(ago).max(0)));

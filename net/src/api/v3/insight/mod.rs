@@ -12,7 +12,7 @@ mod standing;
 mod top;
 
 use bytes::Bytes;
-use quorra_core::replica::{self, Need, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Need, Reply, Response as Content};
 use quorra_core::store::v3::Interval;
 use quorra_core::time::{Duration, Instant};
 use serde::Deserialize;
@@ -95,6 +95,8 @@ struct Asked {
     limit: Int64,
     count: Int64,
     ago: Int64,
+    at: Int64,
+    since: Int64,
     by: By,
     depth: Int64,
     seconds: Int64,
@@ -130,7 +132,13 @@ pub(in crate::api) fn begin(name: &[u8], request: &Request, view: View<'_>) -> B
             answer => (answer, None),
         };
     }
-    let credential = rights::credential(Format::Json, &request.headers, view);
+    let credential = match rights::credential(Format::Json, &request.headers, view) {
+        // The name in a certificate counts for the calls that the gateway lets pass with one.
+        Credential::None if question.need() == Need::Name => {
+            rights::credential(Format::Grpc, &request.headers, view)
+        }
+        token => token,
+    };
     let may = rights::by_client(&credential, replica::Request::Permission(question.need()));
     (Outcome::Ask(Box::new(may)), Some(Box::new(question)))
 }
@@ -178,7 +186,7 @@ impl Question {
             Call::Times => keys::times(asked, view, visits).into(),
             Call::Overview => cluster::overview(view),
             Call::Findings => findings::findings(view),
-            Call::Timeline => cluster::timeline(view),
+            Call::Timeline => cluster::timeline(asked.since.0, view),
             Call::Series => cluster::series(view, asked.ago.0),
             Call::Top => {
                 self.top = Some(Top::begin(asked, view)?);

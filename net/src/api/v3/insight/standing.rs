@@ -64,7 +64,11 @@ impl<'a> Standing<'a> {
             let heard = peer.map(|peer| &peer.heard);
             let last = heard.and_then(|heard| heard.last.as_ref());
             let is_heard = last.is_some_and(|(at, _)| view.now.monotonic.since(*at) < SILENT_AFTER);
-            let lost = heard.and_then(|heard| heard.lost).unwrap_or(statistics.started);
+            // A frozen member keeps its connections, and is silent since its last word.
+            let spoke = heard
+                .zip(last)
+                .map(|(heard, (_, said))| WallTime(said.wall.saturating_sub(heard.ahead)));
+            let lost = heard.and_then(|heard| heard.lost).or(spoke).unwrap_or(statistics.started);
             let role = if is_heard && peer.is_some_and(|peer| peer.is_up) {
                 up
             } else {
@@ -107,6 +111,14 @@ impl<'a> Standing<'a> {
     /// How many seconds a member lags; zero where nobody writes.
     pub(super) fn late(&self, seen: &Seen<'_>) -> f64 {
         if self.entries < 1.0 { 0.0 } else { seen.behind as f64 / self.entries }
+    }
+
+    /// How far a member's clock is ahead of the median of those that are heard, in nanoseconds.
+    pub(super) fn skew(&self, seen: &Seen<'_>) -> i64 {
+        let heard = self.members.iter().filter(|seen| !seen.is_silent());
+        let mut clocks: Vec<_> = heard.map(|seen| seen.ahead).collect();
+        clocks.sort_unstable();
+        seen.ahead.saturating_sub(clocks.get(clocks.len() / 2).copied().unwrap_or(0))
     }
 
     /// Since when the leader leads, as it says itself.

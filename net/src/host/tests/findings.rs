@@ -1,0 +1,205 @@
+//! Each finding is provoked, and exactly it appears; a healthy cluster has none.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::*;
+use crate::statistics::Vitals;
+use crate::tls::Expiry;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// The first of the findings of a member, which must be these.
+    #[track_caller]
+    fn finds(&mut self, place: usize, expected: &[&str]) -> Value {
+        let told = self.post(place, "quorra/findings", &json!({}));
+        let found = told["findings"].as_array().expect("a list");
+        assert_eq!(Vec::from_iter(found.iter().map(|one| &one["id"])), expected, "{told}");
+        told["findings"][0].clone()
+    }
+
+    fn put(&mut self, key: &str, bytes: usize) -> Value {
+        let put = json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(vec![0; bytes]) });
+        self.post(self.leader(), "kv/put", &put)
+    }
+
+    fn load(&mut self, seconds: u32, puts_per_second: u32) {
+        for number in 0..seconds * puts_per_second {
+            assert!(self.put(&format!("/load/{}", number % 100), 100)["header"].is_object());
+            self.run(SECOND / puts_per_second);
+        }
+    }
+
+    /// One member with a quota of a megabyte, whose hours pass quickly.
+    fn small() -> Self {
+        Self::with(&["a:1"], |host, replica| {
+            (host.quota_bytes, replica.quota_bytes) = (Some(1_000_000), Some(1_000_000));
+            (replica.raft.heartbeat_interval, replica.raft.election_timeout) = (SECOND, 5 * SECOND);
+        })
+    }
+}
+
+#[test]
+fn ten_healthy_minutes_under_load_have_none() {
+    let mut cluster = Cluster::with(&["a:1", "b:1", "c:1"], |host, _| {
+        host.quota_bytes = Some(limits::QUOTA_BYTES_DEFAULT);
+    });
+    for look in 0..120 {
+        cluster.load(5, 5);
+        cluster.finds(look % 3, &[]);
+    }
+}
+
+#[test]
+fn members_that_freeze_cost_first_the_margin_and_then_the_leader() {
+    let mut cluster = Cluster::of(5);
+    let leader = cluster.leader();
+    let stages =
+        [&["member-down"][..], &["no-margin", "member-down", "member-down"], &["no-leader"]];
+    for (lost, expected) in (1..).zip(stages) {
+        cluster.nodes[(leader + lost) % 5].is_frozen = true;
+        cluster.run(7 * SECOND);
+        cluster.finds(leader, expected);
+    }
+}
+
+#[test]
+fn how_a_cluster_is_set_up_gives_advice() {
+    Cluster::of(4).finds(0, &["even-voters"]);
+    Cluster::with(&["a:1", "a:2", "b:1"], |_, _| {}).finds(0, &["same-host"]);
+    Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["http://a:2".into()])
+        .finds(0, &["open-access"]);
+    Cluster::with(&["a:1"], |host, _| host.file_descriptor_limit = 1_024).finds(0, &["few-files"]);
+}
+
+#[test]
+fn a_learner_that_is_never_started_is_stuck() {
+    let mut cluster = Cluster::small();
+    cluster.post(
+        0,
+        "cluster/member/add",
+        &json!({ "peerURLs": ["http://b:1"], "isLearner": true }),
+    );
+    cluster.run(590 * SECOND);
+    cluster.finds(0, &["member-down"]);
+    cluster.run(20 * SECOND);
+    cluster.finds(0, &["learner-stuck"]);
+    let timeline = cluster.post(0, "quorra/timeline", &json!({ "since": 40_000 }));
+    assert_eq!(timeline["events"][0]["text"], "The cluster has 2 members, 1 of them voting");
+    let later = cluster.post(0, "quorra/timeline", &json!({ "since": 600_000 }));
+    assert_eq!(later["events"], json!([]));
+}
+
+#[test]
+fn a_disk_is_slow_when_that_lasts() {
+    let mut cluster = Cluster::of(3);
+    cluster.nodes[1].sync = SECOND / 10;
+    cluster.load(7, 2);
+    cluster.finds(0, &[]);
+    cluster.load(20, 2);
+    assert_eq!(cluster.finds(0, &["slow-disk"])["about"], "m1");
+}
+
+#[test]
+fn both_links_of_a_distant_member_are_slow() {
+    let mut cluster = Cluster::of(3);
+    cluster.nodes[2].latency = SECOND / 5;
+    cluster.run(30 * SECOND);
+    cluster.finds(0, &["slow-link", "slow-link"]);
+}
+
+#[test]
+fn three_elections_are_too_many() {
+    let mut cluster = Cluster::of(3);
+    for expected in [&[][..], &[], &["elections"]] {
+        let next = cluster.nodes[cluster.follower()].host.replica.status().member;
+        let asked = json!({ "targetID": next.0.to_string() });
+        cluster.post(cluster.leader(), "maintenance/transfer-leadership", &asked);
+        cluster.run(SECOND);
+        cluster.finds(0, expected);
+    }
+}
+
+#[test]
+fn a_member_that_hears_heartbeats_but_no_entries_lags() {
+    let mut cluster = Cluster::of(3);
+    let follower = cluster.follower();
+    cluster.nodes[follower].congestion = 60 * SECOND;
+    cluster.put("/long", 2_000);
+    cluster.load(5, 250);
+    assert_eq!(cluster.finds(cluster.leader(), &["lag"])["about"], format!("m{follower}"));
+}
+
+/// The member whose clock was wrong used to blame all the others.
+#[test]
+fn all_agree_on_whose_clock_is_wrong() {
+    let mut cluster = Cluster::of(3);
+    cluster.nodes[1].clock_ahead = 30 * SECOND;
+    cluster.run(2 * SECOND);
+    for place in 0..3 {
+        assert_eq!(cluster.finds(place, &["clock-skew"])["about"], "m1");
+    }
+}
+
+#[test]
+fn a_member_that_tells_of_another_version_is_noticed() {
+    let mut cluster = Cluster::of(3);
+    let (now, other) = (cluster.now(0), &cluster.nodes[1].host);
+    let vitals =
+        Vitals { version: "99.0.0".into(), wall: now.wall.0, ..other.statistics.vitals.clone() };
+    let order = Order::Vitals(other.replica.status().member, Box::new(vitals));
+    cluster.nodes[0].host.on_order(now, order);
+    cluster.finds(0, &["mixed-versions"]);
+}
+
+#[test]
+fn steady_growth_is_forecast_and_ends_in_the_alarm() {
+    let mut cluster = Cluster::small();
+    for hour in 0..3 {
+        cluster.finds(0, &[]);
+        cluster.put(&format!("/hour/{hour}/"), 4_300);
+        cluster.run(3_600 * SECOND);
+    }
+    assert_eq!(cluster.finds(0, &["quota-forecast"])["what"], "m0 is full in 9 days");
+    assert!((0..40).any(|key| cluster.put(&format!("/{key}/"), 40_000)["header"].is_null()));
+    cluster.run(2 * SECOND);
+    cluster.finds(0, &["alarm"]);
+    assert_eq!(cluster.post(0, "quorra/overview", &json!({}))["level"], "bad");
+}
+
+#[test]
+fn what_fills_the_quota_is_told_without_a_key() {
+    let filled = |puts: u32, key: fn(u32) -> String| {
+        let mut cluster = Cluster::small();
+        (0..puts).for_each(|number| drop(cluster.put(&key(number), 40_000)));
+        cluster.run(70 * SECOND);
+        cluster
+    };
+    filled(14, |number| format!("/{number}/")).finds(0, &[]);
+    filled(21, |number| format!("/{number}/")).finds(0, &["quota-forecast"]);
+    let found = filled(14, |number| format!("/secret/a/{number}")).finds(0, &["big-prefix"]);
+    assert!(!found.to_string().contains("secret"), "{found}");
+    let mut cluster = filled(14, |_| "/same".into());
+    assert_eq!(cluster.finds(0, &["no-compaction"])["mend"], "quorractl compaction 15");
+    cluster.post(0, "kv/compaction", &json!({ "revision": 15 }));
+    cluster.run(2 * SECOND);
+    cluster.finds(0, &[]);
+}
+
+#[test]
+fn a_certificate_matters_more_as_its_end_comes() {
+    let mut cluster = Cluster::of(1);
+    let rows = [
+        (60, &[][..], None),
+        (5, &["cert-expiry"], Some("warn")),
+        (0, &["cert-expiry"], Some("bad")),
+    ];
+    for (days, expected, level) in rows {
+        let expiry = Expiry { file: "a.pem".into(), at: WallTime(days * 86_400_000_000_000) };
+        cluster.turn(0, Input::Expiry(Box::new(expiry)));
+        assert_eq!(cluster.finds(0, expected)["level"].as_str(), level);
+    }
+}

@@ -1,0 +1,110 @@
+//! What no single look can tell: how long a condition has lasted, how the data grows, and what fills it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorra_core::identity::MemberId;
+use quorra_core::store::v3::Store;
+use quorra_core::time::{Duration, Instant};
+
+use super::Sizes;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+/// Whole hours from which growth is told, and that are kept.
+const HOURS_MIN: usize = 3;
+const HOURS_MAX: usize = 48;
+/// Between the end of a scan of the keys and the next one.
+const SCAN_PAUSE: Duration = Duration::from_secs(60);
+const SCAN_DEPTH: usize = 2;
+
+/// What is harmless unless it lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Condition {
+    Learner,
+    SlowDisk,
+    /// To that member.
+    SlowLink(MemberId),
+}
+
+/// What a scan of the keys has found, in bytes of present keys and values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) present: u64,
+    pub(crate) largest_prefix: u64,
+    ended: Instant,
+}
+
+/// Fed once a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trends {
+    /// None while there is too little data for anybody to care.
+    pub(crate) usage: Option<Usage>,
+    scan: Option<Sizes>,
+    since: BTreeMap<(MemberId, Condition), Instant>,
+    /// When each hour began, and its least size: what compactions take away again is no growth.
+    hours: VecDeque<(Instant, u64)>,
+}
+
+impl Trends {
+    /// These conditions hold now, and no others.
+    pub(crate) fn note_conditions(&mut self, now: Instant, holding: Vec<(MemberId, Condition)>) {
+        let dated = |held| (held, self.since.get(&held).copied().unwrap_or(now));
+        self.since = holding.into_iter().map(dated).collect();
+    }
+
+    /// Zero if it does not hold.
+    pub(crate) fn lasted(&self, now: Instant, member: MemberId, condition: Condition) -> Duration {
+        self.since.get(&(member, condition)).map_or(Duration::ZERO, |since| now.since(*since))
+    }
+
+    pub(crate) fn note_size(&mut self, now: Instant, bytes: u64) {
+        match self.hours.back_mut() {
+            Some((began, least)) if now.since(*began) < HOUR => *least = bytes.min(*least),
+            _ => self.hours.push_back((now, bytes)),
+        }
+        if self.hours.len() > HOURS_MAX {
+            self.hours.pop_front();
+        }
+    }
+
+    /// Bytes an hour, if the data grows. The lesser of two halves counts: one import is no trend.
+    pub(crate) fn growth(&self) -> Option<u64> {
+        let last = self.hours.len().checked_sub(2).filter(|last| last + 1 >= HOURS_MIN)?;
+        let slope = |from: usize, to: usize| {
+            self.hours[to].1.saturating_sub(self.hours[from].1) / (to - from) as u64
+        };
+        Some(slope(0, last / 2).min(slope(last / 2, last))).filter(|bytes| *bytes > 0)
+    }
+
+    /// Scans one slice of the keys, or forgets what was found if it is not `wanted`.
+    pub(crate) fn scan(&mut self, now: Instant, store: &Store, wanted: bool) {
+        if !wanted {
+            (self.scan, self.usage) = (None, None);
+        } else if self.usage.is_none_or(|usage| now.since(usage.ended) >= SCAN_PAUSE) {
+            let scan = self.scan.get_or_insert_with(|| Sizes::new(SCAN_DEPTH));
+            if scan.advance(store) {
+                let largest_prefix = scan.largest.last().map_or(0, |size| size.bytes);
+                self.usage = Some(Usage { present: scan.bytes, largest_prefix, ended: now });
+                self.scan = None;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_an_import_nor_what_is_compacted_again_is_growth() {
+        let growth = |size: fn(u64) -> u64| {
+            let mut trends = Trends::default();
+            for minute in 0..600 {
+                trends.note_size(Instant(minute * 60_000_000_000), size(minute));
+            }
+            trends.growth()
+        };
+        assert_eq!(growth(|minute| minute * 10), Some(600));
+        assert_eq!(growth(|minute| minute % 45 * 1_000), None);
+        assert_eq!(growth(|minute| if minute < 400 { 0 } else { 1 << 30 }), None);
+    }
+}
