@@ -63,7 +63,11 @@ impl fmt::Display for DataDirError {
                  start the member, or give the proxy another --data-dir",
                 path.display()
             ),
-            Self::Locked(path) => write!(f, "{} is in use by another process", path.display()),
+            Self::Locked(path) => write!(
+                f,
+                "{} is in use by another process: stop that one, or give another --data-dir",
+                path.display()
+            ),
             Self::Incarnation(path) => write!(f, "{} does not hold a number", path.display()),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }
@@ -233,6 +237,23 @@ impl DataDir {
     }
 }
 
+/// The core's files as they lie there, for whoever only reads: nothing is synced or changed.
+pub(crate) fn list(root: &Path) -> Result<Vec<Found>, DataDirError> {
+    let mut files = vec![File::Origin, File::Mark];
+    files.retain(|file| root.join(file.to_string()).exists());
+    for directory in SUBDIRECTORIES.map(|name| root.join(name)).iter().filter(|it| it.is_dir()) {
+        for entry in at(directory, fs::read_dir(directory))? {
+            files.extend(named(&at(directory, entry)?.path()));
+        }
+    }
+    files.sort_unstable();
+    let measured = |file: File| {
+        let path = root.join(file.to_string());
+        Ok(Found { file, length: at(&path, fs::metadata(&path))?.len() })
+    };
+    files.into_iter().map(measured).collect()
+}
+
 /// Whether a member of ours was begun in a directory, be it beside etcd's data.
 #[must_use]
 pub fn is_taken_over(root: &Path) -> bool {
@@ -353,7 +374,7 @@ pub(crate) mod tests {
         let mode = fs::metadata(first.root()).expect("it is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o700);
         let second = DataDir::open(&scratch.0).expect_err("it is in use");
-        assert!(second.to_string().ends_with("is in use by another process"), "{second}");
+        assert!(second.to_string().contains("is in use by another process: stop"), "{second}");
         drop(first);
         DataDir::open(&scratch.0).expect("it is free again");
     }

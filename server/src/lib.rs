@@ -3,8 +3,8 @@
 //! The one idea: everything a member decides is decided in `quorra-core`, everything it says is
 //! said in `quorra-net`; this crate waits, and carries bytes. One thread runs the `reactor` and
 //! with it the whole member; beside it are only the two threads of the disk's lanes, the
-//! two that hash passwords ([`workers`]), one that exports traces if there are any ([`otlp`]), and
-//! short-lived ones that resolve names.
+//! two that hash passwords ([`workers`]), one that exports traces if there are any ([`otlp`]),
+//! one that reads when certificates end, and short-lived ones that resolve names.
 //!
 //! A start, from top to bottom: [`flags`], the data directory, [`bootstrap`] (only for a member
 //! without data), recovery, `reactor`. Deliberately absent: any decision about protocol or
@@ -21,6 +21,7 @@ pub mod entropy;
 pub mod etcd;
 pub mod flags;
 pub mod grpc;
+pub mod inspection;
 pub mod logging;
 pub mod memory;
 pub mod network;

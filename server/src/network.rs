@@ -24,6 +24,8 @@ pub struct MemberTls {
     peers: Option<Arc<ServerTls>>,
     /// How it dials other members; none trusts the system's authorities.
     pub dialing: Option<ClientTls>,
+    /// Where the certificates of clients' and peers' sides lie.
+    pub(crate) sides: Vec<Settings>,
 }
 
 impl MemberTls {
@@ -61,6 +63,7 @@ impl MemberTls {
                 }
                 _ => tls,
             }),
+            sides: vec![clients, peers],
         })
     }
 
@@ -86,21 +89,30 @@ impl MemberTls {
         };
         let wanted = urls.iter().any(|url| url.scheme.is_secure());
         let server = wanted.then(|| ServerTls::new(Listener::Client, &clients).map(Arc::new));
-        Ok(Self { clients: server.transpose()?, peers: None, dialing: dialing(&dials)? })
+        Ok(Self {
+            clients: server.transpose()?,
+            peers: None,
+            dialing: dialing(&dials)?,
+            sides: vec![clients],
+        })
     }
 
     /// Listens at every URL of that kind.
     pub fn listen(&self, config: &Config, kind: Listener) -> Result<Vec<Listening>, String> {
-        let (tls, urls) = match kind {
-            Listener::Client | Listener::Rpc => (&self.clients, &config.listen_client_urls),
-            Listener::Http => (&self.clients, &config.listen_http_urls),
-            Listener::Peer => (&self.peers, &config.listen_peer_urls),
-            Listener::Metrics => (&self.clients, &config.listen_metrics_urls),
+        let (tls, urls, flag) = match kind {
+            Listener::Client | Listener::Rpc => {
+                (&self.clients, &config.listen_client_urls, "client")
+            }
+            Listener::Http => (&self.clients, &config.listen_http_urls, "client-http"),
+            Listener::Peer => (&self.peers, &config.listen_peer_urls, "peer"),
+            Listener::Metrics => (&self.clients, &config.listen_metrics_urls, "metrics"),
         };
         let bind = |place: Place<'_>| {
             let secure = tls.clone().filter(|_| place.secure);
             let secure = secure.map(|tls| Secure { tls, takes_plain: place.plain });
-            Listening::bind(place.url, kind, secure)
+            Listening::bind(place.url, kind, secure).map_err(|reason| {
+                format!("{reason}. Stop whatever listens there, or give other --listen-{flag}-urls")
+            })
         };
         places(urls).into_values().map(bind).collect()
     }

@@ -29,7 +29,7 @@ use crate::peer_secret;
 use crate::proxy;
 use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
 use crate::signals::Early;
-use crate::tls::ClientTls;
+use crate::tls::{ClientTls, watch_expiry};
 use crate::tokens::{AuthToken, Tokens};
 use crate::workers::Workers;
 
@@ -176,9 +176,10 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let workers = Workers::start(entropy, config.bcrypt_cost, tokens, waiter.wake());
     let workers = workers.map_err(system)?;
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
+    let expiry = watch_expiry(tls.sides).map_err(system)?;
     Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
         .map(|reactor| reactor.within(Memory::limited(config.memory_bytes_max)))
-        .map(|reactor| reactor.with_exporter(exporter))
+        .map(|reactor| reactor.with_exporter(exporter).with_expiry(expiry))
         .and_then(Reactor::run)
         .map_err(system)
 }
@@ -207,7 +208,11 @@ fn first_start(
     if replica::needs_bootstrap(found, config.force_new_cluster) {
         return bootstrap::checked(config, tls).map(Some);
     }
-    log::info!("found data: the initial flags are ignored");
+    log::info!(
+        "found data in {0}: the initial flags are ignored. To begin anew, give another --data-dir; \
+         to see what it holds, stop and run: quorractl doctor --data-dir {0}",
+        config.data_dir.display()
+    );
     Ok(None)
 }
 
@@ -246,7 +251,7 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
     }
 }
 
-fn replica_options(
+pub(crate) fn replica_options(
     config: &Config,
     first: Option<&Bootstrap>,
     incarnation: Incarnation,

@@ -217,6 +217,13 @@ impl Client {
         Self { connect_timeout, authorization: None, tls: None, idle: BTreeMap::new() }
     }
 
+    /// Another one with the same settings, and no connection yet.
+    #[must_use]
+    pub fn unconnected(&self) -> Self {
+        let (authorization, tls) = (self.authorization.clone(), self.tls.clone());
+        Self { authorization, tls, ..Self::new(self.connect_timeout) }
+    }
+
     /// Sends this as `Authorization` with every request from now on.
     pub fn authorize(&mut self, authorization: String) {
         self.authorization = Some(authorization);

@@ -23,6 +23,7 @@ mod waiter;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use mio::event::Event;
@@ -31,6 +32,7 @@ use quorra_core::replica::{JobId, JobResult, StopReason};
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Input, Listener, Machine, Measured, Step};
 use quorra_net::id_map::IdMap;
+use quorra_net::tls::Expiry;
 use quorra_net::turn::{self, Driver, Ready};
 use signal_hook::consts::SIGTERM;
 
@@ -111,6 +113,8 @@ pub struct Reactor<M> {
     memory: Option<Memory>,
     /// None unless calls are traced.
     exporter: Option<Exporter>,
+    /// None without certificates.
+    expiry: Option<Receiver<Expiry>>,
 }
 
 impl<M: Machine> Reactor<M> {
@@ -152,6 +156,7 @@ impl<M: Machine> Reactor<M> {
             meter: Meter::default(),
             memory: None,
             exporter: None,
+            expiry: None,
         })
     }
 
@@ -159,6 +164,12 @@ impl<M: Machine> Reactor<M> {
     #[must_use]
     pub fn within(self, memory: Option<Memory>) -> Self {
         Self { memory, ..self }
+    }
+
+    /// The same, and the host is told when its certificates end.
+    #[must_use]
+    pub fn with_expiry(self, expiry: Option<Receiver<Expiry>>) -> Self {
+        Self { expiry, ..self }
     }
 
     /// The same, and the host's spans go there.
@@ -445,6 +456,9 @@ impl<M: Machine> Driver for Reactor<M> {
             );
         }
         self.finish_dialing(now);
+        if let Some(expiry) = self.expiry.as_ref().and_then(|told| told.try_recv().ok()) {
+            self.host.input(now, Input::Expiry(Box::new(expiry)));
+        }
         let measured = self.memory.as_mut().and_then(|memory| memory.measure(now.monotonic));
         if let Some((resident_bytes, bytes_max)) = measured {
             self.host.input(now, Input::Memory { resident_bytes, bytes_max });

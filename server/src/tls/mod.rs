@@ -15,6 +15,7 @@
 
 mod authority;
 mod client;
+mod expiry;
 mod files;
 pub(crate) mod origin;
 mod protocol;
@@ -24,6 +25,7 @@ mod server;
 mod settings;
 
 pub use client::{ClientSession, ClientTls, ClientTlsOptions};
+pub(crate) use expiry::watch_expiry;
 pub use protocol::{Protocol, Version};
 pub(crate) use reason::{readable, reason};
 pub use self_signed::self_signed;
