@@ -1,17 +1,25 @@
 //! quorractl's own verbs against real members: how the cluster is, what a key was, and taking it back.
 
+use std::fs;
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::Value;
 
 use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 
 /// What quorractl prints, and its exit code.
-fn quorractl(endpoints: &str, arguments: &[&str]) -> (String, Option<i32>) {
+pub(crate) fn quorractl(endpoints: &str, arguments: &[&str]) -> (String, Option<i32>) {
     let mut command = Command::new(binaries::quorractl());
     let output = command.args(["--endpoints", endpoints]).args(arguments).output();
     let output = output.expect("quorractl starts");
     let text = [output.stdout, output.stderr].concat();
     (String::from_utf8(text).expect("it prints text"), output.status.code())
+}
+
+fn parsed(text: &str) -> Value {
+    serde_json::from_str(text).expect(text)
 }
 
 #[test]
@@ -37,6 +45,8 @@ fn a_key_s_past_is_shown_and_taken_back() {
 
     let plan = say(&["undo", "--prefix", "/app/", "--rev", "3", "--dry-run"]);
     let expected = "put back  \"/app/a\"\nput back  \"/app/b/c\"\ndelete    \"/app/new\"\n\
+                    in \"/app/\": 1 to put back, 1 to delete\n\
+                    in \"/app/b/\": 1 to put back, 0 to delete\n\
                     as of revision 3: 2 would be put back, 1 would be deleted\n";
     assert_eq!(plan, expected);
     let done = say(&["undo", "--prefix", "/app/", "--rev", "3"]);
@@ -45,6 +55,16 @@ fn a_key_s_past_is_shown_and_taken_back() {
     assert_eq!(keys, "/app/a\n1\n/app/b/c\n2\n/other\n4\n");
     say(&["undo", "/other"]);
     assert_eq!(say(&["get", "/other"]), "", "it was not there before its last change");
+
+    let past = parsed(&say(&["history", "/app/new", "-w", "json"]));
+    let millis = past["versions"][1]["time"].as_str().and_then(|time| time.parse().ok());
+    let time = UNIX_EPOCH + Duration::from_millis(millis.expect("the time of its put"));
+    let time = humantime::format_rfc3339_millis(time).to_string();
+    let done = parsed(&say(&["undo", "--prefix", "/", "--to-time", &time, "-w", "json"]));
+    assert_eq!([&done["revision"], &done["put_back"], &done["deleted"]], [7, 3, 1]);
+    assert_eq!(say(&["get", "--prefix", "/"]), "/app/a\n3\n/app/new\n5\n/other\n4\n");
+    let sizes = say(&["top", "--by", "size"]);
+    assert!(sizes.contains(" 2         16  69.6 %  \"/app/\"\n"), "{sizes}");
 }
 
 #[test]
@@ -68,11 +88,49 @@ fn the_doctor_names_who_is_missing() {
         "{top}"
     );
     let gone = cluster.members[2].name.clone();
+    let frozen =
+        Command::new("kill").arg("-STOP").arg(cluster.members[2].process_id().to_string()).status();
+    assert!(frozen.is_ok_and(|status| status.success()));
+    let (text, code) = quorractl(&cluster.members[0].client.to_string(), &["doctor"]);
+    let is_named = text.contains(&format!("{gone} does not answer (member-down)"));
+    assert!(is_named && matches!(code, Some(1 | 2)), "before the others miss it: {text}");
     cluster.members[2].kill();
-    let words = ["Working without reserve: 2 of 3 members.", "(member-down)", &gone];
+    let (top, code) = quorractl(&endpoints, &["top"]);
+    assert!(code == Some(1) && top.contains(&format!("{gone} is not counted")), "{top}");
+    let words = ["Working without reserve: 2 of 3 members.", "(member-down)", "(no-margin)", &gone];
     doctor("a member to be missed", 1, &words);
     cluster.members[1].kill();
     doctor("the loss of the majority", 2, &["No leader: 1 of 3 members answers", "(no-leader)"]);
     cluster.members[0].kill();
     doctor("silence", 3, &["nobody answers"]);
+}
+
+#[test]
+fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
+    let mut cluster = Cluster::start("insight_stopped", 1);
+    let (endpoints, directory) = (cluster.endpoints(), cluster.members[0].data_dir.clone());
+    let doctor = |code, words: &str| {
+        let (text, found) =
+            quorractl(&endpoints, &["doctor", "--data-dir", &directory.to_string_lossy()]);
+        assert!(found == Some(code) && text.contains(words), "{text}");
+    };
+    for value in ["needle", "2", "3"] {
+        quorractl(&endpoints, &["put", "key", value]);
+    }
+    doctor(3, "runs: quorractl doctor --endpoints");
+    cluster.members[0].terminate();
+    let log = directory.join("wal/0000000000000001.wal");
+    let changed = || fs::metadata(&log).and_then(|file| file.modified()).expect("a log");
+    let before = changed();
+    doctor(0, &format!("{} infra0 (this one)", cluster.members[0].peer));
+    assert_eq!(changed(), before);
+    let mut bytes = fs::read(&log).expect("a log");
+    let place = bytes.windows(6).position(|it| it == b"needle").expect("the value is logged");
+    bytes[place] ^= 1;
+    fs::write(&log, bytes).expect("the test's own file");
+    doctor(2, "(data-damaged)");
+    let (text, code) = quorractl(&endpoints, &["doctor", "explain", "data-damaged"]);
+    assert!(code == Some(0) && text.contains("Keep a copy") && !text.contains("torn-tail"));
+    let (text, code) = quorractl(&endpoints, &["doctor", "explain", "nonsense"]);
+    assert!(code == Some(1) && text.contains("no-leader, member-down"), "{text}");
 }

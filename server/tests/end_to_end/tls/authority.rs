@@ -47,12 +47,17 @@ pub(crate) struct Subject {
     pub(crate) common_name: &'static str,
     pub(crate) hosts: &'static [&'static str],
     pub(crate) serial: u64,
-    pub(crate) expired: bool,
+    /// Hours from now until it ends; none is never.
+    pub(crate) hours_left: Option<i64>,
 }
 
 /// A good certificate for whoever is on this machine.
-pub(crate) const LOCAL: Subject =
-    Subject { common_name: "local", hosts: &["127.0.0.1", "localhost"], serial: 1, expired: false };
+pub(crate) const LOCAL: Subject = Subject {
+    common_name: "local",
+    hosts: &["127.0.0.1", "localhost"],
+    serial: 1,
+    hours_left: None,
+};
 
 impl Authority {
     pub(crate) fn new(name: &str) -> Self {
@@ -78,8 +83,8 @@ impl Authority {
         made.serial_number = Some(SerialNumber::from(subject.serial));
         made.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        if subject.expired {
-            made.not_after = date_time_ymd(2020, 1, 1);
+        if let Some(hours) = subject.hours_left {
+            made.not_after = time::OffsetDateTime::now_utc() + time::Duration::hours(hours);
         }
         let key = KeyPair::generate().expect("the system has randomness");
         let certificate = made.signed_by(&key, &self.issuer).expect("good parameters");

@@ -207,3 +207,28 @@ fn a_proxy_stands_before_members_that_demand_certificates() {
     assert_eq!(answer.expect("an answer").status, 200);
     assert!(get(&client(&fortress.ca, None), &secure, "/v2/keys/").is_err(), "it demands one too");
 }
+
+#[test]
+fn the_doctor_finds_a_certificate_with_five_days_on_a_member_that_was_not_named() {
+    let Fortress { mut cluster, directory, authority, ca, .. } = Fortress::new("tls_doctor");
+    let ending = Subject { common_name: "member", hours_left: Some(5 * 24 + 1), ..LOCAL };
+    authority.issue(&ending, &Pair::at(&directory, "infra2"));
+    cluster.members.iter_mut().for_each(Member::start);
+    cluster.members.iter().for_each(Member::wait_until_healthy);
+    let root = Pair::at(&directory, "root");
+    authority.issue(&Subject { common_name: "root", ..LOCAL }, &root);
+    let flags = [root.flags(""), vec![format!("--cacert={}", ca.display())]].concat();
+    let say = |line: &str| {
+        let words: Vec<_> = flags.iter().map(String::as_str).chain(line.split(' ')).collect();
+        crate::insight::quorractl(&cluster.members[0].client.to_string(), &words)
+    };
+    for line in ["user add root --no-password", "auth enable"] {
+        assert_eq!(say(line).1, Some(0), "{line}");
+    }
+    wait_for("the certificate to be the only finding", || {
+        let (text, code) = say("doctor");
+        let is_found = text.contains("A certificate of infra2 ends in 5 days (cert-expiry)");
+        (is_found && code == Some(1) && text.matches("SOON").count() == 1).then_some(())
+    });
+    assert_eq!(say("history key").1, Some(2), "by the gateway a certificate opens no key");
+}

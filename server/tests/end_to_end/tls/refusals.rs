@@ -19,7 +19,7 @@ fn bad_certificates(fortress: &Fortress) -> Vec<(&'static str, Option<Pair>, &'s
     vec![
         ("none", None, "didn't provide a certificate"),
         ("a stranger's", make("stranger", &stranger, &LOCAL), "unknown authority"),
-        ("expired", make("expired", own, &Subject { expired: true, ..LOCAL }), "expired"),
+        ("expired", make("expired", own, &Subject { hours_left: Some(-24), ..LOCAL }), "expired"),
         ("revoked", make("revoked", own, &Subject { serial: REVOKED, ..LOCAL }), "revoked"),
     ]
 }

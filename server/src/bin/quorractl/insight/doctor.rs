@@ -1,47 +1,114 @@
 //! `doctor`: how the cluster is, in words, and what to do about it.
 
+use std::cmp::Reverse;
 use std::io::Write;
 
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::Source;
-use super::{ERROR, WARNING, wants_json};
+use super::source::{Source, list, text};
+use super::survey::{ANSWER_TIME, Answers, Survey};
+use super::{ERROR, WARNING, stopped, wants_json};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, verb};
+use crate::flags::{Flags, valued, verb};
 
 const ABOUT: &str = "\
 The first line says how the cluster is, and how many more members it can lose. Each finding has a name \
 that stays, what was seen, what follows, and a command. Exit codes: 0 all is well (there may be advice), \
 1 something will go wrong, 2 something is wrong (or --user is needed), 3 nobody answers.";
 
+const EXPLANATIONS: &str = include_str!("findings.md");
+
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("doctor", "Say how the cluster is, and what to do about it.", "").after_help(ABOUT)
+    verb("doctor", "Say how the cluster is, and what to do about it.", "[explain [ID]]")
+        .arg(valued("data-dir", "Read the data directory of a stopped member instead."))
+        .after_help(ABOUT)
 }
 
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let is_json = wants_json(flags)?;
-    let told = Source::open(flags, out)?.call("quorra/findings", &json!({}))?;
+    let told = match (flags.arguments().as_slice(), flags.text("data-dir")) {
+        (["explain", ids @ ..], _) => return explain(ids, is_json, out),
+        ([], Some(directory)) => stopped::findings(directory)?,
+        ([], None) => {
+            let mut survey = Survey::of(&Source::open(flags, out)?)?;
+            merge(&survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?)
+        }
+        _ => return Err(Failure::usage("try quorractl doctor, or quorractl doctor explain ID")),
+    };
     match is_json {
         true => writeln!(out, "{told}")?,
         false => write!(out, "{}", report(&told))?,
     }
-    let none = Vec::new();
-    let findings = told["findings"].as_array().unwrap_or(&none);
-    let has = |level: &str| findings.iter().any(|finding| finding["level"] == level);
-    match () {
-        () if has("bad") => Err(Failure { code: ERROR, message: String::new() }),
-        () if has("warn") => Err(Failure { code: WARNING, message: String::new() }),
-        () => Ok(()),
+    match list(&told["findings"]).iter().map(severity).max() {
+        None | Some(0) => Ok(()),
+        Some(code) => Err(Failure { code, message: String::new() }),
+    }
+}
+
+/// Prints the sections of these findings, or all.
+fn explain(ids: &[&str], is_json: bool, out: &mut dyn Write) -> Outcome {
+    let sections = EXPLANATIONS.split("\n## ").skip(1).filter_map(|it| it.split_once("\n\n"));
+    let known: Vec<_> = sections.clone().map(|(id, _)| id).collect();
+    if let Some(id) = ids.iter().find(|id| !known.contains(id)) {
+        return Err(Failure::usage(format!("{id} is none of the findings: {}", known.join(", "))));
+    }
+    for (id, text) in sections.filter(|(id, _)| ids.is_empty() || ids.contains(id)) {
+        match is_json {
+            true => writeln!(out, "{}", json!({ "id": id, "text": text }))?,
+            false => writeln!(out, "{id}\n\n{text}")?,
+        }
+    }
+    Ok(())
+}
+
+/// One report of all. A member that is cut off sees no leader though there is one: so the best view
+/// counts for the cluster, and each member adds what it knows of itself.
+fn merge(Answers { told, silent }: &Answers) -> Value {
+    let views = told.iter().map(|(_, told)| told);
+    let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();
+    let mut findings = list(&best["findings"]).to_vec();
+    let own = told.iter().flat_map(|(name, told)| {
+        list(&told["findings"]).iter().filter(move |finding| finding["about"] == *name).cloned()
+    });
+    let down = silent.iter().map(|(name, reason)| {
+        json!({
+            "id": "member-down", "level": "warn", "about": name,
+            "what": format!("{name} does not answer"), "evidence": format!("{reason}."),
+            "follows": "Clients here cannot use it.", "mend": "quorractl doctor explain member-down",
+        })
+    });
+    for finding in own.chain(down) {
+        if !findings.iter().any(|it| it["id"] == finding["id"] && it["about"] == finding["about"]) {
+            findings.push(finding);
+        }
+    }
+    findings.sort_by_key(|finding| Reverse(severity(finding)));
+    best["findings"] = findings.into();
+    if !silent.is_empty() && best["level"] == "good" {
+        let (answering, all, said) =
+            (told.len(), told.len() + silent.len(), text(&best["verdict"]));
+        best["verdict"] =
+            format!("Only {answering} of {all} members answer here. They say: {said}").into();
+        best["level"] = "warn".into();
+    }
+    best
+}
+
+fn severity(told: &Value) -> u8 {
+    match text(&told["level"]) {
+        "bad" => ERROR,
+        "warn" => WARNING,
+        _ => 0,
     }
 }
 
 fn report(told: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let mut report = text(&told["verdict"]) + "\n";
-    for finding in told["findings"].as_array().into_iter().flatten() {
+    let lines = [&told["verdict"], &told["then"]].into_iter().filter_map(Value::as_str);
+    let mut report: String = lines.flat_map(|line| [line, "\n"]).collect();
+    for finding in list(&told["findings"]) {
         let level = match finding["level"].as_str() {
             Some("bad") => "NOW",
             Some("warn") => "SOON",

@@ -73,8 +73,27 @@ impl Source {
         }
     }
 
+    pub(super) fn endpoints(&self) -> &[Endpoint] {
+        &self.endpoints
+    }
+
+    /// Other endpoints, with the same certificates and token.
+    pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
+        Self { client: self.client.unconnected(), endpoints, at: 0 }
+    }
+
     /// What `/v3/` answers there; its own words, if it refuses.
     pub(super) fn call(&mut self, path: &str, body: &Value) -> Result<Value, Failure> {
+        self.call_within(path, body, ANSWER_TIME)
+    }
+
+    /// The same, and each endpoint has so much time.
+    pub(super) fn call_within(
+        &mut self,
+        path: &str,
+        body: &Value,
+        time: Duration,
+    ) -> Result<Value, Failure> {
         let (mut reasons, body) = (String::new(), body.to_string());
         for turn in 0..self.endpoints.len() {
             let at = (self.at + turn) % self.endpoints.len();
@@ -83,7 +102,7 @@ impl Source {
             let content_type = "application/json";
             let request =
                 Request { method: "POST", path: &path, content_type, body: body.as_bytes() };
-            let limits = Limits::within(ANSWER_TIME);
+            let limits = Limits::within(time);
             match self.client.exchange(&endpoint.url, &request, limits) {
                 Ok(answer) => {
                     self.at = at;
@@ -91,8 +110,9 @@ impl Source {
                     return match (answer.status, told) {
                         (200, Some(told)) => Ok(told),
                         (404, _) if path.contains("/quorra/") => {
-                            let text =
-                                format!("Error: {endpoint} is no Quorra: etcd does not know this");
+                            let text = format!(
+                                "Error: {endpoint} is no Quorra, or lacks --enable-grpc-gateway"
+                            );
                             Err(Failure::new(ERROR, text))
                         }
                         (_, told) => Err(refused(&told.unwrap_or_default(), &answer.text())),
@@ -111,14 +131,31 @@ impl Source {
                 }
             }
         }
-        Err(Failure { code: UNREACHABLE, message: format!("Error: nobody answers\n{reasons}") })
+        Err(nobody_answers(&reasons))
     }
+}
+
+/// `reasons` are whole lines.
+pub(super) fn nobody_answers(reasons: &str) -> Failure {
+    let next = "Name a running member by --endpoints URL, or read a stopped one: quorractl doctor --data-dir DIR";
+    Failure::new(UNREACHABLE, format!("Error: nobody answers\n{reasons}{next}"))
 }
 
 fn refused(told: &Value, text: &str) -> Failure {
     let reason =
         told["message"].as_str().or_else(|| told["error"].as_str()).unwrap_or_else(|| text.trim());
-    Failure::new(ERROR, format!("Error: {reason}"))
+    let next = if reason.ends_with("user name is empty") { ": add --user NAME" } else { "" };
+    Failure::new(ERROR, format!("Error: {reason}{next}"))
+}
+
+/// A text of an answer; empty if it was left out.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// The same for a list.
+pub(super) fn list(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Bytes as the gateway takes them.

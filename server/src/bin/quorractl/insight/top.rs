@@ -1,46 +1,140 @@
-//! `top`: the members and their figures, anew each second.
+//! `top`: the members and their figures, and who or what makes the load, anew each second.
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::Source;
-use super::wants_json;
-use crate::failure::Outcome;
-use crate::flags::{Flags, boolean, verb};
+use super::source::{Source, decoded, list, text};
+use super::survey::{ANSWER_TIME, Answers, Survey};
+use super::{WARNING, wants_json};
+use crate::failure::{Failure, Outcome};
+use crate::flags::{Flags, boolean, number, valued, verb};
+use crate::go;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const ROWS: usize = 15;
+/// All that a member has.
+const ROWS_ASKED: usize = 256;
+const SCAN_TIME: Duration = Duration::from_secs(300);
+
+/// A column's title, and its field in a row.
+type Column = (&'static str, &'static str);
+
+const OF_SIZE: &[Column] = &[("KEYS", "keys"), ("BYTES", "bytes")];
+const OF_LOAD: &[Column] = &[
+    ("WRITES/s", "writes"),
+    ("READS/s", "reads"),
+    ("ERROR/s", "error"),
+    ("BYTES/s", "bytes"),
+    ("WATCHERS", "watchers"),
+];
+
+const ABOUT: &str = "\
+Every member counts the requests that it takes, and the sums are shown. ERROR/s is how far writes and \
+reads together may be off. --by size scans v3's keys once, exactly. With users, it is for root.";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("top", "Show the members and their figures, anew each second.", "")
+    verb("top", "Show the members, and the heaviest prefixes, clients or keys.", "")
+        .arg(valued("by", "Rank by prefix (the default), client, key or size."))
+        .arg(number("depth", "Folders of a prefix [default: 2]."))
+        .arg(number("seconds", "How long to count each time, up to 60 [default: 1]."))
         .arg(boolean("once", "Show them once; so it is without a terminal."))
+        .after_help(ABOUT)
 }
 
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let by = flags.text("by").unwrap_or("prefix");
+    if !["prefix", "client", "key", "size"].contains(&by) {
+        return Err(Failure::usage("--by takes prefix, client, key or size"));
+    }
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
-    let is_once = flags.is_set("once") || !std::io::stdout().is_terminal();
+    let is_once = flags.is_set("once") || by == "size" || !std::io::stdout().is_terminal();
+    let seconds = flags.number("seconds").clamp(1, 60).unsigned_abs();
+    let asked = json!({ "by": by, "depth": flags.number("depth"), "seconds": seconds, "limit": ROWS_ASKED });
     loop {
-        let overview = source.call("quorra/overview", &json!({}))?;
+        let mut survey = Survey::of(&source)?;
+        let (top, silent) = if by == "size" {
+            // Whoever answers this is asked first from now on, and worth the long wait.
+            source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
+            (source.call_within("quorra/top", &asked, SCAN_TIME)?, Vec::new())
+        } else {
+            let answers =
+                survey.ask("quorra/top", &asked, Duration::from_secs(seconds) + ANSWER_TIME)?;
+            (sum(&answers), answers.silent)
+        };
+        let mut overview = survey.overview;
+        for member in overview["members"].as_array_mut().into_iter().flatten() {
+            if silent.iter().any(|(name, _)| member["name"] == *name) {
+                member["role"] = "silent".into();
+            }
+        }
         if is_json {
+            overview["top"] = top;
             writeln!(out, "{overview}")?;
         } else {
-            let rates = source.call("quorra/series", &json!({}))?;
+            let rates = source.call_within("quorra/series", &json!({}), ANSWER_TIME)?;
             if !is_once {
                 // From the upper left corner on, over an empty screen.
                 write!(out, "\x1b[H\x1b[2J")?;
             }
-            write!(out, "{}", screen(&overview, &rates))?;
+            write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
+            for (name, reason) in &silent {
+                writeln!(out, "{name} is not counted: {reason}")?;
+            }
         }
-        if is_once {
-            return Ok(());
+        match is_once {
+            true if silent.is_empty() => return Ok(()),
+            true => return Err(Failure { code: WARNING, message: String::new() }),
+            false => out.flush()?,
         }
-        out.flush()?;
-        std::thread::sleep(PAUSE);
     }
+}
+
+fn figure(value: &Value) -> f64 {
+    value.as_f64().unwrap_or(0.0)
+}
+
+/// The load of all members. One that does not list a name adds its bound to the name's error.
+fn sum(answers: &Answers) -> Value {
+    let tops = || answers.told.iter().map(|(_, top)| top);
+    let [total, error] =
+        ["total", "error"].map(|field| tops().map(|top| figure(&top[field])).sum::<f64>());
+    let mut sums = BTreeMap::new();
+    for top in tops() {
+        for row in list(&top["rows"]) {
+            let name = text(&row["name"]);
+            let sum = sums.entry(name).or_insert_with(|| json!({ "name": name, "error": error }));
+            sum["error"] = (figure(&sum["error"]) - figure(&top["error"])).max(0.0).into();
+            for (_, field) in OF_LOAD {
+                sum[field] = (figure(&sum[field]) + figure(&row[field])).into();
+            }
+            let operations = figure(&sum["writes"]) + figure(&sum["reads"]);
+            sum["share"] = if total > 0.0 { operations / total } else { 0.0 }.into();
+        }
+    }
+    let mut rows: Vec<_> = sums.into_values().collect();
+    rows.sort_by(|one, other| {
+        let by = |field: &str| figure(&other[field]).total_cmp(&figure(&one[field]));
+        by("share").then_with(|| by("watchers"))
+    });
+    json!({ "total": total, "error": error, "rows": rows })
+}
+
+fn table(top: &Value, by: &str) -> String {
+    let (columns, named) = if by == "size" { (OF_SIZE, "prefix") } else { (OF_LOAD, by) };
+    let mut table = String::new();
+    table.extend(columns.iter().map(|(title, _)| format!("{title:>10} ")));
+    table += &format!("{:>7}  {}\n", "SHARE", named.to_uppercase());
+    for row in list(&top["rows"]).iter().take(ROWS) {
+        table.extend(columns.iter().map(|(_, field)| format!("{:>10.0} ", figure(&row[field]))));
+        let name = go::quote(&decoded(&row["name"]));
+        table += &format!("{:>5.1} %  {name}\n", figure(&row["share"]) * 100.0);
+    }
+    table
 }
 
 fn screen(overview: &Value, rates: &Value) -> String {
@@ -82,6 +176,18 @@ fn screen(overview: &Value, rates: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_are_added_up_with_what_each_may_have_missed() {
+        let one = json!({ "total": 40, "error": 2, "rows": [{ "name": "YQ==", "reads": 30 }] });
+        let other = json!({ "total": 60, "rows": [
+            { "name": "Gw==", "writes": 40, "error": 1 }, { "name": "YQ==", "writes": 20 },
+        ]});
+        let told = vec![("one".into(), one), ("other".into(), other)];
+        let table = table(&sum(&Answers { told, silent: Vec::new() }), "key");
+        let rows: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).collect();
+        assert_eq!(rows.join(" "), r#"20 30 0 0 0 50.0 % "a" 40 0 3 0 0 40.0 % "\x1b""#);
+    }
 
     #[test]
     fn what_is_not_known_is_a_dash() {

@@ -3,15 +3,15 @@
 //! What has changed since is looked up, and written back in transactions that compare revisions: whoever
 //! changes a key meanwhile loses nothing. The undoing is a change like any other, and can be undone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use clap::Command;
+use clap::{ArgGroup, Command};
 use serde_json::{Value, json};
 
 use super::source::{Source, decoded, encoded, number};
-use super::{ERROR, history, only};
+use super::{ERROR, history, only, wants_json};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
 use crate::go;
@@ -24,7 +24,7 @@ const TOO_LONG_AGO: &str = "Error: that was compacted: it is too long ago";
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
-Without --rev or --ago it takes back the last change of the key. Keys that had a lease then are left as \
+Without --rev, --ago or --to-time it takes back the last change of the key. Keys that had a lease then are left as \
 they are: their time is over. It reaches back to the last compaction.
 
   quorractl undo /app/config
@@ -36,6 +36,8 @@ pub(super) fn command() -> Command {
         .arg(boolean("prefix", "Everything that begins with KEY."))
         .arg(number_flag("rev", "What it was at this revision."))
         .arg(valued("ago", "What it was so long ago (10m, 2h).").value_parser(go::parse_duration))
+        .arg(valued("to-time", "What it was at this time, in UTC (2026-03-01T12:30:00Z)."))
+        .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
         .arg(boolean("dry-run", "Only say what would be done."))
         .after_help(ABOUT)
 }
@@ -53,7 +55,10 @@ struct Reversal {
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let key = only(flags, "one key, or --prefix and what they begin with")?.as_bytes();
-    let mut source = Source::open(flags, out)?;
+    let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
+    let mut unread = std::io::sink();
+    let (out, json_out): (&mut dyn Write, &mut dyn Write) =
+        if is_json { (&mut unread, out) } else { (out, &mut unread) };
     // Whatever is written from here on is somebody else's, and stays.
     let present = present(&mut source, key)?;
     let revision = target(&mut source, key, (present, flags), out)?;
@@ -70,10 +75,14 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         true => Done { written: steps.iter().collect(), ..Done::default() },
         false => carry_out(&mut source, &steps),
     };
+    let folders = by_folder(&done.written);
     if is_dry {
         for step in &steps {
             let what = if step.then.is_some() { "put back" } else { "delete" };
             writeln!(out, "{what:<9} {}", go::quote(&step.key))?;
+        }
+        for (folder, (back, deleted)) in &folders {
+            writeln!(out, "in {}: {back} to put back, {deleted} to delete", go::quote(folder))?;
         }
     }
     let back = done.written.iter().filter(|step| step.then.is_some()).count();
@@ -85,6 +94,13 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if leased > 0 {
         writeln!(out, "{leased} had a lease, and are left as they are")?;
     }
+    let folders = folders.iter().map(|(folder, (back, deleted))| json!({ "folder": encoded(folder), "put_back": back, "deleted": deleted }));
+    let told = json!({
+        "revision": revision, "dry_run": is_dry, "put_back": back, "deleted": deleted,
+        "leased": leased, "folders": Value::from_iter(folders),
+        "changed_meanwhile": Value::from_iter(done.lost.iter().map(|step| encoded(&step.key))),
+    });
+    writeln!(json_out, "{told}")?;
     if let Some(failure) = done.failure {
         return Err(failure);
     }
@@ -96,6 +112,17 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             Err(Failure::new(ERROR, text))
         }
     }
+}
+
+/// How many keys of each folder come back, and how many go.
+fn by_folder<'a>(steps: &[&'a Reversal]) -> BTreeMap<&'a [u8], (usize, usize)> {
+    let mut folders = BTreeMap::new();
+    for step in steps {
+        let end = step.key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+        let (back, deleted) = folders.entry(&step.key[..end]).or_default();
+        *(if step.then.is_some() { back } else { deleted }) += 1;
+    }
+    folders
 }
 
 /// What has come of it.
@@ -187,9 +214,12 @@ fn target(
             false => Err(Failure::usage(format!("--rev goes from 1 to {present}, the present"))),
         };
     }
-    if let Some(ago) = flags.duration("ago") {
-        let ago = i64::try_from(ago.as_millis()).unwrap_or(i64::MAX).max(1);
-        let told = look(source, "quorra/times", &json!({ "ago": ago.to_string() }), present)?;
+    if let Some(asked) = moment(flags)? {
+        let told = look(source, "quorra/times", &asked, present)?;
+        // A member that does not know `at` tells all its times, the oldest first.
+        if !told["points"][1].is_null() {
+            return Err(Failure::new(ERROR, "Error: this member is too old for that: use --ago"));
+        }
         let point = &told["points"][0];
         if point.is_null() {
             return Err(Failure::new(ERROR, TOO_LONG_AGO));
@@ -199,7 +229,7 @@ fn target(
         return Ok(number(&point["revision"]).min(present));
     }
     if flags.is_set("prefix") {
-        return Err(Failure::usage("--prefix needs --ago or --rev: back to when?"));
+        return Err(Failure::usage("--prefix needs --ago, --to-time or --rev: back to when?"));
     }
     let before = present.saturating_add(1).to_string();
     let asked = json!({ "key": encoded(key), "before": before, "limit": 1 });
@@ -207,6 +237,19 @@ fn target(
     match number(&told["versions"][0]["mod_revision"]) {
         0 => Err(Failure::new(ERROR, "Error: nothing is known of this key")),
         newest => Ok(newest - 1),
+    }
+}
+
+/// What to ask `times`, if the flags name a time.
+fn moment(flags: &Flags<'_>) -> Result<Option<Value>, Failure> {
+    let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX).max(1);
+    let Some(text) = flags.text("to-time") else {
+        return Ok(flags.duration("ago").map(|ago| json!({ "ago": millis(ago).to_string() })));
+    };
+    let time = humantime::parse_rfc3339_weak(text).ok();
+    match time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
+        Some(at) => Ok(Some(json!({ "at": millis(at).to_string() }))),
+        None => Err(Failure::usage("--to-time takes a time in UTC, like 2026-03-01T12:30:00Z")),
     }
 }
 

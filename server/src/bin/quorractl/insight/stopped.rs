@@ -1,0 +1,61 @@
+//! `doctor --data-dir`: the findings of a member that does not run, in the form of one that does.
+
+use std::path::Path;
+
+use quorra::inspection::{Inspected, inspect};
+use quorra_core::replica::Replica;
+use serde_json::{Value, json};
+
+use super::UNREACHABLE;
+use crate::failure::Failure;
+
+pub(super) fn findings(directory: &str) -> Result<Value, Failure> {
+    let unreadable = |reason| Failure::new(UNREACHABLE, format!("Error: {reason}"));
+    let (replica, tail) = match inspect(Path::new(directory)).map_err(unreadable)? {
+        Inspected::Whole(replica, tail) => (replica, tail),
+        Inspected::Damaged(error) => {
+            let finding = json!({
+                "id": "data-damaged", "level": "bad", "what": format!("{directory} is damaged"),
+                "evidence": format!("{error}."), "follows": "Keep a copy before you change it.",
+                "mend": "quorractl doctor explain data-damaged",
+            });
+            let verdict = "Damaged: this member would not start.";
+            return Ok(json!({ "level": "bad", "verdict": verdict, "findings": [finding] }));
+        }
+    };
+    let alarms = replica.state().alarms().iter().map(|alarm| {
+        json!({
+            "id": "alarm", "level": "bad", "what": format!("Member {} has an alarm", alarm.member),
+            "evidence": format!("It is {}.", format!("{:?}", alarm.kind).to_uppercase()),
+            "follows": "Writes will be refused after the start, too.",
+            "mend": "quorractl doctor explain alarm",
+        })
+    });
+    let mut findings: Vec<_> = alarms.collect();
+    let level = if findings.is_empty() { "good" } else { "bad" };
+    findings.extend(tail.map(|tail| {
+        json!({
+            "id": "torn-tail", "level": "note", "what": "The log ends in an unfinished write",
+            "evidence": format!("{} at offset {}: {}.", tail.file, tail.offset, tail.reason),
+            "follows": "Nobody was told of it, and a start drops it.",
+            "mend": "systemctl start quorra",
+        })
+    }));
+    let verdict = "Whole: this member would start.";
+    Ok(
+        json!({ "level": level, "verdict": verdict, "then": contents(&replica), "findings": findings }),
+    )
+}
+
+fn contents(replica: &Replica) -> String {
+    let (status, header) = (replica.status(), replica.header());
+    let mut text = format!(
+        "Cluster {}, term {}. Known to be committed: {} entries, v3 revision {}, v2 index {}.",
+        status.cluster, status.term.0, status.commit_index.0, header.revision, header.v2_index
+    );
+    for member in replica.membership().members.values() {
+        let own = if member.id == status.member { " (this one)" } else { "" };
+        text += &format!("\n  {} {} {}{own}", member.id, member.peer_urls.join(","), member.name);
+    }
+    text
+}

@@ -1,0 +1,130 @@
+//! Asks every member by itself, all at once: a silent one costs its time-out and hinders no other.
+
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::UNREACHABLE;
+use super::source::{Source, list, nobody_answers, text};
+use crate::endpoints::Endpoint;
+use crate::failure::Failure;
+
+/// How long a member may take to say what it knows.
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
+
+/// The members, and how each is reached.
+pub(super) struct Survey {
+    /// By the endpoint that hears the most members.
+    pub(super) overview: Value,
+    /// In the order of its members.
+    sources: Vec<Result<Source, String>>,
+}
+
+impl Survey {
+    /// Learns the members from the given endpoints. Fails if none of those answers.
+    pub(super) fn of(source: &Source) -> Result<Self, Failure> {
+        let given = source.endpoints();
+        let answers = at_once(given, |endpoint| {
+            source.at(vec![endpoint.clone()]).call_within(
+                "quorra/overview",
+                &json!({}),
+                ANSWER_TIME,
+            )
+        });
+        let answered = given.iter().zip(&answers);
+        let answered: Vec<_> =
+            answered.filter_map(|(at, told)| Some((at, told.as_ref().ok()?))).collect();
+        let silent = |told: &Value| {
+            list(&told["members"]).iter().filter(|it| it["role"] == "silent").count()
+        };
+        let Some(&(first, overview)) = answered.iter().min_by_key(|(_, told)| silent(told)) else {
+            let mut reasons = String::new();
+            for failure in answers.into_iter().filter_map(Result::err) {
+                if failure.code != UNREACHABLE {
+                    return Err(failure);
+                }
+                reasons += &(reason(&failure) + "\n");
+            }
+            return Err(nobody_answers(&reasons));
+        };
+        let reach = |member: &Value| {
+            if let Some((at, _)) =
+                answered.iter().find(|(_, told)| told["answers"] == member["name"])
+            {
+                return Ok(source.at(vec![(*at).clone()]));
+            }
+            let urls = list(&member["urls"]).iter();
+            let urls = urls.filter_map(|url| Endpoint::parse(text(url), "http").ok());
+            // A token that was given over TLS does not travel without.
+            let urls: Vec<_> = urls
+                .filter(|at| at.url.scheme.is_secure() || !first.url.scheme.is_secure())
+                .collect();
+            let tried = given.iter().position(|at| urls.iter().all(|own| own.url == at.url));
+            match tried.map(|place| &answers[place]) {
+                _ if urls.is_empty() => Err("it has published no URL that could be asked".into()),
+                Some(Err(failure)) => Err(reason(failure)),
+                _ => Ok(source.at(urls)),
+            }
+        };
+        let sources = list(&overview["members"]).iter().map(reach).collect();
+        Ok(Self { overview: overview.clone(), sources })
+    }
+
+    /// What the members answer, and the names of those that do not, each with the reason. Fails if
+    /// none answers.
+    pub(super) fn ask(
+        &mut self,
+        call: &str,
+        asked: &Value,
+        time: Duration,
+    ) -> Result<Answers, Failure> {
+        let members = list(&self.overview["members"]);
+        let outcomes = at_once(&mut self.sources, |source| match source {
+            Ok(source) => source.call_within(call, asked, time),
+            Err(reason) => Err(nobody_answers(&format!("{reason}\n"))),
+        });
+        let (mut answers, mut failures) = (Answers::default(), Vec::new());
+        for (member, outcome) in members.iter().zip(outcomes) {
+            let name = text(&member["name"]).to_owned();
+            match outcome {
+                Ok(told) if told.get("member").is_some_and(|id| *id != member["id"]) => {
+                    answers.silent.push((name, "its URL leads to another member".into()));
+                }
+                Ok(told) => answers.told.push((name, told)),
+                Err(failure) => {
+                    answers.silent.push((name, reason(&failure)));
+                    failures.push(failure);
+                }
+            }
+        }
+        if answers.told.is_empty() {
+            let refusal = failures.into_iter().min_by_key(|failure| failure.code);
+            return Err(refusal.unwrap_or_else(|| nobody_answers("")));
+        }
+        Ok(answers)
+    }
+}
+
+/// By the names of members.
+#[derive(Default)]
+pub(super) struct Answers {
+    pub(super) told: Vec<(String, Value)>,
+    pub(super) silent: Vec<(String, String)>,
+}
+
+/// The line of a failure that says why.
+fn reason(failure: &Failure) -> String {
+    let line = failure.message.lines().nth(usize::from(failure.code == UNREACHABLE));
+    line.unwrap_or_default().trim_start_matches("Error: ").to_owned()
+}
+
+fn at_once<T: Send, R: Send>(
+    all: impl IntoIterator<Item = T>,
+    ask: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = all.into_iter().map(|one| scope.spawn(|| ask(one))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("asking does not panic")).collect()
+    })
+}
