@@ -23,6 +23,7 @@ pub mod flags;
 pub mod grpc;
 pub mod inspection;
 pub mod logging;
+pub mod manual;
 pub mod memory;
 pub mod network;
 pub mod otlp;

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction, Command};
 
+use crate::manual::Manual;
 pub use config::{Config, Discovery, InitialState, ProxyFlags, ProxyMode, ServiceRecords};
 pub use security::Security;
 use table::{Flag, Kind, Support};
@@ -87,6 +88,9 @@ pub fn read(
     if matches.get_flag("short-help") {
         return Ok(Asked::Text(SHORT_HELP.to_owned()));
     }
+    if matches.get_flag("man") {
+        return Ok(Asked::Text(manual()));
+    }
     if matches.get_flag("version") {
         return Ok(Asked::Text(version()));
     }
@@ -127,8 +131,20 @@ A drop-in etcd: the v2 and v3 APIs on one port.
     --listen-client-urls http://10.0.0.1:2379 --advertise-client-urls http://10.0.0.1:2379
 
 Flags are etcd's, and so are ETCD_* variables and --config-file. All of them: quorra --help
+
 How the cluster is: quorractl doctor, or http://localhost:2379/ in a browser.
 ";
+
+fn manual() -> String {
+    let command = command();
+    let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let statuses = "0 after SIGTERM, or its removal from the cluster; 1 if it cannot start or go \
+                    on; 2 if the flags cannot be read.";
+    Manual::of(&command, SHORT_HELP)
+        .section("NOTES", &notes.replace("\n  ", "\n").replace("\nKnown", "\n\nKnown"))
+        .section("EXIT STATUS", statuses)
+        .see_also("quorractl")
+}
 
 /// The lines of `--version`; scripts take the first from etcd.
 fn version() -> String {
@@ -173,6 +189,7 @@ fn command() -> Command {
             Arg::new("help").long("help").action(ArgAction::Help).help("Print all flags and exit."),
         )
         .arg(Arg::new("short-help").long("short-help").action(ArgAction::SetTrue).hide(true))
+        .arg(Arg::new("man").long("man").action(ArgAction::SetTrue).help("Print the man page."))
         .override_usage("quorra [--FLAG VALUE]..")
         .args_override_self(true)
         .next_line_help(true)
@@ -520,6 +537,7 @@ mod tests {
     fn help_and_version_go_to_stdout() {
         for (line, part) in [
             ("--help", "--initial-cluster-state"),
+            ("--man", ".TP\n\\fB\\-\\-data\\-dir"),
             ("-h", "quorractl doctor"),
             ("--version", "etcd Version: 3.7"),
         ] {

@@ -23,7 +23,8 @@ use std::process::ExitCode;
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use quorra::manual::Manual;
 
 use api::Api;
 use failure::{Failure, Outcome};
@@ -44,6 +45,18 @@ and verbs of its own:
 
 Flags are etcdctl's under both names (--cacert, --ca-file). Each is also a variable, --endpoints \
 ETCDCTL_ENDPOINTS; the flag goes before it.";
+
+/// What `-h` prints: what most need.
+const SHORT_HELP: &str = "\
+Asks a Quorra or etcd cluster, with etcdctl's verbs and flags.
+
+  quorractl put /app/colour blue
+  quorractl get --prefix /app/
+  quorractl --endpoints 10.0.0.1:2379 doctor
+
+Keys: put, get, del, ls, watch, history, undo. The cluster: doctor, top, member, snapshot.
+All verbs and flags: quorractl --help. Those of one verb: quorractl get --help
+";
 
 fn main() -> ExitCode {
     let mut out = io::stdout().lock();
@@ -66,6 +79,9 @@ fn run(
 ) -> Outcome {
     let given: Vec<_> = arguments.collect();
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
+    if arguments == ["-h"] {
+        return Ok(write!(out, "{SHORT_HELP}")?);
+    }
     let known = |(name, value): (OsString, OsString)| {
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCDCTL_"))?;
         Some((name, value.into_string().ok()?))
@@ -86,6 +102,7 @@ fn run(
     let arguments = arguments.into_iter().zip(given).map(exact);
     let arguments = std::iter::once("quorractl".into()).chain(arguments);
     let error = match command.clone().try_get_matches_from(arguments) {
+        Ok(matches) if matches.get_flag("man") => return Ok(write!(out, "{}", manual())?),
         Ok(matches) => return perform(api, &matches, &environment, command, out),
         Err(error) if error.exit_code() == 0 => return Ok(write!(out, "{error}")?),
         Err(error) => error,
@@ -207,10 +224,18 @@ fn command(api: Api) -> Command {
         .args_override_self(true)
         // The beginning of a verb is enough, as in etcdctl, but only in its v3.
         .infer_subcommands(api == Api::V3)
+        .arg(Arg::new("man").long("man").action(ArgAction::SetTrue).help("Print the man page."))
         .args(flags::global())
         .subcommands(verbs.into_iter().map(|verb| verb.args_override_self(true)))
         .subcommand(completion::command())
         .subcommand(flags::verb("options", "Print the options that all verbs take.", ""))
+}
+
+fn manual() -> String {
+    Manual::of(&command(Api::V3), ABOUT_APIS)
+        .verbs("COMMANDS", &command(Api::V3))
+        .verbs("COMMANDS OF THE V2 API", &command(Api::V2))
+        .see_also("quorra")
 }
 
 #[cfg(test)]
@@ -230,6 +255,15 @@ mod tests {
         let arguments = arguments.iter().map(OsString::from);
         run(arguments, std::iter::empty(), &mut out)?;
         Ok(String::from_utf8(out).expect("help is text"))
+    }
+
+    #[test]
+    fn the_short_help_is_short_and_the_man_page_has_both_apis() {
+        assert!(said(&["-h"]).expect("help").lines().count() < 12);
+        let page = said(&["--man"]).expect("a page");
+        for verb in ["member add", "doctor", "mkdir"] {
+            assert!(page.contains(&format!(".SS quorractl {verb} ")), "{verb}");
+        }
     }
 
     #[test]
