@@ -216,7 +216,6 @@ pub(crate) fn options(incarnation: u64) -> Options {
         name: "alone".to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         v2: true,
-        answers_as_3_4: false,
         discovery_service: true,
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         cors: Vec::new(),

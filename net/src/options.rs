@@ -15,9 +15,6 @@ pub struct Options {
     pub client_urls: Vec<String>,
     /// `--enable-v2`
     pub v2: bool,
-    /// Whether `/health` and `/version` answer as in etcd 3.4, not 3.7: for whoever gives
-    /// `--enable-v2`, true or false, a flag that 3.7 does not know.
-    pub answers_as_3_4: bool,
     /// `--enable-discovery-service`
     pub discovery_service: bool,
     /// `--max-request-bytes`

@@ -315,7 +315,6 @@ fn host_options(
         name: config.name.clone(),
         client_urls: crate::urls::strings(&config.advertise_client_urls),
         v2: config.v2,
-        answers_as_3_4: config.is_v2_given,
         discovery_service: config.discovery_service,
         request_bytes_max: config.request_bytes_max,
         cors: config.cors.clone(),

@@ -4,13 +4,14 @@
 //! route, because only a path that exists can refuse one. gRPC calls pass none of it. Unlike etcd's
 //! the door is shut to changes that a page of another site asks for (module `origins`), gRPC or not.
 //!
-//! Where the recorded answers of etcd 3.4 (v2) and 3.7 (v3) differ:
+//! Where the recorded answers of etcd 3.4 (v2) and 3.5 (v3) differ:
 //!
-//! | path | 3.4 | 3.7 | here |
+//! | path | 3.4 | 3.5 | here |
 //! | --- | --- | --- | --- |
-//! | `/health` | `{"health":"true"}` | also `reason` | 3.7, unless [`Options::answers_as_3_4`] |
-//! | `/version` | server and cluster | also `storage` | the same; the number is always [`VERSION`](super::VERSION) |
-//! | `/v3beta/...` | served | rewritten to `/v3/...` | 3.7 |
+//! | `/health`, healthy | `{"health":"true"}` | also `"reason":""` | 3.4, as the v2 corpus has it, but of learners and with alarms |
+//! | `/health`, not | `{"health":"false"}` | also `reason` | 3.4: the same |
+//! | `/version` | `3.4.x` | also `storage` (3.7) | 3.4, as the v2 corpus has it; see [`VERSION`](super::VERSION) |
+//! | `/v3beta/...` | served | rewritten to `/v3/...` | 3.5 |
 
 use std::borrow::Cow;
 

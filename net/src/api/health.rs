@@ -1,10 +1,9 @@
 //! Whether the member is well: `/health` for people and balancers, `/livez` and `/readyz` for whoever
 //! restarts it or sends it requests.
 
-use quorra_core::replica::{Failure, Read, Reply, Request as Question};
+use quorra_core::replica::{Read, Reply, Request as Question};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::{Duration, Instant};
-use serde_json::json;
 
 use super::{Begun, Exchange, Outcome, View, v3};
 use crate::api::respond;
@@ -32,40 +31,35 @@ pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
     let alarms = view.replica.state().alarms();
     let alarm = ALARMS.into_iter().find(|(kind, name)| alarms.has(*kind) && counts(name));
     if let Some((_, name)) = alarm {
-        return respond(unhealthy(&format!("ALARM {name}"), view));
+        view.statistics.requests.unhealthy.count();
+        let text = format!(r#"{{"health":"false","reason":"ALARM {name}"}}"#);
+        return respond(plain_error(503, &text));
     }
     // Whoever restarts members asks this: all of them would go when there is no majority.
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(view));
     }
     if view.replica.raft().leader().is_none() {
-        return respond(unhealthy("RAFT NO LEADER", view));
+        return respond(unhealthy(view));
     }
     let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT };
     (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(exchange)))
 }
 
+/// Of a voter without alarms it is said as 3.4 says it (see the table in `front`).
 fn healthy(view: View<'_>) -> Response {
     view.statistics.requests.healthy.count();
-    let text = match view.options.answers_as_3_4 {
-        true => &br#"{"health":"true"}"#[..],
-        false => &br#"{"health":"true","reason":""}"#[..],
+    let has_alarm = view.replica.state().alarms().iter().next().is_some();
+    let text = match has_alarm || view.replica.is_learner() {
+        true => &br#"{"health":"true","reason":""}"#[..],
+        false => &br#"{"health":"true"}"#[..],
     };
     Response::new(200, text).with("Content-Type", &b"text/plain; charset=utf-8"[..])
 }
 
-fn unhealthy(reason: &str, view: View<'_>) -> Response {
+fn unhealthy(view: View<'_>) -> Response {
     view.statistics.requests.unhealthy.count();
-    let body = match view.options.answers_as_3_4 {
-        true => json!({"health": "false"}),
-        false => json!({"health": "false", "reason": reason}),
-    };
-    plain_error(503, &body.to_string())
-}
-
-/// The leader has not confirmed itself; etcd finds that out by reading a range.
-fn unconfirmed(failure: Failure, view: View<'_>) -> Response {
-    unhealthy(&format!("RANGE ERROR:{}", v3::text_of(failure)), view)
+    plain_error(503, r#"{"health":"false"}"#)
 }
 
 #[derive(Debug)]
@@ -76,11 +70,8 @@ struct HealthCheck {
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         let is_published = view.replica.member().is_some_and(|member| !member.name.is_empty());
-        Outcome::Respond(match reply.outcome {
-            Ok(_) if is_published => healthy(view),
-            Ok(_) => unhealthy("MEMBER NOT PUBLISHED", view),
-            Err(failure) => unconfirmed(failure, view),
-        })
+        let is_well = reply.outcome.is_ok() && is_published;
+        Outcome::Respond(if is_well { healthy(view) } else { unhealthy(view) })
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -88,7 +79,7 @@ impl Exchange for HealthCheck {
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
-        Outcome::Respond(unconfirmed(Failure::Timeout, view))
+        Outcome::Respond(unhealthy(view))
     }
 }
 

@@ -111,13 +111,8 @@ fn json(status: u16, body: String) -> Response {
 }
 
 fn version(view: View<'_>) -> Response {
-    let decided = view.replica.cluster_version();
-    let cluster = decided.unwrap_or("not_decided");
-    let storage = match view.options.answers_as_3_4 {
-        true => String::new(),
-        false => format!(r#","storage":"{}""#, decided.unwrap_or("unknown")),
-    };
-    json(200, format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{cluster}"{storage}}}"#))
+    let cluster = view.replica.cluster_version().unwrap_or("not_decided");
+    json(200, format!("{{\"etcdserver\":\"{VERSION}\",\"etcdcluster\":\"{cluster}\"}}"))
 }
 
 /// The list that a joining etcd member reads; the ids are numbers here, not text.

@@ -289,7 +289,6 @@ fn host_options() -> host::Options {
         name: NAME.to_owned(),
         client_urls: vec![CLIENT_URL.to_owned()],
         v2: true,
-        answers_as_3_4: true,
         discovery_service: true,
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         cors: Vec::new(),

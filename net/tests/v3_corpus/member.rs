@@ -169,7 +169,6 @@ fn options() -> Options {
         name: "default".to_owned(),
         client_urls: vec![CLIENT_URL.to_owned()],
         v2: true,
-        answers_as_3_4: false,
         discovery_service: false,
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         cors: Vec::new(),

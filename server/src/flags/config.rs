@@ -136,8 +136,6 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// `--enable-v2`
     pub v2: bool,
-    /// Whether that was given, or is the default.
-    pub is_v2_given: bool,
     /// `--enable-discovery-service`
     pub discovery_service: bool,
     /// `--cors`; empty if it was not given, and `*` itself where it was.
@@ -256,7 +254,6 @@ impl Config {
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             force_new_cluster: values.boolean("force-new-cluster"),
             v2: values.boolean("enable-v2"),
-            is_v2_given: values.0.contains_key("enable-v2"),
             discovery_service: discovery_service(&values)?,
             cors: values.origins(),
             host_whitelist: values.names("host-whitelist"),

@@ -94,7 +94,7 @@ fn replay_behind(profile: &str, mode: &str) {
 
 #[test]
 fn one_member_answers_as_etcds_did() {
-    replay_one("server", 63, &["--enable-v2"]);
+    replay_one("server", 63, &[]);
 }
 
 #[test]
@@ -137,9 +137,7 @@ fn a_proxy_of_nobody_answers_as_etcds_did() {
 
 #[test]
 fn a_cluster_and_its_last_survivor_answer_as_etcds_did() {
-    let mut cluster = Cluster::new("profile-cluster", 3).with(&["--enable-v2"]);
-    cluster.members.iter_mut().for_each(Member::start);
-    cluster.members.iter().for_each(Member::wait_until_healthy);
+    let mut cluster = Cluster::start("profile-cluster", 3);
     // A URL that is in use is told apart once the members have been connected for long enough.
     let body = format!(r#"{{"peerURLs":["{}"]}}"#, cluster.members[1].peer);
     let (method, path, content_type) = ("POST", "/v2/members", "application/json");

@@ -7,7 +7,6 @@ pub(super) fn options() -> Options {
         name: "alone".to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         v2: true,
-        answers_as_3_4: true,
         discovery_service: false,
         request_bytes_max: limits::REQUEST_BYTES_DEFAULT,
         cors: Vec::new(),

@@ -151,7 +151,7 @@ fn plain_text_and_tls_tcp_and_unix_sockets_are_served_side_by_side() {
         member.wait_until_healthy();
         for url in &all {
             let answer = get(&fortress.tls, url, "/health").expect("an answer");
-            assert_eq!(answer.text(), r#"{"health":"true","reason":""}"#, "{url}");
+            assert_eq!(answer.text(), "{\"health\":\"true\"}", "{url}");
         }
         // What is left of the sockets does not keep the next start from listening there.
         member.kill();
