@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Patroni keeps a PostgreSQL primary by the v2 API, through the loss of both leaders.
+"""Patroni keeps a PostgreSQL primary by either API, through the loss of both leaders.
 
-  conformance/clients/patroni.py [--quorra target/release/quorra]
+  conformance/clients/patroni.py [--quorra target/release/quorra] [--api 3]
 
-Needs Debian's patroni and postgresql, and a user `postgres` when run as root. Three members of
-Quorra and two Patronis on free loopback ports, everything in a directory of its own:
+Needs Debian's patroni, python3-etcd and postgresql, and a user `postgres` when run as root. Three
+members of Quorra and two Patronis on free loopback ports, everything in a directory of its own:
 
 1. a primary and a streaming standby come up;
 2. the primary's Patroni and PostgreSQL are killed: the standby takes over, with what was written;
@@ -98,7 +98,7 @@ class Quorra:
 class Patroni:
     """One Patroni with its PostgreSQL."""
 
-    def __init__(self, name, quorra, directory, binaries):
+    def __init__(self, name, quorra, directory, binaries, api):
         self.name, self.directory = name, os.path.join(directory, name)
         self.postgres, self.rest = free_ports(2)
         os.mkdir(self.directory)
@@ -112,7 +112,7 @@ class Patroni:
                 "scope: demo", "name: " + name,
                 "restapi: {listen: '127.0.0.1:%d', connect_address: '127.0.0.1:%d'}"
                 % (self.rest, self.rest),
-                "etcd: {hosts: '%s'}" % quorra.hosts(),
+                "%s: {hosts: '%s'}" % ({2: "etcd", 3: "etcd3"}[api], quorra.hosts()),
                 "bootstrap:",
                 "  dcs: {ttl: 20, loop_wait: 2, retry_timeout: 5, postgresql: {use_pg_rewind: true}}",
                 "  initdb: [{encoding: UTF8}, data-checksums]",
@@ -172,8 +172,8 @@ class Patroni:
             check=True, capture_output=True, text=True, env=environment, timeout=20).stdout.strip()
 
 
-def play(quorra, directory, binaries):
-    patronis = [Patroni("p%d" % number, quorra, directory, binaries) for number in range(2)]
+def play(quorra, directory, binaries, api):
+    patronis = [Patroni("p%d" % number, quorra, directory, binaries, api) for number in range(2)]
     try:
         primary = wait_for("a primary", lambda: next(
             (each for each in patronis if reached(each.is_primary)), None))
@@ -226,6 +226,7 @@ def reached(question):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--quorra", default="target/release/quorra")
+    parser.add_argument("--api", type=int, choices=(2, 3), default=3)
     options = parser.parse_args()
     binaries = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
     if not binaries or not shutil.which("patroni"):
@@ -235,7 +236,7 @@ def main():
     quorra = None
     try:
         quorra = Quorra(options.quorra, directory)
-        play(quorra, directory, binaries[-1])
+        play(quorra, directory, binaries[-1], options.api)
     except BaseException:
         print("logs are in " + directory, file=sys.stderr)
         directory = None
