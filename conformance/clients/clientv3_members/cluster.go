@@ -6,6 +6,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	cryptotls "crypto/tls"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -33,6 +35,7 @@ import (
 	"go.etcd.io/etcd/server/v3/config"
 	epb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc"
 	framecfg "go.etcd.io/etcd/tests/v3/framework/config"
 	"go.etcd.io/etcd/tests/v3/framework/testutils"
 )
@@ -208,13 +211,20 @@ func urls(t testutil.TB, scheme, address string) types.URLs {
 	return urls
 }
 
+var portsTried atomic.Int32
+
+// freeAddress names no port twice, and none that the system would give to another socket while its member is down.
 func freeAddress(t testutil.TB) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	const first, count = 13_000, 7_000
+	for range count {
+		address := fmt.Sprintf("127.0.0.1:%d", first+portsTried.Add(1)%count)
+		if listener, err := net.Listen("tcp", address); err == nil {
+			listener.Close()
+			return address
+		}
 	}
-	defer listener.Close()
-	return listener.Addr().String()
+	t.Fatal("no port is free")
+	return ""
 }
 
 type dialer string
@@ -261,7 +271,8 @@ func (m *Member) arguments() []string {
 	add(c.GRPCKeepAliveMinTime != 0, "grpc-keepalive-min-time", c.GRPCKeepAliveMinTime)
 	add(c.GRPCKeepAliveInterval != 0, "grpc-keepalive-interval", c.GRPCKeepAliveInterval)
 	add(c.GRPCKeepAliveTimeout != 0, "grpc-keepalive-timeout", c.GRPCKeepAliveTimeout)
-	add(c.WatchProgressNotifyInterval != 0, "watch-progress-notify-interval", c.WatchProgressNotifyInterval)
+	// Some tests set a variable of etcd's package instead of the configuration.
+	add(true, "watch-progress-notify-interval", cmp.Or(c.WatchProgressNotifyInterval, v3rpc.GetProgressReportInterval()))
 	add(c.MaxLearners != 0, "max-learners", c.MaxLearners)
 	add(c.Metrics != "", "metrics", c.Metrics)
 	if tls := c.ClientTLS; tls != nil {
