@@ -86,6 +86,24 @@ bugs! {
     EarlyProgress,
     /// A v3 watch from a coming revision on begins at once.
     EarlyWatch,
+    /// No right is needed for what a transaction within a transaction does.
+    UnjudgedNesting,
+    /// A key may be attached to a lease whose other keys the caller may not write.
+    UnjudgedLease,
+    /// A v3 watch goes on when its user has lost the right to it.
+    UnreviewedWatch,
+    /// A token outlives the password that it was given for.
+    LastingToken,
+    /// A contender wins when the key in front of his goes, whoever is in front of that.
+    JumpedQueue,
+    /// A lock is granted to a contender whose lease has ended while he waited.
+    ExpiredLock,
+    /// A leader whose key has gone may still proclaim.
+    DeposedLeader,
+    /// A snapshot has the leases of the moment when they are written, not those of its revision.
+    LateLeases,
+    /// A restore does not ask how far the history was compacted.
+    UncompactedRestore,
 }
 
 impl Bug {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use quorra_sim::options::Options;
 use quorra_sim::plants::Search;
 use quorra_sim::runner;
-use quorra_sim::trace::Struck;
+use quorra_sim::trace::{Counts, Struck};
 
 fn main() -> ExitCode {
     if !cfg!(madsim) {
@@ -24,6 +24,7 @@ fn main() -> ExitCode {
     };
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     let (mut passed, mut failed, mut struck) = (0, 0, Struck::new());
+    let mut counts = Counts::new();
     runner::run(&options, |report| {
         report.lines.iter().for_each(|line| println!("{line}"));
         if options.trace {
@@ -31,6 +32,9 @@ fn main() -> ExitCode {
         }
         for (fault, times) in report.struck {
             *struck.entry(fault).or_default() += times;
+        }
+        for (kind, times) in report.counts {
+            *counts.entry(kind).or_default() += times;
         }
         match report.verdict {
             Ok(()) => passed += 1,
@@ -44,6 +48,11 @@ fn main() -> ExitCode {
     let struck: Vec<String> =
         struck.iter().map(|(fault, times)| format!("{fault:?} {times}")).collect();
     println!("faults: {}", if struck.is_empty() { "none".into() } else { struck.join(", ") });
+    if !counts.is_empty() {
+        let counts: Vec<String> =
+            counts.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
+        println!("v3 services: {}", counts.join(", "));
+    }
     println!("{passed} passed, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

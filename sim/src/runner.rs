@@ -11,7 +11,7 @@ use crate::check::{Verdict, Violation};
 use crate::core_world::CoreWorld;
 use crate::host_world::HostWorld;
 use crate::options::{Options, World};
-use crate::trace::{Struck, Trace};
+use crate::trace::{Counts, Struck, Trace};
 
 /// What came of a seed.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub struct Report {
     pub steps: u64,
     /// See there.
     pub struck: Struck,
+    /// See there.
+    pub counts: Counts,
     /// The steps, where they were to be told.
     pub lines: Vec<String>,
 }
@@ -83,7 +85,8 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 
 fn failed(seed: u64, panic: &(dyn Any + Send)) -> Report {
     let verdict = Err(Violation(told(panic)));
-    Report { seed, verdict, hash: 0, steps: 0, struck: Struck::new(), lines: Vec::new() }
+    let (struck, counts) = (Struck::new(), Counts::new());
+    Report { seed, verdict, hash: 0, steps: 0, struck, counts, lines: Vec::new() }
 }
 
 /// What a panic says, without the place: that is on standard error.
@@ -137,7 +140,8 @@ fn report(
 ) -> Report {
     let verdict = verdict.unwrap_or_else(|panic| Err(Violation(told(&*panic))));
     let (hash, steps, struck) = (trace.hash(), trace.steps(), trace.struck().clone());
+    let counts = trace.counts().clone();
     let mut lines: Vec<String> = swarm.into_iter().collect();
     lines.extend(trace.into_lines());
-    Report { seed, verdict, hash, steps, struck, lines }
+    Report { seed, verdict, hash, steps, struck, counts, lines }
 }

@@ -12,6 +12,9 @@ use crate::faults::Fault;
 /// How often each fault struck.
 pub type Struck = BTreeMap<Fault, u64>;
 
+/// How many answers of each kind tenants were given.
+pub type Counts = BTreeMap<&'static str, u64>;
+
 /// A step of a world that is worth a line. Its fields are hashed as they stand.
 pub trait Step: std::hash::Hash + fmt::Display {}
 
@@ -23,6 +26,7 @@ pub struct Trace {
     hash: Fnv,
     steps: u64,
     struck: Struck,
+    counts: Counts,
     lines: Option<Vec<String>>,
 }
 
@@ -31,7 +35,7 @@ impl Trace {
     #[must_use]
     pub fn new(told: bool) -> Self {
         let (hash, struck) = (Fnv::default(), Struck::new());
-        Self { hash, steps: 0, struck, lines: told.then(Vec::new) }
+        Self { hash, steps: 0, struck, counts: Counts::new(), lines: told.then(Vec::new) }
     }
 
     /// This happened at that virtual time, in nanoseconds.
@@ -62,6 +66,17 @@ impl Trace {
     #[must_use]
     pub fn struck(&self) -> &Struck {
         &self.struck
+    }
+
+    /// A tenant was given an answer of this kind.
+    pub fn count(&mut self, kind: &'static str) {
+        *self.counts.entry(kind).or_default() += 1;
+    }
+
+    /// See there.
+    #[must_use]
+    pub fn counts(&self) -> &Counts {
+        &self.counts
     }
 
     /// The hash of everything so far.

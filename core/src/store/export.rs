@@ -26,6 +26,7 @@ use super::v2::Dump;
 use super::v3::auth::{Access, Auth, Permission, User};
 use super::v3::{self, Journal, Lease, LeaseId, LeaseTable, Pin};
 use crate::codec::Write;
+use crate::plant::Bug;
 use crate::raft::Position;
 use crate::time::Instant;
 
@@ -238,6 +239,9 @@ impl Export {
                 "key" => self.pass.put_history(state.v3(), visits),
                 V2_BUCKET => {
                     self.v2.as_mut().is_none_or(|dump| self.pass.put_v2(dump, state, visits))
+                }
+                "lease" if Bug::LateLeases.is_planted() => {
+                    self.pass.put_leases(state.v3().lease_table(), visits)
                 }
                 "lease" => self.pass.put_leases(&self.leases, visits),
                 name => {

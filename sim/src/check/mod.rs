@@ -4,17 +4,20 @@
 //! [`membership`] watch every message and every state while the world runs; [`replay`] and
 //! [`real_time`] judge the clients' histories against the committed log afterwards, in linear time,
 //! because the log is the witness of the order; [`search`] needs no witness, and is kept for small
-//! samples. [`size`] and [`memory`] look at what stays behind.
+//! samples. [`size`] and [`memory`] look at what stays behind. `services` holds v3's rights, locks,
+//! elections and snapshots against the log.
 
 pub mod consensus;
 mod leases;
 pub mod lifetimes;
 pub mod membership;
 pub mod memory;
+mod models;
 pub mod past;
 pub mod real_time;
 pub mod replay;
 pub mod search;
+pub(crate) mod services;
 pub mod size;
 pub mod view;
 

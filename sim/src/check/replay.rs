@@ -9,53 +9,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorra_core::raft::{Entry, EntryKind, Index};
+use quorra_core::raft::{Entry, Index};
 use quorra_core::replica::{Job, JobResult, Read, Request, Response};
-use quorra_core::store::alarm::{self, Alarm, Kind};
 use quorra_core::store::command::{Body, Command};
 use quorra_core::store::membership::Member;
 use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed, Claim};
 use quorra_core::store::v3::Error;
-use quorra_core::store::v3::auth::Caller;
 use quorra_core::store::{v2, v3};
-use quorra_core::time::WallTime;
 
 use super::leases::Promises;
 use super::lifetimes::{Lifetimes, Times};
+use super::models::{Made, Models, decode};
 use super::real_time::{self, Placed};
 use super::{Verdict, Violation, past, require};
 use crate::history::{History, Operation, Outcome, is_definite};
 use crate::model;
 
-/// Both stores and the membership, as the log makes them.
-struct Models {
-    v3: model::v3::Model,
-    v2: model::v2::Model,
-    members: model::members::Model,
-    auth: model::auth::Model,
-    alarms: BTreeSet<Alarm>,
-    clock: WallTime,
-}
-
-/// What one command did, for the operation that asked for it.
-#[derive(Debug)]
-enum Made {
-    V3(v3::Write, v3::Answer),
-    /// A write of the v3 store that made no revision: a compaction, or one that was refused.
-    Unnumbered(v3::Write, v3::Finished),
-    V2(Option<Claim>, v2::Write, Box<v2::Event>),
-    Auth(Option<Claim>, Change, Result<Changed, ChangeError>),
-}
-
 impl Models {
-    fn new(bootstrap: &[Member]) -> Self {
-        let mut v2 = model::v2::Model::default();
-        bootstrap.iter().for_each(|_| v2.touch());
-        let members = model::members::Model::new(bootstrap);
-        let (auth, v3) = (model::auth::Model::default(), model::v3::Model::default());
-        Self { v3, v2, members, auth, alarms: BTreeSet::new(), clock: WallTime::default() }
-    }
-
     /// What a request for a key comes to now, if it is one. Whoever was denied must have been so by
     /// some reading of its claim, and whoever was not must be permitted by one.
     fn expected_v2(&mut self, operation: &Operation) -> Option<Result<v2::Event, v2::Error>> {
@@ -82,101 +52,6 @@ impl Models {
         };
         let permits = |claim| self.auth.permits(claim, path.as_bytes(), access);
         Some(operation.claims().into_iter().map(permits).collect())
-    }
-
-    fn denied(&self) -> v2::Error {
-        let (kind, cause) = (v2::ErrorKind::Unauthorized, "Insufficient credentials".into());
-        v2::Error { kind, cause, index: self.v2.index() }
-    }
-
-    /// Whether an alarm forbids a write.
-    fn forbids(&self, write: &v3::Write) -> bool {
-        self.alarms.iter().any(|alarm| alarm.kind == Kind::Corrupt || write.has_put())
-    }
-
-    fn write_v2(
-        &mut self,
-        claim: Option<&Claim>,
-        write: &v2::Write,
-    ) -> Result<v2::Event, v2::Error> {
-        let permitted = self.auth.permits(claim, write.path().as_bytes(), Access::Write);
-        if permitted { self.v2.apply(write, self.clock) } else { Err(self.denied()) }
-    }
-
-    /// Applies a command; what changed one of the stores in a way that clients see is returned.
-    fn apply(&mut self, at: Index, command: &Command) -> Option<Made> {
-        self.clock = command.stamp;
-        match &command.body {
-            Body::Alarm(alarm::Change::Raise(alarm)) => {
-                self.alarms.insert(*alarm);
-                None
-            }
-            Body::Alarm(alarm::Change::Disarm(alarm)) => {
-                self.alarms.remove(alarm);
-                None
-            }
-            Body::V3(write) if self.forbids(write) => None,
-            Body::V3(write) => {
-                let before = self.v3.revision();
-                let finished = self.v3.apply(write);
-                match finished {
-                    Ok(answer) if self.v3.revision() > before => {
-                        Some(Made::V3(write.clone(), answer))
-                    }
-                    Err(_) | Ok(v3::Answer::Compact { .. }) => {
-                        Some(Made::Unnumbered(write.clone(), finished))
-                    }
-                    Ok(_) => None,
-                }
-            }
-            Body::V2(write) => {
-                let claim = Claim::decode(&command.user);
-                let event = self.write_v2(claim.as_ref(), write).ok()?;
-                Some(Made::V2(claim, write.clone(), Box::new(event)))
-            }
-            Body::V2Auth(change) => {
-                let claim = Claim::decode(&command.user);
-                let (touches, outcome) = self.auth.apply(claim.as_ref(), change);
-                (0..touches).for_each(|_| self.v2.touch());
-                Some(Made::Auth(claim, change.clone(), outcome))
-            }
-            Body::LeaseGrant { lease, .. } => {
-                self.v3.grant(*lease, at);
-                None
-            }
-            Body::LeaseRevoke { lease, expired } => {
-                // One that has expired may be gone by then, and another one have its name.
-                if expired.is_none() || *expired == self.v3.granted_at(*lease) {
-                    self.v3.revoke(*lease);
-                }
-                None
-            }
-            // No world has v3's users yet.
-            Body::V3Auth(_) | Body::V3Login { .. } => None,
-            Body::V2Sync | Body::LeaseCheckpoint(_) | Body::ClusterKey(_) | Body::Downgrade(_) => {
-                None
-            }
-            Body::Publish { member, .. } => {
-                if self.members.contains(*member) {
-                    self.v2.touch();
-                }
-                None
-            }
-            Body::ClusterVersion(_) => {
-                self.v2.touch();
-                None
-            }
-            Body::Membership(_)
-                if Caller::decode(&command.user) != Caller::Member
-                    && !self.auth.administers(Claim::decode(&command.user).as_ref()) =>
-            {
-                None
-            }
-            Body::Membership(change) => {
-                (0..self.members.apply(change)).for_each(|_| self.v2.touch());
-                None
-            }
-        }
     }
 }
 
@@ -549,13 +424,4 @@ fn refused_writes(history: &History) -> Vec<&v3::Write> {
             _ => None,
         })
         .collect()
-}
-
-fn decode(entry: &Entry) -> Result<Option<Command>, Violation> {
-    if entry.kind == EntryKind::Empty {
-        return Ok(None);
-    }
-    let Index(index) = entry.index;
-    let command = Command::decode(entry.payload.clone());
-    command.map(Some).map_err(|error| Violation(format!("the entry at {index}: {error}")))
 }

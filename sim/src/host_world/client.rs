@@ -125,6 +125,7 @@ impl HostWorld {
             Guest::Client(_) => self.on_client(guest),
             Guest::Watcher(_) => self.on_watcher(guest),
             Guest::V3Watcher(_) => self.on_v3_watcher(guest),
+            Guest::Tenant(_) => self.on_tenant(guest),
             Guest::Hostile(_) => {
                 self.on_hostile(guest);
                 Ok(())
@@ -146,6 +147,7 @@ impl HostWorld {
                 Ok(())
             }
             Guest::Watcher(_) | Guest::V3Watcher(_) => self.listen(guest),
+            Guest::Tenant(_) => self.on_tenant_wire(guest),
             Guest::Hostile(_) => {
                 self.on_hostile_wire(guest, wire);
                 Ok(())
@@ -420,6 +422,7 @@ impl HostWorld {
     pub(super) fn open_calls(&self, guest: usize) -> usize {
         match &self.guests[guest] {
             Guest::Client(client) => client.line.as_ref().map_or(0, |line| line.calls.len()),
+            Guest::Tenant(tenant) => tenant.is_waiting().into(),
             _ => 0,
         }
     }

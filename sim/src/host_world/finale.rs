@@ -14,7 +14,7 @@ use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
 use crate::check::size::{check_chunks, overgrown};
-use crate::check::{Verdict, Violation, replay, require};
+use crate::check::{Verdict, Violation, replay, require, services};
 use crate::core_world::member::Standing;
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
@@ -70,6 +70,7 @@ impl HostWorld {
         self.members.iter().for_each(|member| self.skew.note(&member.clock, self.now));
         let applied_at = self.consensus.applied_at();
         let times = self.skew.times(applied_at, self.members.iter().map(|member| &member.clock));
+        services::check(&ledger, &self.observations)?;
         replay::check(&ledger, &[], &self.history, times)?;
         v3_watcher::check(&self.v3_watched, &replay::v3_past(&ledger)?)?;
         let window = self.swarm.knobs.v2_history_events as u64;
@@ -142,8 +143,9 @@ impl HostWorld {
         let mut serving = self.voting_seats();
         serving.retain(|seat| self.members[*seat].process.is_some());
         let before = self.guests.len();
+        let v3 = (!self.has_v3_users()).then_some(Dialect::V3);
         for seat in serving {
-            for dialect in [Dialect::V2, Dialect::V3] {
+            for dialect in [Dialect::V2].into_iter().chain(v3) {
                 self.guests.push(Guest::Client(Client::probing(seat, dialect)));
                 self.epochs.push(0);
                 self.rest(self.guests.len() - 1, Duration::from_millis(1));
@@ -186,7 +188,9 @@ impl HostWorld {
 
     /// Whoever still watches hears of all that has happened.
     fn settle_watches(&mut self) -> Verdict {
-        if let Some(leader) = self.leader().filter(|_| self.chance.per_mille(500)) {
+        if let Some(leader) =
+            self.leader().filter(|_| !self.has_v3_users() && self.chance.per_mille(500))
+        {
             self.watch_whole_past(leader);
             self.settle_wires()?;
             let begun = self.now + nanos(Duration::from_millis(50));
@@ -217,6 +221,7 @@ impl HostWorld {
                 Guest::Client(_) => self.leave(guest),
                 Guest::Watcher(_) => self.end_watch(guest, true),
                 Guest::V3Watcher(_) => self.end_v3_watches(guest, true),
+                Guest::Tenant(_) => self.drop_tenant(guest),
                 Guest::Hostile(_) => self.drop_hostile(guest),
                 Guest::Operator(_) => self.send_operator_home(guest),
             }

@@ -87,14 +87,16 @@ impl Talk {
         let id = self.next;
         self.next += 2;
         let mut block = BytesMut::new();
-        for (name, value) in [
+        let fields = [
             (":method", call.method),
             (":scheme", "http"),
             (":path", call.target.as_str()),
             (":authority", "member"),
             ("content-type", call.media),
             ("te", "trailers"),
-        ] {
+        ];
+        let authorization = call.authorization.as_deref().map(|said| ("authorization", said));
+        for (name, value) in fields.into_iter().chain(authorization) {
             block.put_u8(0);
             put_text(&mut block, name);
             put_text(&mut block, value);

@@ -31,9 +31,11 @@ mod nemesis;
 mod operator;
 mod process;
 mod protocol;
+mod services;
 mod step;
 mod succession;
 mod talk;
+mod tenant;
 mod v2;
 mod v3;
 mod v3_watcher;
@@ -43,7 +45,7 @@ mod wires;
 use std::collections::BTreeSet;
 
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::raft::RoleName;
+use quorra_core::raft::{Index, RoleName};
 use quorra_core::replica::Replica;
 use quorra_core::store::membership::Member as Identity;
 use quorra_net::host::{Input, Listener};
@@ -52,6 +54,7 @@ use crate::callers::Callers;
 use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
+use crate::check::services::Observation;
 use crate::check::{Verdict, Violation};
 use crate::core_world::clock::{Clock, Skew};
 use crate::core_world::identity;
@@ -62,14 +65,16 @@ use crate::history::History;
 use crate::network::Network;
 use crate::options::Plant;
 use crate::queue::Queue;
+use crate::tenants::Tenants;
 use crate::trace::Trace;
 use crate::workload::Workload;
-use client::Client;
+use client::{Client, Dialect};
 use driver::Process;
 use event::Event;
 use hostile::Hostile;
 use operator::Operator;
 use succession::Succession;
+use tenant::Tenant;
 use watcher::Watcher;
 use wires::{Owner, Wake, WireId, Wires};
 
@@ -90,6 +95,8 @@ struct Member {
     clock: Clock,
     /// Counts its starts.
     incarnation: u64,
+    /// How far its log went at the last of them.
+    recovered: Index,
     process: Option<Process>,
     /// It is not to be started for now.
     held_down: bool,
@@ -119,6 +126,8 @@ enum Guest {
     Watcher(Watcher),
     /// Watches v3's keys.
     V3Watcher(v3_watcher::Watcher),
+    /// Uses v3's users, locks, elections or snapshots.
+    Tenant(Tenant),
     /// Means no good.
     Hostile(Hostile),
     /// Changes the members.
@@ -140,6 +149,8 @@ pub struct HostWorld {
     epochs: Vec<u64>,
     workload: Workload,
     callers: Option<Callers>,
+    tenants: Option<Tenants>,
+    observations: Vec<Observation>,
     history: History,
     watched: Vec<watcher::Record>,
     v3_watched: Vec<v3_watcher::Record>,
@@ -163,7 +174,8 @@ impl HostWorld {
     #[must_use]
     pub fn new(seed: u64, plant: Option<Plant>, told: bool) -> Self {
         let mut chance = Chance::new(seed);
-        let swarm = Swarm::draw(&mut chance);
+        let mut swarm = Swarm::draw(&mut chance);
+        let tenants = Tenants::of(seed, &mut swarm);
         let identities: Vec<Identity> = (0..swarm.voters + swarm.spares).map(identity).collect();
         let founders = identities[..swarm.voters].to_vec();
         let ids: Vec<MemberId> = founders.iter().map(|member| member.id).collect();
@@ -174,7 +186,17 @@ impl HostWorld {
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
         let wires = Wires::new(network, vec![window, 65_536], chance.fork());
         let mut guests = invite(&swarm, &mut chance);
-        guests.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
+        if let Some(Tenants::Users(_)) = tenants {
+            // Other guests have no token.
+            for guest in &mut guests {
+                if let Guest::Client(client) = guest {
+                    client.dialect = Dialect::V2;
+                }
+            }
+        } else {
+            guests.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
+        }
+        guests.extend(tenants.iter().flat_map(|_| Tenant::all()).map(Guest::Tenant));
         Self {
             plant,
             now: 0,
@@ -186,7 +208,9 @@ impl HostWorld {
             epochs: vec![0; guests.len()],
             guests,
             workload: Workload::new(seed, &swarm, chance.fork()),
-            callers: Callers::of(seed),
+            callers: Callers::of(seed).filter(|_| tenants.is_none()),
+            tenants,
+            observations: Vec::new(),
             history: History::behind_gates(),
             watched: Vec::new(),
             v3_watched: Vec::new(),
@@ -383,6 +407,7 @@ fn make(seat: usize, identity: Identity, swarm: &Swarm, chance: &mut Chance) -> 
         disk: Disk::new(condition, chance.fork()),
         clock: Clock::new(chance.between(slow, fast)),
         incarnation: 0,
+        recovered: Index(0),
         process: None,
         held_down: false,
         told: (0, 0),

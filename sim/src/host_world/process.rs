@@ -14,6 +14,7 @@ use crate::core_world::member::{Standing, bootstrap, options, recover, view};
 use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::options::Plant;
+use crate::tenants::Tenants;
 
 impl HostWorld {
     /// Starts a member from what its disk holds.
@@ -32,6 +33,9 @@ impl HostWorld {
         if self.plant == Some(Plant::ShortHistory) {
             options.v2_history_events -= 1;
         }
+        if self.tenants.as_ref().is_some_and(Tenants::have_signed_tokens) {
+            options.token_ttl = None;
+        }
         let may_fail = self.troubled && self.swarm.faults.contains_key(&Fault::FailedSync);
         member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
         let now = member.clock.read(self.now);
@@ -39,6 +43,7 @@ impl HostWorld {
             Ok(replica) => replica,
             Err(refusal) => return self.on_refusal(seat, refusal),
         };
+        member.recovered = replica.raft().last().index;
         let applied = replica.status().applied_index.0;
         self.trace.record(self.now, &Step::Started { seat, incarnation, applied });
         let host = Host::new(host_options(seat, incarnation), *replica, now);

@@ -43,11 +43,15 @@ pub(super) fn call(request: &Request) -> Call {
         }
         other => leases::question(other).unwrap_or(("Cluster/MemberList", Vec::new())),
     };
+    grpc_call(format!("/etcdserverpb.{method}"), &message)
+}
+
+/// A call that is one message.
+pub(super) fn grpc_call(target: String, message: &[u8]) -> Call {
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_u32(u32::try_from(message.len()).expect("questions are small"));
-    body.put_slice(&message);
-    let target = format!("/etcdserverpb.{method}");
+    body.put_slice(message);
     let (method, media, authorization) = ("POST", "application/grpc", None);
     Call { method, target, media, authorization, body: body.freeze() }
 }
@@ -183,7 +187,11 @@ pub(super) fn text(message: &dyn Declared) -> BytesMut {
 }
 
 /// What a message of the service `KV` says to a request.
-fn answered(request: &Request, form: Form, message: &[u8]) -> Result<Outcome, Violation> {
+pub(super) fn answered(
+    request: &Request,
+    form: Form,
+    message: &[u8],
+) -> Result<Outcome, Violation> {
     let read = match request {
         Request::Read(Read::V3Range { range, .. }) => {
             form.read(message).map(|answer| range_answer(range, answer))

@@ -4,6 +4,8 @@
 //! share the vocabulary of requests and answers with the core, and no code beyond that.
 
 pub mod auth;
+pub mod contest;
 pub mod members;
+pub mod rights;
 pub mod v2;
 pub mod v3;

@@ -28,6 +28,14 @@ pub struct Change {
     pub record: Record,
 }
 
+impl Change {
+    /// That revision has removed this key.
+    #[must_use]
+    pub fn removal(key: &[u8], revision: i64) -> Self {
+        Self { is_removal: true, record: Record::new(0, revision, 0, 0, key, b"") }
+    }
+}
+
 /// A v3 store that forgets nothing, though it refuses to tell.
 #[derive(Clone, Debug)]
 pub struct Model {
@@ -87,6 +95,31 @@ impl Model {
         self.revision
     }
 
+    /// Reads below it are refused; -1 before the first compaction.
+    #[must_use]
+    pub fn compact_revision(&self) -> i64 {
+        self.compact_revision
+    }
+
+    /// All keys at a revision, in order.
+    #[must_use]
+    pub fn records(&self, revision: i64) -> Vec<Record> {
+        let live = self.live(&Interval::From(Bytes::new()), revision);
+        live.iter().map(|(key, version)| record(key, version)).collect()
+    }
+
+    /// All leases, in order.
+    pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.leases.keys().copied()
+    }
+
+    /// The keys of a lease, in order.
+    #[must_use]
+    pub fn attached(&self, lease: LeaseId) -> Vec<Bytes> {
+        let live = self.live(&Interval::From(Bytes::new()), self.revision).into_iter();
+        live.filter(|(_, version)| version.lease == lease.0).map(|(key, _)| key).collect()
+    }
+
     /// The live versions at a revision, in key order.
     fn live(&self, interval: &Interval, revision: i64) -> Vec<(Bytes, Version)> {
         let mut live = Vec::new();
@@ -121,7 +154,8 @@ impl Model {
         match (range.order, range.target) {
             (SortOrder::Descend, SortTarget::Key) => records.reverse(),
             (_, SortTarget::Key) => {}
-            _ => unreachable!("the workload sorts by key only"),
+            (SortOrder::Ascend, SortTarget::Create) => records.sort_by_key(Record::create_revision),
+            _ => unreachable!("nobody sorts so"),
         }
         let limit = if range.limit == 0 { usize::MAX } else { range.limit as usize };
         let more = !range.count_only && records.len() > limit;
@@ -250,10 +284,7 @@ impl Model {
     pub fn newest_changes(&self) -> impl Iterator<Item = Change> {
         self.newest.iter().map(|(key, version)| match version.value {
             Some(_) => Change { is_removal: false, record: record(key, version) },
-            None => {
-                let record = Record::new(0, version.modified, 0, 0, key, b"");
-                Change { is_removal: true, record }
-            }
+            None => Change::removal(key, version.modified),
         })
     }
 

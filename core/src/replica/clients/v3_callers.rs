@@ -18,6 +18,7 @@ use super::credentials::{Login, Verdict};
 use super::proposals;
 use super::reads::{AskedBy, Pending, Purpose};
 use super::sessions::Reading;
+use crate::plant::Bug;
 use crate::raft::Index;
 use crate::replica::{
     Asker, Bearer, Credential, Effect, Effects, Failure, Job, JobId, Need, Password, Read, Replica,
@@ -90,7 +91,10 @@ impl Replica {
             Credential::Token(token) if auth.is_enabled() => {
                 let found = self.sessions.find(self.now.monotonic, token);
                 match found {
-                    Some((user, mark)) if auth.user(user).map(User::mark) == Some(mark) => {
+                    Some((user, mark))
+                        if auth.user(user).map(User::mark) == Some(mark)
+                            || Bug::LastingToken.is_planted() =>
+                    {
                         Caller::User { name: Bytes::copy_from_slice(user.as_bytes()), revision }
                     }
                     None if place_of(token) > Some(self.machine.applied().index) => {

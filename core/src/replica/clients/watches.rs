@@ -14,6 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::limits::WATCHED_BYTES_PER_TURN;
+use crate::plant::Bug;
 use crate::replica::{RequestId, Response};
 use crate::store::State;
 use crate::store::v2::auth::Claim;
@@ -137,7 +138,7 @@ impl Watches {
         if rules != review.rules {
             *review = Review { rules, is_due: rules.0, last: None };
         }
-        if !review.is_due {
+        if !review.is_due || Bug::UnreviewedWatch.is_planted() {
             return true;
         }
         let mut denied = Vec::new();

@@ -30,6 +30,7 @@ use super::state::WorkId;
 use super::{state, v2, v3};
 use crate::identity::MemberId;
 use crate::limits::ENTRY_BYTES_MAX;
+use crate::plant::Bug;
 
 /// What a file tells beside the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +54,9 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
     for (name, items) in bolt.buckets()? {
         each(items, |key, value| {
             match (&name[..], &key[..]) {
-                (b"meta", b"finishedCompactRev" | b"scheduledCompactRev") => {
+                (b"meta", b"finishedCompactRev" | b"scheduledCompactRev")
+                    if !Bug::UncompactedRestore.is_planted() =>
+                {
                     found.compact_revision = found.compact_revision.max(read_revision(&value)?.0);
                 }
                 (b"meta", b"consistent_index") => {

@@ -15,6 +15,7 @@
 
 use super::coverage::is_beyond;
 use super::{Access, Auth, Caller, Refusal, User};
+use crate::plant::Bug;
 use crate::store::v3::{DeleteRange, Interval, LeaseId, Op, Put, Store, Txn, Write};
 
 type Judgement = Result<(), Refusal>;
@@ -160,7 +161,9 @@ impl Auth {
     fn check_put(&self, caller: &Caller, put: &Put, store: &Store) -> Judgement {
         let key = Interval::Key(put.key.clone());
         self.check_keys(caller, &key, Access::Write)?;
-        if let Some(Some(lease)) = put.lease {
+        if let Some(Some(lease)) = put.lease
+            && !Bug::UnjudgedLease.is_planted()
+        {
             self.check_lease(caller, (lease, store), Access::Write)?;
         }
         if put.previous { self.check_keys(caller, &key, Access::Read) } else { Ok(()) }
@@ -188,6 +191,7 @@ impl Auth {
             Op::Range(range) => self.check_keys(caller, &range.interval, Access::Read),
             Op::Put(put) => self.check_put(caller, put, store),
             Op::DeleteRange(delete) => self.check_removal(caller, delete),
+            Op::Txn(_) if Bug::UnjudgedNesting.is_planted() => Ok(()),
             Op::Txn(txn) => self.check_txn(caller, txn, store),
         })
     }

@@ -16,6 +16,7 @@ mod queue;
 mod single;
 
 use bytes::Bytes;
+use quorra_core::plant::Bug;
 use quorra_core::replica::{
     self, Credential, Failure, LeaseTime, Read, Reply, Response as Content,
 };
@@ -287,7 +288,8 @@ impl Contender {
             }
             (Candidacy::Proclaiming(_), _) => self.fail(single::not_leader(), view),
             (Candidacy::Looking, Answer::Range(RangeAnswer { records, revision, .. })) => {
-                match records.first() {
+                match records.first().filter(|_| !(Bug::JumpedQueue.is_planted() && self.is_known))
+                {
                     Some(record) => {
                         let key = Interval::Key(Bytes::copy_from_slice(record.key()));
                         self.watch(key, revision + 1, view)
@@ -305,7 +307,9 @@ impl Contender {
                     }
                 }
             }
-            (Candidacy::Confirming, Answer::Range(range)) if range.records.is_empty() => {
+            (Candidacy::Confirming, Answer::Range(range))
+                if range.records.is_empty() && !Bug::ExpiredLock.is_planted() =>
+            {
                 self.stage = Candidacy::Over;
                 self.fail(Status::new(Code::Unknown, "mutex: session is expired"), view)
             }

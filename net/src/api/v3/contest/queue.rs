@@ -2,6 +2,7 @@
 //! after his lease, and the oldest key wins.
 
 use bytes::Bytes;
+use quorra_core::plant::Bug;
 use quorra_core::store::v3::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Op, Put, Range,
     SortOrder, SortTarget, Txn,
@@ -44,7 +45,9 @@ pub(super) fn enter(name: &[u8], key: &Bytes, value: &Bytes, lease: i64) -> Txn 
 pub(super) fn proclaim(key: &Bytes, revision: i64, value: &Bytes, lease: i64) -> Txn {
     let lease = (lease != 0).then_some(lease);
     let success = vec![put(key, value, lease)];
-    Txn { compares: vec![created(key, revision)], success, failure: Vec::new() }
+    let compares =
+        if Bug::DeposedLeader.is_planted() { Vec::new() } else { vec![created(key, revision)] };
+    Txn { compares, success, failure: Vec::new() }
 }
 
 /// Removes it, on the same condition.

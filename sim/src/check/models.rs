@@ -1,0 +1,183 @@
+//! All models together, as the commands of the committed log change them.
+
+use std::collections::BTreeSet;
+
+use quorra_core::raft::{Entry, EntryKind, Index};
+use quorra_core::store::alarm::{self, Alarm, Kind};
+use quorra_core::store::command::{Body, Command};
+use quorra_core::store::membership::Member;
+use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed, Claim};
+use quorra_core::store::v3::auth::Caller;
+use quorra_core::store::{v2, v3};
+use quorra_core::time::WallTime;
+
+use super::Violation;
+use crate::model;
+
+/// What a command of v3 comes to; only writes of keys have an answer.
+pub(super) type V3Outcome = Result<Option<v3::Answer>, v3::Error>;
+
+/// Both stores and the membership, as the log makes them.
+pub(super) struct Models {
+    pub(super) v3: model::v3::Model,
+    pub(super) v2: model::v2::Model,
+    members: model::members::Model,
+    pub(super) auth: model::auth::Model,
+    pub(super) rights: model::rights::Model,
+    alarms: BTreeSet<Alarm>,
+    pub(super) clock: WallTime,
+}
+
+/// What one command did, for the operation that asked for it.
+#[derive(Debug)]
+pub(super) enum Made {
+    V3(v3::Write, v3::Answer),
+    /// A write of the v3 store that made no revision: a compaction, or one that was refused.
+    Unnumbered(v3::Write, v3::Finished),
+    V2(Option<Claim>, v2::Write, Box<v2::Event>),
+    Auth(Option<Claim>, Change, Result<Changed, ChangeError>),
+}
+
+impl Models {
+    pub(super) fn new(bootstrap: &[Member]) -> Self {
+        let mut v2 = model::v2::Model::default();
+        bootstrap.iter().for_each(|_| v2.touch());
+        let members = model::members::Model::new(bootstrap);
+        let (auth, v3) = (model::auth::Model::default(), model::v3::Model::default());
+        let (rights, alarms) = (model::rights::Model::default(), BTreeSet::new());
+        Self { v3, v2, members, auth, rights, alarms, clock: WallTime::default() }
+    }
+
+    pub(super) fn denied(&self) -> v2::Error {
+        let (kind, cause) = (v2::ErrorKind::Unauthorized, "Insufficient credentials".into());
+        v2::Error { kind, cause, index: self.v2.index() }
+    }
+
+    /// Whether an alarm forbids a write.
+    fn forbids(&self, write: &v3::Write) -> bool {
+        self.alarms.iter().any(|alarm| alarm.kind == Kind::Corrupt || write.has_put())
+    }
+
+    fn write_v2(
+        &mut self,
+        claim: Option<&Claim>,
+        write: &v2::Write,
+    ) -> Result<v2::Event, v2::Error> {
+        let permitted = self.auth.permits(claim, write.path().as_bytes(), Access::Write);
+        if permitted { self.v2.apply(write, self.clock) } else { Err(self.denied()) }
+    }
+
+    /// Applies a command about v3's keys, leases or users, if its caller may have that. None if it is
+    /// about something else, or an alarm forbids it.
+    pub(super) fn apply_v3(&mut self, at: Index, command: &Command) -> Option<V3Outcome> {
+        if matches!(&command.body, Body::V3(write) if self.forbids(write)) {
+            return None;
+        }
+        let needs = model::rights::needs(&command.body);
+        if let Err(refusal) = self.rights.judge(&Caller::decode(&command.user), &needs, &self.v3) {
+            return Some(Err(v3::Error::Auth(refusal)));
+        }
+        Some(match &command.body {
+            Body::V3(write) => self.v3.apply(write).map(Some),
+            Body::V3Auth(change) => {
+                self.rights.apply(change).map(|()| None).map_err(v3::Error::Auth)
+            }
+            Body::LeaseGrant { lease, .. } if self.v3.granted_at(*lease).is_some() => {
+                Err(v3::Error::LeaseExists)
+            }
+            Body::LeaseGrant { lease, .. } => {
+                self.v3.grant(*lease, at);
+                Ok(None)
+            }
+            Body::LeaseRevoke { lease, expired } => match self.v3.granted_at(*lease) {
+                // One that has expired may be gone by then, and another one have its name.
+                Some(granted) if expired.is_none_or(|expired| expired == granted) => {
+                    self.v3.revoke(*lease);
+                    Ok(None)
+                }
+                _ => Err(v3::Error::LeaseNotFound),
+            },
+            _ => return None,
+        })
+    }
+
+    /// Applies a command; what changed one of the stores in a way that clients see is returned.
+    pub(super) fn apply(&mut self, at: Index, command: &Command) -> Option<Made> {
+        self.clock = command.stamp;
+        match &command.body {
+            Body::Alarm(alarm::Change::Raise(alarm)) => {
+                self.alarms.insert(*alarm);
+                None
+            }
+            Body::Alarm(alarm::Change::Disarm(alarm)) => {
+                self.alarms.remove(alarm);
+                None
+            }
+            Body::V3(write) => {
+                let before = self.v3.revision();
+                let finished = self.apply_v3(at, command)?.transpose()?;
+                match finished {
+                    Ok(answer) if self.v3.revision() > before => {
+                        Some(Made::V3(write.clone(), answer))
+                    }
+                    Err(_) | Ok(v3::Answer::Compact { .. }) => {
+                        Some(Made::Unnumbered(write.clone(), finished))
+                    }
+                    Ok(_) => None,
+                }
+            }
+            Body::V2(write) => {
+                let claim = Claim::decode(&command.user);
+                let event = self.write_v2(claim.as_ref(), write).ok()?;
+                Some(Made::V2(claim, write.clone(), Box::new(event)))
+            }
+            Body::V2Auth(change) => {
+                let claim = Claim::decode(&command.user);
+                let (touches, outcome) = self.auth.apply(claim.as_ref(), change);
+                (0..touches).for_each(|_| self.v2.touch());
+                Some(Made::Auth(claim, change.clone(), outcome))
+            }
+            Body::LeaseGrant { .. } | Body::LeaseRevoke { .. } | Body::V3Auth(_) => {
+                self.apply_v3(at, command);
+                None
+            }
+            Body::V3Login { user, .. } => {
+                // Nobody is told the token of a login that was refused.
+                self.rights.logins.insert(at, user.clone());
+                None
+            }
+            Body::V2Sync | Body::LeaseCheckpoint(_) | Body::ClusterKey(_) | Body::Downgrade(_) => {
+                None
+            }
+            Body::Publish { member, .. } => {
+                if self.members.contains(*member) {
+                    self.v2.touch();
+                }
+                None
+            }
+            Body::ClusterVersion(_) => {
+                self.v2.touch();
+                None
+            }
+            Body::Membership(_)
+                if Caller::decode(&command.user) != Caller::Member
+                    && !self.auth.administers(Claim::decode(&command.user).as_ref()) =>
+            {
+                None
+            }
+            Body::Membership(change) => {
+                (0..self.members.apply(change)).for_each(|_| self.v2.touch());
+                None
+            }
+        }
+    }
+}
+
+pub(super) fn decode(entry: &Entry) -> Result<Option<Command>, Violation> {
+    if entry.kind == EntryKind::Empty {
+        return Ok(None);
+    }
+    let Index(index) = entry.index;
+    let command = Command::decode(entry.payload.clone());
+    command.map(Some).map_err(|error| Violation(format!("the entry at {index}: {error}")))
+}

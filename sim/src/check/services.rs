@@ -1,0 +1,314 @@
+//! What tenants were told is what the models say at some place of the log while they waited.
+//!
+//! Refusals, tokens and grants name no revision by which to find their place. So each answer comes
+//! with the stretch of the log that its member can have gone by, and the log is replayed: an answer
+//! that no state of its stretch explains is wrong. A write is explained only by an entry of its own.
+
+use quorra_core::raft::{Entry, Index};
+use quorra_core::replica::{Read, Request};
+use quorra_core::store::command::{Body, Command};
+use quorra_core::store::v3::auth::{Access, Caller, Refusal};
+use quorra_core::store::v3::{Answer, Error, LeaseId};
+
+use super::models::{Models, V3Outcome, decode};
+use super::{Verdict, Violation};
+use crate::model::rights::{Need, needs, needs_of_txn};
+use crate::model::{contest, v3::Change};
+use crate::tenants::{Ask, Told, hash};
+
+/// Something that a tenant was told, and when.
+#[derive(Debug)]
+pub(crate) struct Observation {
+    pub(crate) ask: Ask,
+    pub(crate) token: Option<String>,
+    pub(crate) told: Told,
+    /// How far his member had applied the log when he asked, at least.
+    pub(crate) first: Index,
+    /// How far any member had: what is linearizable shows no less.
+    pub(crate) fresh: Index,
+    /// How far his member had when he was told, at most.
+    pub(crate) last: Index,
+    /// Logins up to here may be unknown to it: tokens survive neither a start nor a leader's snapshot.
+    pub(crate) forgotten: Index,
+}
+
+/// An observation that is not explained yet.
+struct Pending<'a> {
+    seen: &'a Observation,
+    /// Whom the member may have taken him for: that is found out first, and his rights later.
+    callers: Vec<Caller>,
+    /// In what a snapshot differs from the state that it says it is of.
+    difference: Option<&'static str>,
+}
+
+/// The models behind one entry.
+struct State {
+    index: Index,
+    models: Models,
+    queues: contest::Model,
+    past: Vec<Change>,
+    /// The newest entry that has changed users, roles or the switch.
+    rules_changed: Index,
+    /// The entry's command and what came of it, until it has explained an answer.
+    unclaimed: Option<(Command, V3Outcome)>,
+}
+
+/// Judges all that tenants were told.
+///
+/// # Errors
+/// At the first answer that nothing explains.
+pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict {
+    let begin = |seen| Pending { seen, callers: Vec::new(), difference: None };
+    // Of two equal writes, the one that ended first gets the first entry.
+    let mut pending: Vec<Pending<'_>> = observations.iter().map(begin).collect();
+    pending.sort_by_key(|it| it.seen.last);
+    let (models, queues) = (Models::new(&[]), contest::Model::default());
+    let mut state = State {
+        index: Index(0),
+        models,
+        queues,
+        past: Vec::new(),
+        rules_changed: Index(0),
+        unclaimed: None,
+    };
+    pending.retain_mut(|it| !state.explains(it));
+    for entry in ledger {
+        if pending.is_empty() {
+            break;
+        }
+        let command = decode(entry)?;
+        let expires = command.as_ref().is_some_and(|command| command.body == Body::V2Sync);
+        state.apply(entry.index, command);
+        pending.retain_mut(|it| !state.explains(it));
+        while expires && state.models.v2.expire(state.models.clock).is_some() {
+            pending.retain_mut(|it| !state.explains(it));
+        }
+    }
+    match pending.first() {
+        None => Ok(()),
+        Some(Pending { seen, difference: Some(part), .. }) => {
+            Err(Violation(format!("a snapshot differs from the log in its {part}: {seen:?}")))
+        }
+        Some(Pending { seen, callers, .. }) => {
+            Err(Violation(format!("no state explains {seen:?}, asked by one of {callers:?}")))
+        }
+    }
+}
+
+impl State {
+    fn apply(&mut self, index: Index, command: Option<Command>) {
+        (self.index, self.unclaimed) = (index, None);
+        let Some(command) = command else { return };
+        let before = self.models.v3.revision();
+        match self.models.apply_v3(index, &command) {
+            Some(outcome) => self.unclaimed = Some((command, outcome)),
+            None => drop(self.models.apply(index, &command)),
+        }
+        if let Some((Command { body: Body::V3Auth(_), .. }, Ok(_))) = self.unclaimed {
+            self.rules_changed = index;
+        }
+        if self.models.v3.revision() > before {
+            self.past.extend(self.models.v3.newest_changes());
+            self.models.v3.newest_changes().for_each(|change| self.queues.follow(change));
+        }
+    }
+
+    fn explains(&mut self, pending: &mut Pending<'_>) -> bool {
+        let seen = pending.seen;
+        if !(seen.first..=seen.last).contains(&self.index) {
+            return false;
+        }
+        let token = seen.token.as_deref().filter(|_| self.models.rights.rules.enabled);
+        let caller = token.map_or(Some(Caller::Nobody), |token| self.identify(token));
+        if let Told::Refused(Error::Auth(Refusal::UnknownToken)) = seen.told {
+            let is_lost =
+                |login| login <= seen.forgotten || login <= self.index && caller.is_none();
+            return token.and_then(login_of).is_some_and(is_lost);
+        }
+        if let Some(caller) = caller.filter(|caller| !pending.callers.contains(caller)) {
+            pending.callers.push(caller);
+        }
+        if self.index < seen.fresh && is_linearizable(&seen.ask) {
+            return false;
+        }
+        if self.index > seen.fresh && self.unclaimed.take_if(|made| is_own(made, pending)).is_some()
+        {
+            return true;
+        }
+        let Models { rights, v3, v2, .. } = &self.models;
+        let needs = needs_of(&seen.ask);
+        let is_judged = |judgement| {
+            pending.callers.iter().any(|caller| match (caller, &seen.ask, &seen.told) {
+                // A running watch goes by who he is, however old his token.
+                (
+                    Caller::User { name, .. },
+                    Ask::Watch(_),
+                    Told::At(_) | Told::Refused(Error::Auth(Refusal::NotPermitted)),
+                ) => {
+                    let caller = Caller::User { name: name.clone(), revision: rights.revision() };
+                    rights.judge(&caller, &needs, v3) == judgement
+                }
+                (_, _, Told::Keys(None)) => rights.judge(caller, &[Need::Name], v3) == judgement,
+                _ => rights.judge(caller, &needs, v3) == judgement,
+            })
+        };
+        match (&seen.ask, &seen.told) {
+            (Ask::LogIn { user, password }, told) => self.explains_login(user, password, told),
+            // The rules have changed between the question and the file's beginning.
+            (Ask::Snapshot, Told::Refused(Error::Auth(Refusal::OldRevision))) => {
+                rights.rules.enabled && self.rules_changed > seen.first
+            }
+            (_, Told::Refused(Error::Auth(refusal))) => is_judged(Err(*refusal)),
+            _ if !is_judged(Ok(())) => false,
+            (_, Told::Restored(restored)) if restored.index == self.index => {
+                pending.difference = restored.difference((v3, &self.past), &rights.rules, v2);
+                pending.difference.is_none()
+            }
+            (ask, told) => self.explains_read(ask, told) || self.explains_contest(ask, told),
+        }
+    }
+
+    /// Whose a token is; none if it does not count.
+    fn identify(&self, token: &str) -> Option<Caller> {
+        let rights = &self.models.rights;
+        let (name, revision) = match token.split_once('@') {
+            Some((name, revision)) => (name, revision.parse().ok()?),
+            None => (rights.logins.get(&login_of(token)?)?.as_str(), rights.revision()),
+        };
+        Some(Caller::User { name: name.to_owned().into(), revision })
+    }
+
+    fn explains_login(&self, user: &'static str, password: &str, told: &Told) -> bool {
+        let rights = &self.models.rights;
+        match (rights.authenticate(user, &hash(password)), told) {
+            (Ok(()), Told::Token(token)) => {
+                let caller = Caller::User { name: user.into(), revision: rights.revision() };
+                self.identify(token) == Some(caller)
+                    && login_of(token).is_none_or(|login| login == self.index)
+            }
+            (Err(refusal), Told::Refused(error)) => *error == Error::Auth(refusal),
+            _ => false,
+        }
+    }
+
+    /// Of a caller who may have what he asks.
+    fn explains_read(&self, ask: &Ask, told: &Told) -> bool {
+        let v3 = &self.models.v3;
+        match (ask, told) {
+            (Ask::Store(Request::Read(read)), Told::Answer(answer))
+                if answer.revision() == v3.revision() =>
+            {
+                match read {
+                    Read::V3Range { range, .. } => v3.range(range).as_ref() == Ok(answer),
+                    Read::V3ReadTxn { txn, .. } => v3.read_txn(txn).as_ref() == Ok(answer),
+                    _ => false,
+                }
+            }
+            (Ask::LeaseKeys(lease), Told::Keys(Some(keys))) => *keys == v3.attached(*lease),
+            // Whether a lease still has time is for the leader's clock to say.
+            (Ask::LeaseKeys(_), Told::Keys(None))
+            | (Ask::Store(Request::LeaseTime { .. }) | Ask::Watch(_), Told::Done) => true,
+            // Nobody hears of what has happened since he lost the right to.
+            (Ask::Watch(_), Told::At(revision)) => *revision <= v3.revision(),
+            _ => false,
+        }
+    }
+
+    fn explains_contest(&self, ask: &Ask, told: &Told) -> bool {
+        let (queues, now) = (&self.queues, self.models.v3.revision());
+        match (ask, told) {
+            (Ask::Lock(who) | Ask::Fenced(who), Told::At(at)) => {
+                *at == now && queues.is_held_by(*who)
+            }
+            // All before him have gone. As in etcd he may have gone too, and learns it when he proclaims.
+            (Ask::Campaign(who), Told::At(joined)) => {
+                queues.joined(*who) == Some(*joined)
+                    && queues.head(who.name).is_none_or(|head| head.create_revision() >= *joined)
+            }
+            (Ask::Proclaim(who, _, value), Told::At(at)) => {
+                let said = queues.head(who.name).map(|head| (head.mod_revision(), head.value()));
+                queues.is_held_by(*who) && said == Some((*at, value))
+            }
+            (Ask::Unlock(who) | Ask::Resign(who, _), Told::At(at)) => {
+                *at == now && queues.has_left(*who)
+            }
+            (Ask::Lock(who) | Ask::Fenced(who) | Ask::Proclaim(who, ..), Told::Gone) => {
+                queues.has_left(*who)
+            }
+            (Ask::Lock(who) | Ask::Campaign(who), Told::Refused(Error::LeaseNotFound)) => {
+                self.models.v3.granted_at(LeaseId(who.lease)).is_none()
+            }
+            (Ask::Leader(name) | Ask::Observe(name), Told::Leader(at, leader)) => {
+                *at == now && queues.head(name) == Some(leader)
+            }
+            (Ask::Leader(name), Told::Gone) => queues.head(name).is_none(),
+            _ => false,
+        }
+    }
+}
+
+/// Whether a command is the one that he asked for, in his name, and came to what he was told.
+fn is_own((command, outcome): &(Command, V3Outcome), pending: &Pending<'_>) -> bool {
+    let is_asked = match (&pending.seen.ask, &command.body) {
+        (Ask::Store(Request::Write(asked)), body) => asked == body,
+        (Ask::Store(Request::LeaseGrant { lease: asked, .. }), Body::LeaseGrant { lease, .. }) => {
+            *asked == Some(*lease)
+        }
+        (Ask::Change(asked, _), Body::V3Auth(change)) => asked == change,
+        _ => false,
+    };
+    let is_told = match (&pending.seen.told, outcome) {
+        (Told::Done, Ok(None)) => true,
+        (Told::Answer(told), Ok(Some(answer))) => *told == as_told(answer),
+        (Told::Refused(told), Err(error)) => told == error,
+        _ => false,
+    };
+    is_asked && is_told && pending.callers.contains(&Caller::decode(&command.user))
+}
+
+/// A transaction within a transaction has an empty header (etcd).
+fn as_told(answer: &Answer) -> Answer {
+    let mut told = answer.clone();
+    if let Answer::Txn { answers, .. } = &mut told {
+        for inner in answers {
+            if let Answer::Txn { revision, .. } = inner {
+                *revision = 0;
+            }
+        }
+    }
+    told
+}
+
+/// The entry that a simple token was given by.
+fn login_of(token: &str) -> Option<Index> {
+    token.split_once('.')?.1.parse().ok().map(Index)
+}
+
+fn needs_of(ask: &Ask) -> Vec<Need> {
+    match ask {
+        Ask::Store(Request::Write(body)) => needs(body),
+        Ask::Store(Request::Read(Read::V3ReadTxn { txn, .. })) => needs_of_txn(txn),
+        Ask::Store(Request::Read(Read::V3Range { range, .. })) => {
+            vec![Need::Keys(range.interval.clone(), Access::Read)]
+        }
+        Ask::Watch(interval) => vec![Need::Keys(interval.clone(), Access::Read)],
+        Ask::Store(Request::LeaseTime { lease, .. }) => vec![Need::Lease(*lease, Access::Write)],
+        Ask::LeaseKeys(lease) => vec![Need::Lease(*lease, Access::Read)],
+        Ask::Change(..) | Ask::Snapshot => vec![Need::Root],
+        _ => vec![Need::Name],
+    }
+}
+
+/// Whether even a refusal must go by all that was committed when it was asked.
+fn is_linearizable(ask: &Ask) -> bool {
+    match ask {
+        Ask::Store(Request::Read(
+            Read::V3Range { serializable, .. } | Read::V3ReadTxn { serializable, .. },
+        )) => !serializable,
+        Ask::Store(Request::LeaseGrant { .. } | Request::LeaseTime { .. })
+        | Ask::LeaseKeys(_)
+        | Ask::Watch(_)
+        | Ask::Snapshot => false,
+        _ => true,
+    }
+}

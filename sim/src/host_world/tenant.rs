@@ -1,0 +1,270 @@
+//! A tenant's connection: one call at a time, to any member, given up at any moment.
+//!
+//! Once the trouble is over a contender waits for as long as a member of the cluster serves him.
+//! Nobody keeps leases alive then, so a world in which he is never woken does not settle.
+
+use bytes::BytesMut;
+use quorra_core::raft::Index;
+use quorra_core::store::v3::Error;
+use quorra_core::store::v3::auth::Refusal;
+use quorra_net::host::Listener;
+
+use super::protocol::{Exchanged, Talk};
+use super::step::Step;
+use super::talk::{Call, Fields, Heard, Token, field};
+use super::wires::WireId;
+use super::{Guest, HostWorld, http2, services};
+use crate::check::services::Observation;
+use crate::check::{Verdict, require};
+use crate::restore::restore;
+use crate::tenants::{Ask, Tenants, Told};
+
+/// The flag and the length in front of each gRPC message.
+const PREFIX_BYTES: usize = 5;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Tenant {
+    /// Which of the [`Tenants`].
+    number: usize,
+    line: Option<(WireId, Talk)>,
+    seat: usize,
+    /// How many calls he has made; it names the newest.
+    calls: usize,
+    open: Option<Box<Open>>,
+}
+
+/// A call that is not over.
+#[derive(Debug)]
+struct Open {
+    ask: Ask,
+    token: Option<String>,
+    /// The start of the member that `first` was read from.
+    incarnation: u64,
+    /// As in [`Observation`].
+    first: Index,
+    fresh: Index,
+    head: Fields,
+    body: BytesMut,
+    file: Vec<u8>,
+    /// None before its first message; then as of which revision a leader was told, or zero.
+    heard: Option<i64>,
+}
+
+impl Tenant {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        (0..Tenants::COUNT).map(|number| Self { number, ..Self::default() })
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.open.is_some()
+    }
+}
+
+impl HostWorld {
+    fn tenant(&mut self, guest: usize) -> &mut Tenant {
+        match &mut self.guests[guest] {
+            Guest::Tenant(tenant) => tenant,
+            _ => unreachable!("guests keep their kind"),
+        }
+    }
+
+    /// Whether v3's users may count: then only tenants speak v3.
+    pub(super) fn has_v3_users(&self) -> bool {
+        matches!(self.tenants, Some(Tenants::Users(_)))
+    }
+
+    /// He has thought enough, or waited enough.
+    pub(super) fn on_tenant(&mut self, guest: usize) -> Verdict {
+        if !self.troubled {
+            match self.is_owed_an_answer(guest) {
+                true => self.rest(guest, self.swarm.knobs.election_timeout),
+                false => self.drop_tenant(guest),
+            }
+            return Ok(());
+        }
+        let leaves = if self.tenant(guest).is_waiting() { 600 } else { 15 };
+        if self.chance.per_mille(leaves) {
+            self.drop_tenant(guest);
+        }
+        self.end_call(guest);
+        let number = self.tenant(guest).number;
+        if let Some((ask, token)) = self.tenants.as_mut().and_then(|all| all.ask(number)) {
+            self.begin_call(guest, ask, token);
+        }
+        self.on_tenant_wire(guest)
+    }
+
+    fn is_owed_an_answer(&self, guest: usize) -> bool {
+        let Guest::Tenant(Tenant { line: Some((wire, _)), seat, open: Some(open), .. }) =
+            &self.guests[guest]
+        else {
+            return false;
+        };
+        let leader = self.leader().and_then(|leader| self.members[leader].replica());
+        let id = self.members[*seat].identity.id;
+        matches!(open.ask, Ask::Lock(_) | Ask::Campaign(_))
+            && self.is_served(*wire)
+            && leader.is_none_or(|leader| leader.membership().members.contains_key(&id))
+    }
+
+    fn begin_call(&mut self, guest: usize, ask: Ask, token: Option<String>) {
+        if self.tenant(guest).line.is_none() {
+            let seat = self.chance.index(self.members.len());
+            let wire = self.call_up(guest, seat, Listener::Client);
+            let talk = Talk::Http2(http2::Talk::new(self.chance.pick(&[8_000, 65_535])));
+            let tenant = self.tenant(guest);
+            (tenant.seat, tenant.line) = (seat, Some((wire, talk)));
+        }
+        let Tenant { line: Some((_, talk)), seat, calls, .. } = self.tenant(guest) else { return };
+        *calls += 1;
+        talk.ask(*calls as Token, &Call { authorization: token.clone(), ..services::call(&ask) });
+        let (seat, operation) = (*seat, *calls);
+        self.trace
+            .record(self.now, &Step::Asked { client: guest, operation, request: &(&ask, &token) });
+        let member = &self.members[seat];
+        // An entry that is still being worked off does not show yet.
+        let first = member.replica().map_or(0, |replica| {
+            replica.status().applied_index.0.saturating_sub(replica.state().is_blocked().into())
+        });
+        let open = Open {
+            ask,
+            token,
+            incarnation: member.incarnation,
+            first: Index(first),
+            fresh: self.consensus.ledger().last_key_value().map_or(Index(0), |(index, _)| *index),
+            head: Vec::new(),
+            body: BytesMut::new(),
+            file: Vec::new(),
+            heard: None,
+        };
+        self.tenant(guest).open = Some(Box::new(open));
+        let patience = self.chance.between(20_000_000, 3_000_000_000);
+        self.wait(guest, self.now + patience);
+    }
+
+    /// Cancels what is left of his call.
+    fn end_call(&mut self, guest: usize) {
+        let Tenant { line, calls, open, .. } = self.tenant(guest);
+        if let (Some(_), Some((_, talk))) = (open.take(), line) {
+            talk.cancel(*calls as Token);
+        }
+        self.rest(guest, self.swarm.think_max);
+    }
+
+    /// His connection ends in one of the ways there are.
+    pub(super) fn drop_tenant(&mut self, guest: usize) {
+        if let Some((wire, _)) = self.tenant(guest).line.take() {
+            let how = self.disconnect(wire);
+            self.trace.record(self.now, &Step::Leaves { client: guest, how });
+            self.end_call(guest);
+        }
+    }
+
+    /// Writes and reads what there is.
+    pub(super) fn on_tenant_wire(&mut self, guest: usize) -> Verdict {
+        while let Guest::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.guests[guest] {
+            match talk.exchange(*wire, &mut self.wires)? {
+                Exchanged::Heard(parts) => {
+                    parts.into_iter().try_for_each(|part| self.on_part(guest, part))?;
+                }
+                Exchanged::Nothing => break,
+                Exchanged::Over => self.drop_tenant(guest),
+            }
+        }
+        Ok(())
+    }
+
+    fn on_part(&mut self, guest: usize, part: Heard) -> Verdict {
+        let Some(open) = &mut self.tenant(guest).open else { return Ok(()) };
+        match part {
+            Heard::Head(_, _, fields) => open.head = fields,
+            Heard::Body(_, bytes) => {
+                open.body.extend_from_slice(&bytes);
+                while let Some(open) = &mut self.tenant(guest).open
+                    && let Some(&[_, length @ ..]) = open.body.first_chunk::<PREFIX_BYTES>()
+                    && let end = PREFIX_BYTES + u32::from_be_bytes(length) as usize
+                    && end <= open.body.len()
+                {
+                    let message = open.body.split_to(end).freeze().slice(PREFIX_BYTES..);
+                    if let Some(told) = services::told(&open.ask, &message, &mut open.file)? {
+                        self.on_tenant_told(guest, told)?;
+                    }
+                }
+            }
+            Heard::End(_, trailers) => {
+                let fields = if trailers.is_empty() { &open.head } else { &trailers };
+                let told = if field(fields, "grpc-status") != Some("0") {
+                    services::refusal(field(fields, "grpc-message").unwrap_or_default())?
+                } else if matches!(open.ask, Ask::Snapshot) {
+                    let file = std::mem::take(&mut open.file).into();
+                    let now = self.members[0].clock.read(self.now);
+                    let restored = restore(file, &self.swarm.knobs, now, self.chance.fork())?;
+                    Some(Told::Restored(Box::new(restored)))
+                } else {
+                    None
+                };
+                told.map_or(Ok(()), |told| self.on_tenant_told(guest, told))?;
+                self.end_call(guest);
+            }
+            Heard::Cancelled(_) => self.drop_tenant(guest),
+            Heard::Last => {}
+        }
+        Ok(())
+    }
+
+    fn on_tenant_told(&mut self, guest: usize, told: Told) -> Verdict {
+        let Guest::Tenant(Tenant { number, seat, calls, open: Some(open), .. }) =
+            &mut self.guests[guest]
+        else {
+            return Ok(());
+        };
+        self.trace
+            .record(self.now, &Step::Told { client: guest, operation: *calls, outcome: &told });
+        self.trace.count(kind(open, &told));
+        let at = if let Told::Leader(at, _) = &told { *at } else { 0 };
+        require(open.heard.replace(at) <= Some(at), || {
+            format!("an observer goes back to {told:?}")
+        })?;
+        self.tenants.iter_mut().for_each(|all| all.hear(*number, &open.ask, &told));
+        let member = &self.members[*seat];
+        let is_same_start = member.incarnation == open.incarnation;
+        let (replica, unknown) = (member.replica().filter(|_| is_same_start), Index(u64::MAX));
+        let is_refused = matches!(told, Told::Refused(_));
+        self.observations.push(Observation {
+            ask: open.ask.clone(),
+            token: open.token.clone(),
+            told,
+            first: if is_same_start { open.first } else { Index(0) },
+            fresh: open.fresh,
+            last: replica.map_or(unknown, |replica| replica.status().applied_index),
+            forgotten: replica.map_or(unknown, |it| it.raft().base().index.max(member.recovered)),
+        });
+        if is_refused {
+            self.end_call(guest);
+        }
+        Ok(())
+    }
+}
+
+/// Under which name an answer is counted.
+fn kind(open: &Open, told: &Told) -> &'static str {
+    match (&open.ask, told) {
+        (Ask::Watch(_), Told::Refused(_)) if open.heard.is_some() => "watches cut",
+        (_, Told::Refused(Error::Auth(Refusal::NotPermitted | Refusal::Nameless))) => "denied",
+        (_, Told::Refused(Error::Auth(Refusal::UnknownToken | Refusal::OldRevision))) => {
+            "stale tokens"
+        }
+        (Ask::Change(..), Told::Done) => "changes of rights",
+        (_, Told::Token(_)) => "logins",
+        (_, Told::Restored(_)) => "snapshots restored",
+        (Ask::Lock(_), Told::At(_)) => "locks",
+        (Ask::Campaign(_), Told::At(_)) => "elections",
+        (Ask::Fenced(_) | Ask::Proclaim(..), Told::At(_)) => "writes of holders",
+        (Ask::Fenced(_) | Ask::Proclaim(..), Told::Gone) => "fenced off",
+        (_, Told::Leader(..)) => "leaders seen",
+        (_, Told::Refused(_)) => "others",
+        _ if open.token.is_some() => "permitted",
+        _ => "others",
+    }
+}
