@@ -94,6 +94,10 @@ bugs! {
     UnreviewedWatch,
     /// A token outlives the password that it was given for.
     LastingToken,
+    /// A member that has just started judges a login by its own log alone.
+    StaleLogin,
+    /// A member that has just started refuses a token or a write by its own log alone.
+    StaleRefusal,
     /// A contender wins when the key in front of his goes, whoever is in front of that.
     JumpedQueue,
     /// A lock is granted to a contender whose lease has ended while he waited.

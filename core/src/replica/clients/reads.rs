@@ -60,8 +60,13 @@ pub(crate) enum Purpose {
         lease: LeaseId,
         renews: bool,
     },
-    /// It is found out who asks this.
-    Identify(Credential, Box<Request>),
+    /// It is found out who asks this. `is_late` if a round has made this member as new as the request
+    /// by then.
+    Identify {
+        credential: Credential,
+        request: Box<Request>,
+        is_late: bool,
+    },
     /// See [`Request::V3LogIn`].
     LogIn(String, Password, Asker),
 }

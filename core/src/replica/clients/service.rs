@@ -243,9 +243,11 @@ impl Replica {
                 self.answer(id, &read, &by, effects);
             }
             Pending {
-                asked_by: Client(id), purpose: Purpose::Identify(shown, request), ..
+                asked_by: Client(id),
+                purpose: Purpose::Identify { credential, request, is_late },
+                ..
             } => {
-                self.on_call(id, (shown, *request), true, effects);
+                self.on_call(id, (credential, *request), is_late, effects);
             }
             Pending {
                 asked_by: Client(id), purpose: Purpose::LogIn(user, given, asker), ..

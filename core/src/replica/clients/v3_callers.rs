@@ -48,12 +48,18 @@ impl Replica {
         is_late: bool,
         effects: &mut Effects,
     ) {
-        let again = |credential, request| Purpose::Identify(credential, Box::new(request));
+        let again = |credential, request, is_late| Purpose::Identify {
+            credential,
+            request: Box::new(request),
+            is_late,
+        };
         // What takes a mere permission is local, and must be told also where nobody leads. Who is known
         // already is asked nothing.
         let is_known = matches!(credential, Credential::Known(_));
         if !self.shows_state() && !is_known && !matches!(request, Request::Permission(_)) {
-            let read = self.new_read(AskedBy::Client(id), again(credential, request));
+            // To wait for its own log tells this member nothing of what others have committed.
+            let is_late = is_late || Bug::StaleRefusal.is_planted();
+            let read = self.new_read(AskedBy::Client(id), again(credential, request, is_late));
             return self.early.push(read);
         }
         match self.identify(&credential) {
@@ -65,7 +71,7 @@ impl Replica {
                 self.read_token(Reading { id, token, request, is_late }, effects);
             }
             Identified::Later if !is_late => {
-                let read = self.new_read(AskedBy::Client(id), again(credential, request));
+                let read = self.new_read(AskedBy::Client(id), again(credential, request, true));
                 self.reads.gather(read);
             }
             Identified::Later | Identified::Unknown => {
@@ -145,7 +151,7 @@ impl Replica {
             && is_judged_in_log(&request)
             && let Some(credential) = again
         {
-            let again = Purpose::Identify(credential, Box::new(request));
+            let again = Purpose::Identify { credential, request: Box::new(request), is_late: true };
             return self.reads.gather(self.new_read(AskedBy::Client(id), again));
         }
         match judged {
@@ -253,7 +259,10 @@ impl Replica {
     pub(crate) fn on_log_in(&mut self, id: RequestId, login: Purpose) {
         self.sessions.wait(id);
         let read = self.new_read(AskedBy::Client(id), login);
-        if self.shows_state() { self.reads.gather(read) } else { self.early.push(read) }
+        if Bug::StaleLogin.is_planted() && !self.shows_state() {
+            return self.early.push(read);
+        }
+        self.reads.gather(read);
     }
 
     /// A read is over before its round is: it may have been a login.
