@@ -60,6 +60,7 @@ fn etcdutls_verbs_work_on_files() {
         ("hashkv s.db --rev 2", "has been compacted"),
         ("hashkv s.db --rev 6", "is a future revision"),
         ("defrag --data-dir infra0", "in use by another process"),
+        ("migrate --data-dir infra0 --target-version 3.6", "in use by another process"),
         ("defrag --data-dir nowhere", "no member of Quorra's"),
     ];
     for (line, reason) in refusals {
@@ -71,4 +72,8 @@ fn etcdutls_verbs_work_on_files() {
     std::fs::write(&unfinished, "half").expect("the directory takes files");
     assert_eq!(run(&cluster, b"defrag --data-dir infra0"), (0, String::new()));
     assert!(!unfinished.exists());
+    for (version, code) in [("3.6", 0), ("3.4", 128), ("3.6.1", 128)] {
+        let line = format!("migrate --data-dir infra0 --target-version {version}");
+        assert_eq!(run(&cluster, line.as_bytes()).0, code, "{line}");
+    }
 }

@@ -50,7 +50,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 
 /// Log and checkpoints have no free pages. All that a stopped member has to give back are the files that
 /// it left unfinished, which opening its directory removes.
-fn tidy(root: &Path) -> Result<(), String> {
+pub(super) fn tidy(root: &Path) -> Result<(), String> {
     if !is_taken_over(root) {
         return Err("no member of Quorra's has its data there; etcd's is for etcdutl".into());
     }

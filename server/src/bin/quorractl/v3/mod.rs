@@ -21,6 +21,7 @@ mod lease;
 mod lock;
 mod make_mirror;
 mod member;
+mod migrate;
 mod move_leader;
 mod named;
 mod print;
@@ -73,6 +74,7 @@ const VERBS: &[Verb] = &[
     (lock::command, lock::run),
     (make_mirror::command, make_mirror::run),
     (member::command, member::run),
+    (migrate::command, migrate::run),
     (move_leader::command, move_leader::run),
     (put::command, put::run),
     (role::command, role::run),
