@@ -81,6 +81,9 @@ pub trait Driver {
 /// # Errors
 /// The driver's.
 pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
+    // Asked first: what members and the disk bring is work for the flush, and no reason to look at every
+    // timer. One that they make due has the next turn come at once.
+    let is_due = driver.machine().deadline() <= now.monotonic;
     for _ in 0..driver.ready().members.len() {
         if let Some(id) = driver.ready().members.pop_front() {
             driver.serve(now, id)?;
@@ -88,7 +91,7 @@ pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     }
     driver.tell_answers(now);
     driver.done(Step::Members);
-    if driver.machine().deadline() <= now.monotonic {
+    if is_due {
         driver.machine().input(now, Input::Tick);
     }
     driver.accept(now);
