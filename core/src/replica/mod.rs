@@ -450,7 +450,7 @@ impl Replica {
         self.keep_leases(effects);
         self.submit(effects);
         self.drain_raft(effects);
-        if self.raft.fenced_at().is_none() {
+        if self.reads.len() > 0 && self.raft.fenced_at().is_none() {
             let last = self.raft.last();
             self.answer_reads(effects);
             // Some waited for a round to know who asks, and write something now.

@@ -201,6 +201,9 @@ impl Reads {
 
     /// When the first read's time is up.
     pub(crate) fn deadline(&self) -> Option<Instant> {
+        if self.count == 0 {
+            return None;
+        }
         let lists = self.rounds.values().chain(self.confirmed.values());
         let all = lists.chain(core::iter::once(&self.gathered));
         all.filter_map(|list| list.first()).map(|read| read.deadline).min()
