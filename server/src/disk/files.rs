@@ -139,7 +139,7 @@ impl Files {
 
     /// Syncs everything that was written since the last time.
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        for file in std::mem::take(&mut self.dirty) {
+        while let Some(file) = self.dirty.pop_first() {
             if self.syncs == Syncing::Always {
                 self.handle(file)?.sync_data()?;
             }
