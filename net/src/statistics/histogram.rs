@@ -80,7 +80,8 @@ impl Histogram {
         let mut below = 0;
         self.bounds.iter().zip(&self.counts).map(move |(bound, count)| {
             below += count.get();
-            (Duration::from_nanos(*bound).as_secs_f64(), below)
+            // In one division: seconds and a fraction, added, do not print as 1.6384.
+            (*bound as f64 / 1e9, below)
         })
     }
 
