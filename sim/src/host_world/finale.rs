@@ -210,7 +210,13 @@ impl HostWorld {
 
     /// Whether a member of the cluster runs, and keeps this connection.
     pub(super) fn is_served(&self, wire: WireId) -> bool {
-        let mut members = self.members.iter().filter(|it| it.standing == Standing::Member);
+        // One that was removed before its first entry came knows nobody who could tell it so.
+        let is_removed = |member: &Member| {
+            let mut replicas = self.members.iter().filter_map(Member::replica);
+            replicas.any(|replica| replica.membership().removed.contains(&member.identity.id))
+        };
+        let mut members =
+            self.members.iter().filter(|it| it.standing == Standing::Member && !is_removed(it));
         members.any(|member| member.process.as_ref().is_some_and(|process| process.serves(wire)))
     }
 
