@@ -473,9 +473,13 @@ impl Talking {
     }
 
     /// Ctrl-C; the exit code.
-    fn interrupt(mut self) -> Option<i32> {
-        let sent = Command::new("kill").args(["-INT", &self.child.id().to_string()]).status();
-        assert!(sent.is_ok_and(|status| status.success()), "SIGINT cannot be sent");
+    fn interrupt(self) -> Option<i32> {
+        self.signal("-INT")
+    }
+
+    fn signal(mut self, signal: &str) -> Option<i32> {
+        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
+        assert!(sent.is_ok_and(|status| status.success()), "{signal} cannot be sent");
         self.child.wait().expect("a child can be waited for").code()
     }
 }
@@ -573,7 +577,8 @@ fn long_ranges_come_in_pages_and_are_mirrored() {
         (said(&there, &["get", "copy/new"]).0 == "copy/new\nv\n" && new.is_empty()).then_some(())
     });
     assert_eq!(keys(&there, &["copy/"]), 1500);
-    assert_eq!(mirror.interrupt(), None, "a signal ends it");
+    // Not Ctrl-C: a shell's background job ignores that, and so do its children.
+    assert_eq!(mirror.signal("-TERM"), None, "a signal ends it");
 }
 
 #[test]
