@@ -202,7 +202,8 @@ impl HostWorld {
             let (watch, poll) = (world.unaware_watch(&changes), world.unanswered_poll(&events));
             watch.map(|it| format!("{it:?}")).or_else(|| poll.map(|it| format!("{it:?}")))
         };
-        let deadline = self.now + nanos(PATIENCE / 5);
+        // The slowest reader takes 18 KB a second, and may want a past of large values three times.
+        let deadline = self.now + nanos(PATIENCE);
         self.run_until(|world| world.now >= deadline || unaware(world).is_none())?;
         unaware(self)
             .map_or(Ok(()), |silent| Err(Violation(format!("nothing more is told to {silent}"))))
