@@ -68,7 +68,7 @@ use crate::id_map::IdMap;
 pub use crate::machine::{Action, ConnectionId, Input, Level, Listener, Machine, Security};
 pub use crate::options::{Options, Ui, V3Options};
 use crate::peer::{Links, Order};
-use crate::statistics::Happening;
+use crate::statistics::Story;
 pub use crate::statistics::{
     Calls, Counter, Histogram, KeysCount, KeysMethod, Latency, Measured, Peer, Probe, REFUSALS,
     Rate, Requests, Seen, Statistics, Step, Steps, Versions,
@@ -261,6 +261,12 @@ impl Host {
         &self.replica
     }
 
+    /// What has happened, for the simulator's timeline.
+    #[must_use]
+    pub fn story(&self) -> &Story {
+        &self.statistics.story
+    }
+
     /// Requests of clients that the replica was asked and has not answered for good.
     #[must_use]
     pub fn requests_open(&self) -> usize {
@@ -410,7 +416,7 @@ impl Host {
             Effect::Disk(lane, ticket, operations) => {
                 self.observer.ordered(now.monotonic, lane, ticket);
                 if lane == Lane::Bulk {
-                    self.note_checkpoint(now, &operations);
+                    self.statistics.story.ordered(now.wall, self.replica.id(), &operations);
                 }
                 self.actions.push_back(Action::Disk(lane, ticket, operations));
             }
@@ -433,7 +439,7 @@ impl Host {
     }
 
     fn on_notice(&mut self, now: Now, notice: Notice) {
-        self.note(now, &notice);
+        self.statistics.story.noticed(now.wall, self.replica.id(), &notice);
         if let Notice::Leader { leader: Some(leader), .. } = notice {
             self.statistics.leader_changes += 1;
             if self.statistics.leader.replace(leader) != Some(leader) {
@@ -461,11 +467,12 @@ impl Host {
                 let known = self.statistics.peers.entry(peer).or_default();
                 known.set_up(false);
                 known.heard.lose(now.wall);
-                self.statistics.story.happened(now.wall, peer, (Happening::Away, 0));
+                self.statistics.story.lost(now.wall, peer);
                 self.step(now, replica::Input::Disconnected(peer));
             }
             Order::Message(from, message) => {
                 self.statistics.received(now.monotonic, from, &message);
+                self.statistics.story.heard(now.wall, from, &message);
                 self.step(now, replica::Input::Peer(from, message));
             }
             Order::Vitals(from, vitals) => {

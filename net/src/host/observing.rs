@@ -1,16 +1,15 @@
 //! The member looks at itself once a second, remembers some of it, and tells the others.
 
-use quorra_core::disk::{DiskOp, File, Lane, Ticket};
+use quorra_core::disk::{Lane, Ticket};
 use quorra_core::limits;
-use quorra_core::raft::{Notice, RoleName};
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Host, Statistics};
-use crate::statistics::{Condition, Happening, Histogram, SAMPLE_INTERVAL, Sample, Vitals};
+use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A sync of the log that took longer is told.
-const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// Findings judge by this long: a single second without a sync says nothing about a disk.
+const PERIOD: Duration = Duration::from_secs(5);
 /// A disk is slow while one sync of a hundred takes longer.
 const SLOW_DISK_MICROS: u64 = 25_000;
 
@@ -18,35 +17,27 @@ const SLOW_DISK_MICROS: u64 = 25_000;
 #[derive(Debug)]
 pub(super) struct Observer {
     due: Instant,
-    sampled: Instant,
     /// How long the log was on its way to the disk, since the last sample.
     syncs: Histogram,
     /// Which batch is waited for, and since when: one at a time.
     syncing: Option<(Ticket, Instant)>,
-    /// What had been counted at the last sample.
-    before: Counted,
-    /// How many members there were at the last look, and how many of them voted.
-    members: Option<(usize, usize)>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Counted {
-    changes: u64,
-    entries: u64,
-    reads: u64,
-    events: u64,
+    /// When this period began, and what was committed then.
+    period: (Instant, u64),
+    /// The syncs of this period.
+    period_syncs: Histogram,
+    /// In the last period 99 syncs of 100 were quicker.
+    sync_micros: u64,
 }
 
 impl Observer {
     pub(super) fn new(now: Instant) -> Self {
-        let syncs = Histogram::of_operations();
         Self {
             due: now,
-            sampled: now,
-            syncs,
+            syncs: Histogram::of_operations(),
             syncing: None,
-            before: Counted::default(),
-            members: None,
+            period: (now, 0),
+            period_syncs: Histogram::of_operations(),
+            sync_micros: 0,
         }
     }
 
@@ -74,25 +65,8 @@ impl Observer {
 impl Host {
     /// What was ordered is on disk.
     pub(super) fn note_sync(&mut self, now: Now, lane: Lane, ticket: Ticket) {
-        let took = self.observer.durable(now.monotonic, lane, ticket);
-        if let Some(took) = took.filter(|took| *took > SLOW_SYNC) {
-            let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-            let me = self.replica.status().member;
-            self.statistics.story.happened(now.wall, me, (Happening::Slow, millis));
-        }
-    }
-
-    /// What the replica tells the operator is remembered.
-    pub(super) fn note(&mut self, now: Now, notice: &Notice) {
-        let story = &mut self.statistics.story;
-        match notice {
-            Notice::Leader { term, leader } => story.led(now.wall, *term, *leader),
-            Notice::SteppedDown { reason, .. } => story.stepped_down(reason),
-            Notice::Role { term, role: RoleName::Candidate } => {
-                let me = self.replica.status().member;
-                story.happened(now.wall, me, (Happening::Vote, term.0));
-            }
-            _ => {}
+        if let Some(took) = self.observer.durable(now.monotonic, lane, ticket) {
+            self.statistics.story.synced(now.wall, self.replica.id(), took);
         }
     }
 
@@ -102,12 +76,10 @@ impl Host {
             return;
         }
         self.observer.due = now.monotonic + INTERVAL;
-        let since = now.monotonic.since(self.observer.sampled);
-        if since >= SAMPLE_INTERVAL {
-            self.sample(now, since);
-        }
+        self.sample(now.monotonic);
+        self.end_period(now.monotonic);
         self.statistics.vitals = self.vitals(now);
-        self.note_members(now);
+        self.statistics.story.counted(now.wall, self.replica.id(), self.replica.membership());
         self.note_trends(now.monotonic);
         for (peer, known) in &mut self.statistics.peers {
             if known.is_up && known.heard.listens(now.monotonic) {
@@ -115,25 +87,6 @@ impl Host {
                 let vitals = Vitals { heard, ..self.statistics.vitals.clone() };
                 self.links.tell_vitals(now.monotonic, *peer, &vitals);
             }
-        }
-    }
-
-    /// These go to the disk.
-    pub(super) fn note_checkpoint(&mut self, now: Now, operations: &[DiskOp]) {
-        for operation in operations {
-            if let DiskOp::Publish(File::Checkpoint(index)) = operation {
-                let me = self.replica.status().member;
-                self.statistics.story.happened(now.wall, me, (Happening::Checkpoint, *index));
-            }
-        }
-    }
-
-    fn note_members(&mut self, now: Now) {
-        let members = &self.replica.membership().members;
-        let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
-        if self.observer.members.replace((all, voters)).is_some_and(|was| was != (all, voters)) {
-            let me = self.replica.status().member;
-            self.statistics.story.happened(now.wall, me, (Happening::Members(voters), all as u64));
         }
     }
 
@@ -161,7 +114,6 @@ impl Host {
 
     fn vitals(&self, now: Now) -> Vitals {
         let status = self.replica.status();
-        let last = self.statistics.story.samples.back();
         let round_trip = |(peer, known): (_, &crate::statistics::Peer)| {
             let micros = known.heard.round_trip?.as_micros();
             known.is_up.then(|| (peer, u64::try_from(micros).unwrap_or(u64::MAX)))
@@ -170,7 +122,7 @@ impl Host {
         Vitals {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             applied: status.applied_index,
-            sync_micros: last.map_or(0, |sample| (sample.sync * 1e6) as u64),
+            sync_micros: self.observer.sync_micros,
             state_bytes: status.counted_bytes,
             quota_bytes: self.options.quota_bytes.unwrap_or(0),
             clients: self.clients.connections.len() as u64,
@@ -186,33 +138,74 @@ impl Host {
         }
     }
 
-    fn sample(&mut self, now: Now, since: Duration) {
-        let (header, store) = (self.replica.header(), self.replica.state().v3());
-        let counted = Counted {
-            changes: header.revision.unsigned_abs() + header.v2_index,
-            entries: header.commit_index.0,
-            reads: store.statistics().ranges,
-            events: self.statistics.requests.events.get(),
-        };
-        let Observer { before, syncs, .. } = &mut self.observer;
-        let rate = |now: u64, before: u64| now.saturating_sub(before) as f64 / since.as_secs_f64();
-        let Statistics { story, requests, .. } = &mut self.statistics;
-        let sample = Sample {
-            changes: rate(counted.changes, before.changes),
-            entries: rate(counted.entries, before.entries),
-            reads: rate(counted.reads, before.reads),
-            events: rate(counted.events, before.events),
-            answer: requests.changes.quantile(0.99),
-            sync: syncs.quantile(0.99),
-            state_bytes: self.replica.status().state_bytes as f64,
-        };
-        // What was there before the member began is no rate.
-        if before.entries > 0 {
-            story.sampled(sample);
+    fn sample(&mut self, now: Instant) {
+        // What a start replays is no rate.
+        if self.replica.has_caught_up() {
+            let reading = Figure::ALL.map(|figure| self.read(figure));
+            self.statistics.series.record(now, reading);
         }
-        requests.changes.clear();
-        syncs.clear();
-        *before = counted;
-        self.observer.sampled = now.monotonic;
+        self.statistics.requests.changes.clear();
+        self.observer.period_syncs.absorb(&self.observer.syncs);
+    }
+
+    /// A figure as it is now; of a rate, the counter.
+    fn read(&self, figure: Figure) -> f64 {
+        let (state, counted) = (self.replica.state(), &self.statistics);
+        let (requests, syncs) = (&counted.requests, &self.observer.syncs);
+        let peers = counted.peers.values().filter(|peer| peer.is_up).map(|peer| &peer.heard);
+        match figure {
+            Figure::Changes => {
+                let header = self.replica.header();
+                header.revision as f64 + header.v2_index as f64
+            }
+            Figure::ChangesFailed => counted.proposals_failed as f64,
+            Figure::Reads => {
+                let of_v2 = [KeysMethod::Get, KeysMethod::QuorumGet, KeysMethod::Head];
+                let of_v2 = of_v2.map(|method| requests.keys[method as usize].received.get());
+                (state.v3().statistics().ranges + of_v2.iter().sum::<u64>()) as f64
+            }
+            Figure::ReadsFailed => counted.reads_failed as f64,
+            Figure::Answer => requests.changes.quantile(0.99) * 1e3,
+            Figure::AnswerMedian => requests.changes.quantile(0.5) * 1e3,
+            Figure::Sync => syncs.quantile(0.99) * 1e3,
+            Figure::SyncMedian => syncs.quantile(0.5) * 1e3,
+            Figure::Events => requests.events.get() as f64,
+            Figure::Size => state.bytes() as f64 / 1e6,
+            Figure::DiskSize => self.replica.status().disk_bytes as f64 / 1e6,
+            Figure::Waiting => self.replica.writes_waiting() as f64,
+            Figure::Lag => {
+                let status = self.replica.status();
+                let own = status.commit_index.0.saturating_sub(status.applied_index.0);
+                peers.map(|peer| peer.behind).fold(own, u64::max) as f64
+            }
+            Figure::RoundTrip => {
+                let longest = peers.filter_map(|peer| peer.round_trip).max();
+                longest.unwrap_or_default().as_secs_f64() * 1e3
+            }
+            Figure::Clients => self.clients.connections.len() as f64,
+            Figure::Watchers => {
+                state.v3().watchers() as f64 + state.v2().statistics().watchers as f64
+            }
+            Figure::Sent => counted.client_sent as f64 / 1e3,
+            Figure::Received => counted.client_received as f64 / 1e3,
+            Figure::Keys => state.v3().live_keys() as f64,
+            Figure::Leases => state.v3().leases_len() as f64,
+        }
+    }
+
+    fn end_period(&mut self, now: Instant) {
+        let Observer { period, period_syncs, sync_micros, .. } = &mut self.observer;
+        let ((began, before), committed) = (*period, self.replica.header().commit_index.0);
+        if now.since(began) < PERIOD {
+            return;
+        }
+        // What was there before the member began is no rate.
+        if before > 0 {
+            self.statistics.commit_rate =
+                committed.saturating_sub(before) / now.since(began).as_secs();
+            *sync_micros = (period_syncs.quantile(0.99) * 1e6) as u64;
+        }
+        period_syncs.clear();
+        *period = (now, committed);
     }
 }

@@ -107,6 +107,14 @@ impl Histogram {
         if self.total() > below { from } else { 0.0 }
     }
 
+    /// Takes over what another one with the same bounds has counted, which is empty afterwards.
+    pub(crate) fn absorb(&self, other: &Self) {
+        for (count, more) in self.counts.iter().zip(&other.counts) {
+            count.set(count.get() + more.take());
+        }
+        self.total_nanos.set(self.total_nanos.get().saturating_add(other.total_nanos.take()));
+    }
+
     /// Nothing is counted any more.
     pub fn clear(&mut self) {
         self.counts.iter().for_each(|count| count.set(0));

@@ -8,6 +8,8 @@ mod histogram;
 mod peer;
 mod rate;
 mod requests;
+mod ring;
+mod series;
 mod sizes;
 mod steps;
 mod story;
@@ -31,9 +33,10 @@ pub use rate::Rate;
 pub use requests::{
     Calls, Counter, KeysCount, KeysMethod, METHODS_MAX, Probe, REFUSALS, Requests, Versions,
 };
+pub use series::{Figure, PLOTS, Plot, Series, Window};
 pub(crate) use sizes::Sizes;
 pub use steps::{Seen, Step, Steps};
-pub use story::{Event, Happening, Reign, SAMPLE_INTERVAL, SAMPLES_MERGED, Sample, Story};
+pub use story::{Event, Excerpt, Happening, Reign, Story};
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
@@ -86,6 +89,10 @@ pub struct Statistics {
     pub vitals: Vitals,
     /// What has happened.
     pub story: Story,
+    /// Figures over time.
+    pub series: Series,
+    /// Entries that were committed a second, in the last five.
+    pub commit_rate: u64,
     /// What `top` is measuring.
     pub top: Measurements,
     /// What shows only over time.

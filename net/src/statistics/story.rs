@@ -1,21 +1,30 @@
-//! What has happened lately, as this member saw it: who led, and what else people will ask about. And
-//! figures of the last quarter of an hour, and coarser ones of the last day. All are rings: the oldest goes.
+//! What has happened lately, as one member saw it: who led and why, and what else people will ask about.
+//!
+//! The story only listens: nothing that a member decides depends on it. Terms and events are rings of
+//! plain numbers, 256 KiB at most; words are made when somebody asks.
 
 use std::collections::VecDeque;
 
+use quorra_core::disk::{DiskOp, File};
 use quorra_core::identity::MemberId;
-use quorra_core::raft::Term;
+use quorra_core::raft::{self, Notice, RoleName, Term};
+use quorra_core::replica::Message;
+use quorra_core::store::membership::Membership;
 use quorra_core::time::{Duration, WallTime};
 
+use super::ring::push;
+
 const REIGNS_MAX: usize = 256;
-const EVENTS_MAX: usize = 1_024;
-/// A quarter of an hour of samples.
-const SAMPLES_MAX: usize = 180;
-/// How far samples lie apart.
-pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-/// So many samples make one of the day's: five minutes, which is about a pixel of a plot.
-pub const SAMPLES_MERGED: usize = 60;
-const DAY_MAX: usize = 288;
+const EVENTS_MAX: usize = 4_096;
+const _: () =
+    assert!(REIGNS_MAX * size_of::<Reign>() + EVENTS_MAX * size_of::<Event>() <= 256 << 10);
+/// What an excerpt may hold, and what a row of it takes as text without its member's name.
+const EXCERPT_ROWS: usize = 1_000;
+const EXCERPT_BYTES: usize = 240 << 10;
+const ROW_BYTES: usize = 192;
+/// A sync of the log that took longer is told.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
+const HANDED_OVER: &str = "the leader before handed over";
 
 /// A term with a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +37,8 @@ pub struct Reign {
     pub from: WallTime,
     /// When it learnt that it was over, unless it is not.
     pub to: Option<WallTime>,
-    /// Why the one before had ended, if that is known.
-    pub why: String,
+    /// Why the one before had ended, as far as this member can tell.
+    pub why: &'static str,
 }
 
 /// What kind of thing has happened.
@@ -63,48 +72,150 @@ pub struct Event {
     pub number: u64,
 }
 
-/// Figures of [`SAMPLE_INTERVAL`]; those of changes and entries are the cluster's, the others this member's.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Sample {
-    /// Revisions and v2 indexes that were made, a second.
-    pub changes: f64,
-    /// Entries that were committed, a second.
-    pub entries: f64,
-    /// Reads of v3's keys, a second.
-    pub reads: f64,
-    /// Events that watches were told, a second.
-    pub events: f64,
-    /// In 99 of 100 cases a change was answered sooner, in seconds.
-    pub answer: f64,
-    /// And the log was on disk sooner.
-    pub sync: f64,
-    /// The size of the data, in bytes.
-    pub state_bytes: f64,
+impl Event {
+    /// The name of its kind, and a sentence about the member of this `name`.
+    #[must_use]
+    pub fn words(&self, name: &str) -> (&'static str, String) {
+        let number = self.number;
+        match self.kind {
+            Happening::Vote => ("vote", format!("Term {number}: {name} asked for votes")),
+            Happening::Slow => ("slow", format!("One sync took {number} ms")),
+            Happening::Checkpoint => ("checkpoint", format!("A checkpoint up to entry {number}")),
+            Happening::Members(voters) => {
+                ("members", format!("The cluster has {number} members, {voters} of them voting"))
+            }
+            Happening::Away if self.to.is_none() => ("away", format!("{name} is not connected")),
+            Happening::Away => ("away", format!("{name} was not connected")),
+        }
+    }
 }
 
-/// See above.
-#[derive(Clone, Debug, Default, PartialEq)]
+/// As much of a story as one answer may tell: 1,000 rows, and 256 KiB as JSON.
+#[derive(Clone, Debug, Default)]
+pub struct Excerpt<'a> {
+    /// The latest last. Only the first excerpt has any.
+    pub reigns: VecDeque<&'a Reign>,
+    /// The latest last.
+    pub events: VecDeque<&'a Event>,
+    /// What to ask as `before` for older events; zero if there are none.
+    pub before: u64,
+}
+
+/// The last 256 terms and 4,096 events.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Story {
     /// Who led, the latest last.
     pub reigns: VecDeque<Reign>,
     /// What has happened, the latest last.
     pub events: VecDeque<Event>,
-    /// The latest last.
-    pub samples: VecDeque<Sample>,
-    /// The last 24 hours, the latest last. Each stands for [`SAMPLES_MERGED`] samples: the mean of their
-    /// rates, the worst of their latencies, the last of their sizes.
-    pub day: VecDeque<Sample>,
-    /// Samples since the last of the day's.
-    unmerged: usize,
+    /// How many events there have been: the number of the latest, if the first is 1.
+    pub count: u64,
     /// Why the last leader gives up, if he has said so.
-    reason: String,
+    reason: Option<&'static str>,
+    /// The last term for which somebody was heard to ask for votes.
+    election: Option<Term>,
+    /// How many members there were at the last look, and how many of them voted.
+    members: Option<(usize, usize)>,
 }
 
-impl Eq for Story {}
-
 impl Story {
+    /// The events with their numbers, the latest first.
+    pub fn latest(&self) -> impl Iterator<Item = (u64, &Event)> {
+        (1..=self.count).rev().zip(self.events.iter().rev())
+    }
+
+    /// The latest of what was not over before `since`; unless `before` is zero, of the events with lower
+    /// numbers. `name` is what the answer will call a member.
+    pub fn excerpt(
+        &self,
+        since: WallTime,
+        before: u64,
+        name: impl Fn(MemberId) -> String,
+    ) -> Excerpt<'_> {
+        let (mut excerpt, mut rows, mut bytes) = (Excerpt::default(), 0, 0);
+        let mut fits = |member| {
+            // A row has the name twice, and JSON writes a control character in six bytes.
+            let escaped = |byte: u8| if byte < b' ' || b"\"\\<>&".contains(&byte) { 6 } else { 1 };
+            bytes += ROW_BYTES + 2 * name(member).bytes().map(escaped).sum::<usize>();
+            rows += 1;
+            rows == 1 || (rows <= EXCERPT_ROWS && bytes <= EXCERPT_BYTES)
+        };
+        let reigns = self.reigns.iter().rev().filter(|it| it.to.is_none_or(|to| to >= since));
+        for reign in reigns.take_while(|reign| before == 0 && fits(reign.leader)) {
+            excerpt.reigns.push_front(reign);
+        }
+        let events = self.latest().filter(|(number, _)| before == 0 || *number < before);
+        for (number, event) in events.filter(|(_, it)| it.to.unwrap_or(it.time) >= since) {
+            if !fits(event.member) {
+                excerpt.before = number + 1;
+                break;
+            }
+            excerpt.events.push_front(event);
+        }
+        excerpt
+    }
+
+    /// The replica of `me` tells its operator this.
+    pub fn noticed(&mut self, now: WallTime, me: MemberId, notice: &Notice) {
+        match *notice {
+            Notice::Leader { term, leader } => self.led(now, term, leader),
+            Notice::SteppedDown { reason, .. } => self.reason = Some(reason),
+            Notice::Role { term, role: RoleName::Candidate } => self.campaigned(now, me, term),
+            _ => {}
+        }
+    }
+
+    /// A peer says this. Only what belongs to an election is kept.
+    #[inline]
+    pub fn heard(&mut self, now: WallTime, from: MemberId, message: &Message) {
+        match *message {
+            Message::Raft(raft::Message::RequestVote { term, pre: false, transfer, .. }) => {
+                self.reason = self.reason.or_else(|| transfer.then_some(HANDED_OVER));
+                self.campaigned(now, from, term);
+            }
+            Message::Raft(raft::Message::TimeoutNow { .. }) => self.reason = Some(HANDED_OVER),
+            _ => {}
+        }
+    }
+
+    /// These go to the disk of `me`. Only checkpoints are kept.
+    pub fn ordered(&mut self, now: WallTime, me: MemberId, operations: &[DiskOp]) {
+        for operation in operations {
+            if let DiskOp::Publish(File::Checkpoint(index)) = operation {
+                self.happened(now, me, (Happening::Checkpoint, *index));
+            }
+        }
+    }
+
+    /// A batch of the log of `me` is on disk. It is kept if that took more than 100 ms.
+    pub fn synced(&mut self, now: WallTime, me: MemberId, took: Duration) {
+        if took > SLOW_SYNC {
+            let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+            self.happened(now, me, (Happening::Slow, millis));
+        }
+    }
+
+    /// These are the members, as `me` knows them. It is kept if their number has changed, or the voters'.
+    pub fn counted(&mut self, now: WallTime, me: MemberId, membership: &Membership) {
+        let members = &membership.members;
+        let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
+        if self.members.replace((all, voters)).is_some_and(|was| was != (all, voters)) {
+            self.happened(now, me, (Happening::Members(voters), all as u64));
+        }
+    }
+
+    /// A member is not connected any more.
+    pub fn lost(&mut self, now: WallTime, member: MemberId) {
+        self.happened(now, member, (Happening::Away, 0));
+    }
+
+    fn campaigned(&mut self, now: WallTime, member: MemberId, term: Term) {
+        self.election = Some(term);
+        self.happened(now, member, (Happening::Vote, term.0));
+    }
+
     /// Somebody leads, or nobody.
-    pub(crate) fn led(&mut self, now: WallTime, term: Term, leader: Option<MemberId>) {
+    fn led(&mut self, now: WallTime, term: Term, leader: Option<MemberId>) {
         if let Some(last) = self.reigns.back_mut() {
             // Who was away for a while finds the same leader, who has led all the time.
             if (last.term, Some(last.leader)) == (term, leader) {
@@ -114,38 +225,35 @@ impl Story {
             last.to.get_or_insert(now);
         }
         let Some(leader) = leader else { return };
-        let why = match std::mem::take(&mut self.reason) {
-            reason if reason.is_empty() => self.loss_of_last(now),
-            reason => reason,
-        };
+        // Who has missed the election does not know whether a handover led to it.
+        let reason =
+            self.reason.take().filter(|it| *it != HANDED_OVER || self.election == Some(term));
+        let why = reason.unwrap_or_else(|| self.end_of_last(now, term));
         push(&mut self.reigns, REIGNS_MAX, Reign { term, leader, from: now, to: None, why });
     }
 
-    /// Whether the last leader was lost.
-    fn loss_of_last(&self, now: WallTime) -> String {
+    /// What became of the leader before `term`, who has not said it.
+    fn end_of_last(&self, now: WallTime, term: Term) -> &'static str {
         const LATELY: i64 = 10_000_000_000;
-        let Some(last) = self.reigns.back() else { return String::new() };
-        let is_loss = |event: &&Event| {
+        let Some(last) = self.reigns.back() else {
+            return "the first leader since this member's start";
+        };
+        let is_loss = |event: &Event| {
             event.kind == Happening::Away
                 && event.member == last.leader
                 && now.0.saturating_sub(event.time.0) < LATELY
         };
-        let lost = self.events.iter().rev().find(is_loss);
-        lost.map_or_else(String::new, |_| "the leader before was not connected any more".into())
+        if self.election != Some(term) {
+            "this member has missed the election"
+        } else if self.events.iter().rev().any(is_loss) {
+            "the leader before was not connected any more"
+        } else {
+            "the leader before was not heard in time"
+        }
     }
 
-    /// The leader gives up, for this reason.
-    pub(crate) fn stepped_down(&mut self, reason: &str) {
-        reason.clone_into(&mut self.reason);
-    }
-
-    /// Something has happened.
-    pub(crate) fn happened(
-        &mut self,
-        time: WallTime,
-        member: MemberId,
-        (kind, number): (Happening, u64),
-    ) {
+    fn happened(&mut self, time: WallTime, member: MemberId, (kind, number): (Happening, u64)) {
+        self.count += 1;
         push(&mut self.events, EVENTS_MAX, Event { time, to: None, member, kind, number });
     }
 
@@ -158,35 +266,6 @@ impl Story {
             away.to = Some(now);
         }
     }
-
-    pub(crate) fn sampled(&mut self, sample: Sample) {
-        push(&mut self.samples, SAMPLES_MAX, sample);
-        self.unmerged = (self.unmerged + 1) % SAMPLES_MERGED;
-        if self.unmerged > 0 {
-            return;
-        }
-        let all =
-            |figure: fn(&Sample) -> f64| self.samples.iter().rev().take(SAMPLES_MERGED).map(figure);
-        let mean = |figure| all(figure).sum::<f64>() / SAMPLES_MERGED as f64;
-        let worst = |figure| all(figure).fold(0.0, f64::max);
-        let merged = Sample {
-            changes: mean(|it| it.changes),
-            entries: mean(|it| it.entries),
-            reads: mean(|it| it.reads),
-            events: mean(|it| it.events),
-            answer: worst(|it| it.answer),
-            sync: worst(|it| it.sync),
-            ..sample
-        };
-        push(&mut self.day, DAY_MAX, merged);
-    }
-}
-
-fn push<T>(ring: &mut VecDeque<T>, most: usize, latest: T) {
-    if ring.len() >= most {
-        ring.pop_front();
-    }
-    ring.push_back(latest);
 }
 
 #[cfg(test)]
@@ -200,17 +279,22 @@ mod tests {
         story.led(WallTime(1), Term(1), Some(ann));
         story.led(WallTime(2), Term(1), None);
         story.led(WallTime(3), Term(1), Some(ann));
-        story.happened(WallTime(5), ann, (Happening::Away, 0));
+        story.lost(WallTime(5), ann);
         story.led(WallTime(6), Term(1), None);
         story.led(WallTime(7), Term(2), None);
+        story.campaigned(WallTime(7), bob, Term(3));
         story.led(WallTime(8), Term(3), Some(bob));
         story.returned(WallTime(9), ann);
-        story.stepped_down("it was asked to");
+        story.noticed(
+            WallTime(9),
+            bob,
+            &Notice::SteppedDown { term: Term(3), reason: "it was asked to" },
+        );
         story.led(WallTime(10), Term(4), Some(ann));
-        let told: Vec<_> = story.reigns.iter().map(|one| (one.from.0, one.to, &*one.why)).collect();
+        let told: Vec<_> = story.reigns.iter().map(|one| (one.from.0, one.to, one.why)).collect();
         let lost = "the leader before was not connected any more";
         let expected = [
-            (1, Some(WallTime(6)), ""),
+            (1, Some(WallTime(6)), "the first leader since this member's start"),
             (8, Some(WallTime(10)), lost),
             (10, None, "it was asked to"),
         ];
@@ -219,13 +303,18 @@ mod tests {
     }
 
     #[test]
-    fn the_day_keeps_mean_rates_and_worst_latencies() {
+    fn bounded_excerpts_tell_every_event_once() {
         let mut story = Story::default();
-        for number in 0..2 * DAY_MAX * SAMPLES_MERGED {
-            let peak = if number % SAMPLES_MERGED == 7 { 120.0 } else { 0.0 };
-            story.sampled(Sample { reads: peak, sync: peak, ..Sample::default() });
+        story.led(WallTime(0), Term(1), Some(MemberId(1)));
+        (0..5_000).for_each(|time| story.lost(WallTime(time), MemberId(1)));
+        for (name, rows_max) in [("infra1".to_owned(), 1_000), ("\0".repeat(100), 188)] {
+            let ask = |before| story.excerpt(WallTime(0), before, |_| name.clone());
+            let next = |last: &Excerpt<'_>| (last.before > 0).then(|| ask(last.before));
+            let all: Vec<_> = std::iter::successors(Some(ask(0)), next).collect();
+            assert!(all.iter().all(|it| it.reigns.len() + it.events.len() <= rows_max));
+            assert!(all.iter().rev().flat_map(|it| &it.events).copied().eq(&story.events));
+            assert!(all.iter().flat_map(|it| &it.reigns).copied().eq(&story.reigns));
         }
-        assert_eq!(story.day, [Sample { reads: 2.0, sync: 120.0, ..Sample::default() }; DAY_MAX]);
     }
 
     #[test]
@@ -233,9 +322,9 @@ mod tests {
         let mut story = Story::default();
         for time in 0..5_000 {
             story.happened(WallTime(time), MemberId(1), (Happening::Slow, 200));
-            story.sampled(Sample::default());
         }
-        assert_eq!((story.events.len(), story.samples.len()), (EVENTS_MAX, SAMPLES_MAX));
+        assert_eq!((story.events.len(), story.events.capacity()), (4_096, 4_096));
+        assert_eq!(story.latest().last(), Some((905, &story.events[0])));
         assert_eq!(story.events[0].time, WallTime(5_000 - EVENTS_MAX as i64));
     }
 }

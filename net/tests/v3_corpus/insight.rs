@@ -102,7 +102,7 @@ fn a_member_says_how_it_is() {
     assert_eq!(timeline["terms"][0]["leader"], "default");
     let series = ask(&mut member, "quorra/series", &json!({}));
     let samples = series["series"][0]["lines"][0]["values"].as_array().map(Vec::len);
-    assert_eq!(samples, Some(1), "one every five seconds, but for the first: {series}");
+    assert!(matches!(samples, Some(10..=12)), "one a second: {series}");
 }
 
 #[test]

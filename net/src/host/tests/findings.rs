@@ -124,6 +124,45 @@ fn three_elections_are_too_many() {
 }
 
 #[test]
+fn every_member_knows_who_asked_for_votes_and_why() {
+    let mut cluster = Cluster::of(3);
+    let next = cluster.follower();
+    let asked = json!({ "targetID": cluster.nodes[next].host.replica.id().0.to_string() });
+    cluster.post(cluster.leader(), "maintenance/transfer-leadership", &asked);
+    cluster.run(SECOND);
+    for place in 0..3 {
+        let told = cluster.post(place, "quorra/timeline", &json!({}));
+        assert_eq!(told["terms"][1]["why"], "the leader before handed over");
+        let last = told["events"].as_array().and_then(|all| all.last()).expect("an event");
+        assert_eq!((&last["kind"], &last["member"]), (&json!("vote"), &json!(format!("m{next}"))));
+    }
+    cluster.nodes[next].is_frozen = true;
+    cluster.run(4 * SECOND);
+    let told = cluster.post((next + 1) % 3, "quorra/timeline", &json!({}));
+    assert_eq!(told["terms"][2]["why"], "the leader before was not heard in time");
+}
+
+#[test]
+fn series_show_the_load_and_the_disk() {
+    use crate::statistics::Figure;
+
+    let mut cluster = Cluster::of(3);
+    cluster.nodes.iter_mut().for_each(|node| node.sync = SECOND / 50);
+    cluster.run(2 * SECOND);
+    cluster.load(4, 10);
+    cluster.run(2 * SECOND);
+    let window = cluster.nodes[cluster.leader()].host.statistics.series.window(0, 0);
+    let peak = |figure| window.values(figure).fold(0.0, f64::max);
+    // Three members have published themselves, and the cluster its version: each takes an index of v2.
+    assert_eq!(window.values(Figure::Changes).sum::<f64>().round(), 40.0 + 4.0);
+    assert_eq!((peak(Figure::Keys), peak(Figure::ChangesFailed)), (40.0, 0.0));
+    for figure in [Figure::Sync, Figure::SyncMedian, Figure::Answer, Figure::AnswerMedian] {
+        assert!((12.0..110.0).contains(&peak(figure)), "{figure:?}: {} ms", peak(figure));
+    }
+    assert_eq!(window.values(Figure::Sync).last(), Some(0.0), "each second stands for itself");
+}
+
+#[test]
 fn a_member_that_hears_heartbeats_but_no_entries_lags() {
     let mut cluster = Cluster::of(3);
     let follower = cluster.follower();

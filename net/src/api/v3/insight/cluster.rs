@@ -4,11 +4,10 @@
 use quorra_core::time::WallTime;
 use serde_json::{Value, json};
 
-use super::ROWS_MAX;
 use super::standing::{Role, Seen, Standing, campaigns};
 use crate::api::View;
 use crate::options::Ui;
-use crate::statistics::{Event, Happening, SAMPLE_INTERVAL, SAMPLES_MERGED, Sample};
+use crate::statistics::{Event, Figure, PLOTS};
 
 const MILLISECOND: i64 = 1_000_000;
 
@@ -161,12 +160,13 @@ fn links(standing: &Standing<'_>, view: View<'_>) -> Value {
 }
 
 /// `timeline`: the newest of what has happened from `since` on, in milliseconds.
-pub(super) fn timeline(since: i64, view: View<'_>) -> Value {
+pub(super) fn timeline(since: i64, before: u64, view: View<'_>) -> Value {
     let standing = Standing::of(view);
     let story = &view.statistics.story;
     let now = millis(view.now.wall);
-    let terms = story.reigns.iter().filter(|reign| reign.to.is_none_or(|to| millis(to) >= since));
-    let terms = terms.map(|reign| {
+    let since = WallTime(since.saturating_mul(MILLISECOND));
+    let excerpt = story.excerpt(since, before, |member| standing.name(member));
+    let terms = excerpt.reigns.iter().map(|reign| {
         json!({
             "term": reign.term.0,
             "leader": standing.name(reign.leader),
@@ -175,22 +175,10 @@ pub(super) fn timeline(since: i64, view: View<'_>) -> Value {
             "why": reign.why,
         })
     });
-    let events =
-        story.events.iter().filter(|event| millis(event.to.unwrap_or(event.time)) >= since);
-    let older = events.clone().count().saturating_sub(ROWS_MAX as usize);
-    let events = events.skip(older).map(|event| {
-        let Event { time, to, member, kind, number } = event;
+    let events = excerpt.events.iter().map(|event| {
+        let Event { time, to, member, .. } = event;
         let name = standing.name(*member);
-        let (kind, text) = match kind {
-            Happening::Vote => ("vote", format!("Term {number}: {name} asked for votes")),
-            Happening::Slow => ("slow", format!("One sync took {number} ms")),
-            Happening::Checkpoint => ("checkpoint", format!("A checkpoint up to entry {number}")),
-            Happening::Members(voters) => {
-                ("members", format!("The cluster has {number} members, {voters} of them voting"))
-            }
-            Happening::Away if to.is_none() => ("away", format!("{name} is not connected")),
-            Happening::Away => ("away", format!("{name} was not connected")),
-        };
+        let (kind, text) = event.words(&name);
         let mut told = json!({ "time": millis(*time), "member": name, "kind": kind, "text": text });
         if kind == "away" {
             told["to"] = to.map_or(now, millis).into();
@@ -202,36 +190,32 @@ pub(super) fn timeline(since: i64, view: View<'_>) -> Value {
     json!({
         "from": first.map_or(now, millis),
         "to": now,
+        "before": excerpt.before,
         "members": Value::from_iter(standing.members.iter().map(Seen::name)),
         "terms": Value::from_iter(terms),
         "events": Value::from_iter(events),
     })
 }
 
-/// `series`, of the day if `ago` (in milliseconds) is more than a quarter of an hour.
-pub(super) fn series(view: View<'_>, ago: i64) -> Value {
-    let (samples, merged) = match ago > 15 * 60_000 {
-        true => (&view.statistics.story.day, SAMPLES_MERGED as u64),
-        false => (&view.statistics.story.samples, 1),
-    };
-    let plot = |name: &str, unit: &str, digits: u32, value: &dyn Fn(&Sample) -> f64| {
-        let values = Value::from_iter(samples.iter().map(value));
-        let lines = json!([{ "label": "", "values": values }]);
-        json!({ "name": name, "unit": unit, "digits": digits, "lines": lines })
-    };
-    let mut size = plot("Size of the data", "MB", 1, &|sample| sample.state_bytes / 1e6);
-    if let Some(quota) = view.options.quota_bytes {
-        size["top"] = (quota as f64 / 1e6).into();
-    }
-    json!({
-        "interval": SAMPLE_INTERVAL.as_secs() * merged,
-        "series": [
-            plot("Changes a second", "", 0, &|sample| sample.changes),
-            plot("Reads a second, here", "", 0, &|sample| sample.reads),
-            plot("Answer to a change, 99 of 100", "ms", 1, &|sample| sample.answer * 1e3),
-            plot("Sync of the log, 99 of 100", "ms", 1, &|sample| sample.sync * 1e3),
-            plot("Watch events a second, here", "", 0, &|sample| sample.events),
-            size,
-        ],
-    })
+/// `series`, from `ago` milliseconds ago on, without the last `before` of them.
+pub(super) fn series(view: View<'_>, ago: i64, before: i64) -> Value {
+    let window = view.statistics.series.window(ago, before);
+    let plots = PLOTS.map(|plot| {
+        let mut told = json!({ "name": plot.name, "unit": plot.unit, "digits": plot.digits });
+        let lines = plot.lines.iter().map(|(label, figure)| {
+            Value::from_iter([
+                ("label", Value::from(*label)),
+                ("values", window.values(*figure).collect()),
+            ])
+        });
+        told["lines"] = lines.collect();
+        if let Some(quota) = view.options.quota_bytes.filter(|_| plot.lines[0].1 == Figure::Size) {
+            told["top"] = (quota as f64 / 1e6).into();
+        }
+        told
+    });
+    Value::from_iter([
+        ("interval", Value::from(window.interval)),
+        ("series", Value::from_iter(plots)),
+    ])
 }

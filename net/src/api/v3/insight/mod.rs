@@ -186,8 +186,8 @@ impl Question {
             Call::Times => keys::times(asked, view, visits).into(),
             Call::Overview => cluster::overview(view),
             Call::Findings => findings::findings(view),
-            Call::Timeline => cluster::timeline(asked.since.0, view),
-            Call::Series => cluster::series(view, asked.ago.0),
+            Call::Timeline => cluster::timeline(asked.since.0, asked.before.0.unsigned_abs(), view),
+            Call::Series => cluster::series(view, asked.ago.0, asked.before.0),
             Call::Top => {
                 self.top = Some(Top::begin(asked, view)?);
                 return Ok(None);

@@ -47,7 +47,7 @@ pub(super) struct Standing<'a> {
 impl<'a> Standing<'a> {
     pub(super) fn of(view: View<'a>) -> Self {
         let (status, statistics) = (view.replica.status(), view.statistics);
-        let entries = statistics.story.samples.back().map_or(0.0, |sample| sample.entries);
+        let entries = statistics.commit_rate as f64;
         let see = |member: &'a Member| {
             let up = match status.leader {
                 Some(leader) if leader == member.id => Role::Leads,

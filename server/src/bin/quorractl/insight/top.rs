@@ -76,7 +76,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             overview["top"] = top;
             writeln!(out, "{overview}")?;
         } else {
-            let rates = source.call_within("quorra/series", &json!({}), ANSWER_TIME)?;
+            let rates = source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)?;
             if !is_once {
                 // From the upper left corner on, over an empty screen.
                 write!(out, "\x1b[H\x1b[2J")?;
@@ -144,7 +144,7 @@ fn screen(overview: &Value, rates: &Value) -> String {
         None => "-".to_owned(),
     };
     let mut screen = format!("{}\n{}\n\n", text(&overview["verdict"]), text(&overview["then"]));
-    for series in rates["series"].as_array().into_iter().flatten() {
+    for series in rates["series"].as_array().into_iter().flatten().take(6) {
         let last = series["lines"][0]["values"].as_array().and_then(|values| values.last());
         if let Some(last) = last {
             let digits = series["digits"].as_u64().unwrap_or(0) as usize;

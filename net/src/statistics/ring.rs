@@ -1,0 +1,13 @@
+//! A queue that forgets its oldest, and never has room for more than its bound.
+
+use std::collections::VecDeque;
+
+/// Adds `latest` to a ring of at most `most`.
+pub(super) fn push<T>(ring: &mut VecDeque<T>, most: usize, latest: T) {
+    if ring.len() >= most {
+        ring.pop_front();
+    } else if ring.len() == ring.capacity() {
+        ring.reserve_exact(ring.len().clamp(1, most - ring.len()));
+    }
+    ring.push_back(latest);
+}

@@ -1,0 +1,268 @@
+//! Twenty figures over time, so that a member can be plotted without a Prometheus.
+//!
+//! They are read once a second off what is counted anyway: a request pays nothing for them. Two rings
+//! hold them, 15 minutes by the second and 24 hours by 30 seconds, in 302,400 bytes when both are full.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use quorra_core::time::Instant;
+
+use super::ring::push;
+
+const SECONDS_MAX: usize = 900;
+/// Seconds that make one sample of the day.
+const DAY_INTERVAL: usize = 30;
+const DAY_MAX: usize = 2_880;
+/// The most values of a line, and the largest: all twenty fit an answer of 256 KiB, also as text.
+const POINTS_MAX: usize = 960;
+const VALUE_MAX: f64 = 999_999_999.0;
+const FIGURES: usize = Figure::ALL.len();
+
+/// What is sampled. Each is in the unit of its [`Plot`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`PLOTS` has the words for each")]
+pub enum Figure {
+    Changes,
+    ChangesFailed,
+    Reads,
+    ReadsFailed,
+    Answer,
+    AnswerMedian,
+    Sync,
+    SyncMedian,
+    Events,
+    Size,
+    DiskSize,
+    Waiting,
+    Lag,
+    RoundTrip,
+    Clients,
+    Watchers,
+    Sent,
+    Received,
+    Keys,
+    Leases,
+}
+
+impl Figure {
+    /// In the order of their places in a sample.
+    pub(crate) const ALL: [Self; 20] = [
+        Self::Changes,
+        Self::ChangesFailed,
+        Self::Reads,
+        Self::ReadsFailed,
+        Self::Answer,
+        Self::AnswerMedian,
+        Self::Sync,
+        Self::SyncMedian,
+        Self::Events,
+        Self::Size,
+        Self::DiskSize,
+        Self::Waiting,
+        Self::Lag,
+        Self::RoundTrip,
+        Self::Clients,
+        Self::Watchers,
+        Self::Sent,
+        Self::Received,
+        Self::Keys,
+        Self::Leases,
+    ];
+
+    /// Whether it is read off a counter, and told by the second.
+    fn is_rate(self) -> bool {
+        use Figure::{Changes, ChangesFailed, Events, Reads, ReadsFailed, Received, Sent};
+        matches!(self, Changes | ChangesFailed | Reads | ReadsFailed | Events | Sent | Received)
+    }
+
+    /// One value for several: the mean of a rate, and else the highest, so that no peak is lost.
+    fn merge<'a>(self, samples: impl ExactSizeIterator<Item = &'a Sample>) -> f32 {
+        let count = samples.len() as f32;
+        let values = samples.map(|sample| sample[self as usize]);
+        if self.is_rate() { values.sum::<f32>() / count } else { values.fold(0.0, f32::max) }
+    }
+}
+
+/// One or two figures that share an axis.
+#[derive(Clone, Copy, Debug)]
+pub struct Plot {
+    /// What it shows, in words.
+    pub name: &'static str,
+    /// Empty for a count.
+    pub unit: &'static str,
+    /// Decimal places that are worth telling.
+    pub digits: u8,
+    /// Each with its label, which is empty if the name says all.
+    pub lines: &'static [(&'static str, Figure)],
+}
+
+const fn plot(
+    name: &'static str,
+    unit: &'static str,
+    digits: u8,
+    lines: &'static [(&'static str, Figure)],
+) -> Plot {
+    Plot { name, unit, digits, lines }
+}
+
+/// Every figure once, the most telling first.
+pub const PLOTS: [Plot; 12] = [
+    plot(
+        "Changes a second",
+        "",
+        0,
+        &[("", Figure::Changes), ("failed here", Figure::ChangesFailed)],
+    ),
+    plot("Reads a second, here", "", 0, &[("", Figure::Reads), ("failed", Figure::ReadsFailed)]),
+    plot(
+        "Answer to a change, 99 of 100",
+        "ms",
+        1,
+        &[("", Figure::Answer), ("median", Figure::AnswerMedian)],
+    ),
+    plot(
+        "Sync of the log, 99 of 100",
+        "ms",
+        1,
+        &[("", Figure::Sync), ("median", Figure::SyncMedian)],
+    ),
+    plot("Watch events a second, here", "", 0, &[("", Figure::Events)]),
+    plot("Size of the data", "MB", 1, &[("", Figure::Size), ("files", Figure::DiskSize)]),
+    plot("Changes that wait, here", "", 0, &[("", Figure::Waiting)]),
+    plot("Lag of the last member", "entries", 0, &[("", Figure::Lag)]),
+    plot("Longest round trip to a member", "ms", 1, &[("", Figure::RoundTrip)]),
+    plot("Clients, here", "", 0, &[("", Figure::Clients), ("watchers", Figure::Watchers)]),
+    plot("Sent to clients", "kB/s", 1, &[("", Figure::Sent), ("received", Figure::Received)]),
+    plot("Keys of v3", "", 0, &[("", Figure::Keys), ("leases", Figure::Leases)]),
+];
+
+type Sample = [f32; FIGURES];
+
+/// The rings, each with its latest sample last.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Series {
+    seconds: VecDeque<Sample>,
+    day: VecDeque<Sample>,
+    /// Seconds since the last sample of the day.
+    unmerged: usize,
+    /// The last reading, and when it was taken.
+    before: Option<(Instant, [f64; FIGURES])>,
+}
+
+// No sample is NaN: none is taken of less than a second.
+impl Eq for Series {}
+
+impl Series {
+    /// Takes a reading of [`Figure::ALL`], a second or more after the last. Of a rate it is the counter.
+    pub(crate) fn record(&mut self, now: Instant, reading: [f64; FIGURES]) {
+        let Some((then, before)) = self.before.replace((now, reading)) else { return };
+        let sample = Figure::ALL.map(|figure| {
+            let (value, was) = (reading[figure as usize], before[figure as usize]);
+            let rate = (value - was).max(0.0) / now.since(then).as_secs_f64();
+            (if figure.is_rate() { rate } else { value }) as f32
+        });
+        // A sample's place is its time: a late reading stands for all the seconds that it covers.
+        let second = |time: Instant| time.since(Instant(0)).as_secs();
+        for _ in (second(then)..second(now)).take(SECONDS_MAX) {
+            push(&mut self.seconds, SECONDS_MAX, sample);
+            self.unmerged = (self.unmerged + 1) % DAY_INTERVAL;
+            if self.unmerged == 0 {
+                let last = self.seconds.iter().rev().take(DAY_INTERVAL);
+                push(&mut self.day, DAY_MAX, Figure::ALL.map(|figure| figure.merge(last.clone())));
+            }
+        }
+    }
+
+    /// The time from `ago` milliseconds ago (zero: 15 minutes) on, without the last `before` of them. It
+    /// is as fine as 960 values allow: by the second within the last 15 minutes, by 30 seconds for any 8
+    /// hours, by 90 for the whole day.
+    #[must_use]
+    pub fn window(&self, ago: i64, before: i64) -> Window<'_> {
+        let seconds = |millis: i64| (millis.clamp(0, 86_400_000) as usize).div_ceil(1_000);
+        let ago = if ago > 0 { seconds(ago) } else { SECONDS_MAX };
+        let (ring, interval) =
+            if ago > SECONDS_MAX { (&self.day, DAY_INTERVAL) } else { (&self.seconds, 1) };
+        let (oldest, newest) = (ago.div_ceil(interval), seconds(before).min(ago) / interval);
+        let merged = (oldest - newest).div_ceil(POINTS_MAX).max(1);
+        let places = ring.len().saturating_sub(oldest)..ring.len().saturating_sub(newest);
+        Window { interval: (interval * merged) as u32, ring, places, merged }
+    }
+}
+
+/// A stretch of time of all figures.
+#[derive(Clone, Debug)]
+pub struct Window<'a> {
+    /// Seconds from one value to the next.
+    pub interval: u32,
+    ring: &'a VecDeque<Sample>,
+    places: Range<usize>,
+    /// Samples that make one value.
+    merged: usize,
+}
+
+impl Window<'_> {
+    /// A figure's values, the latest last, rounded to two decimal places.
+    pub fn values(&self, figure: Figure) -> impl Iterator<Item = f64> {
+        self.places.clone().step_by(self.merged).map(move |first| {
+            let value =
+                figure.merge(self.ring.range(first..self.places.end.min(first + self.merged)));
+            (f64::from(value).min(VALUE_MAX) * 100.0).round() / 100.0
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    fn at(second: u32) -> Instant {
+        Instant(u64::from(second) * 1_000_000_000)
+    }
+
+    fn line(series: &Series, figure: Figure, ago: i64, before: i64) -> (u32, Vec<f64>) {
+        let window = series.window(ago, before);
+        (window.interval, window.values(figure).collect())
+    }
+
+    #[test]
+    fn every_figure_has_its_place_and_is_plotted_once() {
+        let plotted = PLOTS.iter().flat_map(|plot| plot.lines).map(|(_, figure)| *figure);
+        assert!(plotted.eq(Figure::ALL));
+        assert!(Figure::ALL.into_iter().map(|figure| figure as usize).eq(0..FIGURES));
+    }
+
+    #[test]
+    fn a_day_keeps_mean_rates_and_peaks_in_300_kilobytes() {
+        let mut series = Series::default();
+        for second in 0..=90_000 {
+            let mut reading = [0.0; FIGURES];
+            reading[Figure::Reads as usize] = f64::from(second / 30 * 120);
+            reading[Figure::Sync as usize] = if second % 30 == 7 { 120.0 } else { 0.0 };
+            reading[Figure::Keys as usize] = f64::from(second);
+            series.record(at(second), reading);
+        }
+        let room = series.seconds.capacity() + series.day.capacity();
+        assert_eq!(room * size_of::<Sample>(), 302_400);
+        assert_eq!(
+            line(&series, Figure::Keys, 0, 0),
+            (1, (89_101..=90_000).map(f64::from).collect())
+        );
+        assert_eq!(line(&series, Figure::Reads, 8 * HOUR, 0), (30, vec![4.0; 960]));
+        assert_eq!(line(&series, Figure::Sync, i64::MAX, -1), (90, vec![120.0; 960]));
+        let oldest = line(&series, Figure::Keys, 24 * HOUR, 24 * HOUR - 60_000);
+        assert_eq!(oldest, (30, vec![3_630.0, 3_660.0]));
+        assert_eq!(line(&series, Figure::Keys, 1, i64::MAX), (1, vec![]));
+    }
+
+    #[test]
+    fn a_member_that_was_frozen_keeps_its_time_axis() {
+        let mut series = Series::default();
+        for (second, count) in [(5, 1_000.0), (6, 1_010.0), (9, 1_016.0)] {
+            series.record(at(second), [count; FIGURES]);
+        }
+        assert_eq!(line(&series, Figure::Changes, 0, 0).1, [10.0, 2.0, 2.0, 2.0]);
+    }
+}
