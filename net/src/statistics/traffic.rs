@@ -48,8 +48,8 @@ impl Measurements {
     }
 
     /// All that a request costs while nobody measures.
-    pub(crate) fn is_counting(&mut self) -> bool {
-        !self.traffic.get_mut().is_empty()
+    pub(crate) fn is_counting(&self) -> bool {
+        !self.traffic.borrow().is_empty()
     }
 }
 

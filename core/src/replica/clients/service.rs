@@ -16,7 +16,7 @@ use crate::replica::{
 };
 use crate::store::alarm::{self, Alarm};
 use crate::store::command::{Body, Guard};
-use crate::store::v2::ListingId;
+use crate::store::v2::{Event, ListingId, Path};
 use crate::store::v3::auth::{Caller, Information, Refusal};
 use crate::store::{Maintenance, Outcome, v3};
 use crate::time::WallTime;
@@ -132,11 +132,11 @@ impl Replica {
     }
 
     /// etcd looks up its auth switch in the store for each keys request, and counts that.
-    fn count_v2(&mut self, request: &Request) {
+    fn count_v2(&self, request: &Request) {
         if let Request::Write(Body::V2(_)) | Request::Read(Read::V2Get { .. } | Read::V2Watch(_)) =
             request.asked()
         {
-            self.machine.state_mut().v2_mut().count_auth_read();
+            self.machine.state().v2().count_auth_read();
         }
     }
 
@@ -222,6 +222,15 @@ impl Replica {
         }
         let read = self.new_read(AskedBy::Client(id), Purpose::Read(read, by));
         if linearizable { self.reads.gather(read) } else { self.early.push(read) }
+    }
+
+    /// What a [`Read::V2Get`] without quorum would be answered, where nothing has to be waited for, judged
+    /// or kept: a small file, while v2 has no authentication. None means that it has to be asked.
+    #[must_use]
+    pub fn v2_file(&self, path: &Path) -> Option<Event> {
+        let runs = self.stopping_since.is_none() && !self.stopped;
+        let serves = runs && self.shows_state() && self.has_caught_up();
+        serves.then(|| self.machine.state().v2().get_file(path)).flatten()
     }
 
     /// A read that begins now.

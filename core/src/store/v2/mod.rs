@@ -41,6 +41,7 @@ mod watchers;
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
+use core::cell::Cell;
 
 use bytes::Bytes;
 
@@ -77,6 +78,8 @@ pub struct Store {
     auth: Auth,
     watchers: Watchers,
     statistics: Statistics,
+    /// Beside the other statistics: whoever only reads counts, too.
+    gets: Cell<Tally>,
     cursor: Option<Cursor>,
 }
 
@@ -96,7 +99,16 @@ impl Store {
     fn loaded(index: u64, tree: Tree, history: History, auth: Auth) -> Self {
         let watchers = Watchers::default();
         let statistics = Statistics::default();
-        Self { index, tree, history, auth, watchers, statistics, cursor: None }
+        Self {
+            index,
+            tree,
+            history,
+            auth,
+            watchers,
+            statistics,
+            gets: Cell::default(),
+            cursor: None,
+        }
     }
 
     /// How many changes there have been (`X-Etcd-Index`).
@@ -347,13 +359,20 @@ impl Store {
     /// The counters of this member, by etcd's rules.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
-        Statistics { watchers: self.watchers.registered(), ..self.statistics.clone() }
+        let (gets, watchers) = (self.gets.get(), self.watchers.registered());
+        Statistics { gets, watchers, ..self.statistics.clone() }
     }
 
     /// Counts the read of the auth switch that etcd makes for every keys request that it has
     /// found valid; it fails until auth was touched for the first time.
-    pub fn count_auth_read(&mut self) {
-        self.statistics.count_get(self.auth.is_prepared());
+    pub fn count_auth_read(&self) {
+        self.count_get(self.auth.is_prepared());
+    }
+
+    fn count_get(&self, success: bool) {
+        let mut gets = self.gets.get();
+        gets.count(success);
+        self.gets.set(gets);
     }
 
     /// Panics if an invariant is broken.

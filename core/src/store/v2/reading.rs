@@ -6,9 +6,9 @@
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use super::Store;
 use super::request::{Action, Error, Event, Get, NodeView, Seen};
-use super::tree::{DirectoryId, Listing, ListingId, Visitor, Walk};
+use super::tree::{DirectoryId, Listing, ListingId, Node, Visitor, Walk};
+use super::{Path, Store};
 use crate::limits::V2_WHOLE_ANSWER_BYTES_MAX;
 
 /// What a node takes in an answer beside its path and value, roughly.
@@ -49,7 +49,7 @@ impl Store {
         budget: usize,
     ) -> Result<Read, Error> {
         let read = self.read(id, get, budget);
-        self.statistics.count_get(read.is_ok());
+        self.count_get(read.is_ok());
         if let Ok(Read::Large(_)) = &read {
             self.tree.past_mut().pin(id);
         }
@@ -60,9 +60,7 @@ impl Store {
     pub(super) fn read(&self, id: ListingId, get: &Get, budget: usize) -> Result<Read, Error> {
         let above = match self.tree.walk(&get.path) {
             Walk::Root => DirectoryId::ROOT,
-            Walk::Found(_, node)
-                if node.value().is_some_and(|it| it.len() <= V2_WHOLE_ANSWER_BYTES_MAX) =>
-            {
+            Walk::Found(_, node) if is_small_file(node) => {
                 return Ok(self.whole(node.view(get.path.clone())));
             }
             Walk::Found(above, _) => above,
@@ -75,6 +73,19 @@ impl Store {
             return Ok(self.whole(node.expect("a listing that has ended is whole")));
         }
         Ok(Read::Large(Listing::new(id, get, above)))
+    }
+
+    /// Reads a small file that everybody may read, and counts the whole request. None for anything else,
+    /// and nothing is counted then.
+    pub(crate) fn get_file(&self, path: &Path) -> Option<Event> {
+        match self.tree.walk(path) {
+            Walk::Found(_, node) if is_small_file(node) && !self.auth.is_enabled() => {
+                self.count_auth_read();
+                self.count_get(true);
+                Some(Event::new(Action::Get, node.view(path.clone()), self.index, None))
+            }
+            _ => None,
+        }
     }
 
     fn whole(&self, node: NodeView) -> Read {
@@ -105,6 +116,10 @@ impl Store {
     pub fn listings(&self) -> usize {
         self.tree.past().pins()
     }
+}
+
+fn is_small_file(node: &Node) -> bool {
+    node.value().is_some_and(|value| value.len() <= V2_WHOLE_ANSWER_BYTES_MAX)
 }
 
 /// Puts an answer together as long as it is small. Most are: nobody looks at their nodes twice.

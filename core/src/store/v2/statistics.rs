@@ -16,7 +16,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    fn count(&mut self, success: bool) {
+    pub(super) fn count(&mut self, success: bool) {
         if success {
             self.success += 1;
         } else {
@@ -49,10 +49,6 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    pub(super) fn count_get(&mut self, success: bool) {
-        self.gets.count(success);
-    }
-
     /// Counts a write of etcd's own, which always succeeds.
     pub(super) fn count_own(&mut self, action: Action) {
         match action {
