@@ -13,7 +13,7 @@ const FIELD_BYTES: usize = 32;
 const KNOWN_BYTES_MAX: usize = 16 << 10;
 
 /// A request's head while its fields come in.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct HeadReader {
     method: Option<Method>,
     path: Option<Bytes>,

@@ -15,6 +15,9 @@ const FIELDS_BYTES_PER_FRAME: usize = 4_096;
 /// A frame is as much work as so many bytes of fields, beside those that it holds.
 const FRAME_WORK: usize = 256;
 
+/// A header block that is kept, and its fields, have so many bytes at most.
+const RECENT_BYTES_MAX: usize = 1 << 10;
+
 /// What ends a connection: the code, and a text for whoever looks into it.
 #[derive(Debug)]
 pub(super) struct Fault(pub(super) ErrorCode, pub(super) &'static str);
@@ -56,6 +59,15 @@ struct Block {
     bytes: Vec<u8>,
 }
 
+/// The last header block, if it was small and left the table alone: a client that calls one method again
+/// and again sends the same bytes each time.
+#[derive(Debug, Default)]
+struct Recent {
+    block: Vec<u8>,
+    /// What it means, once it has come twice in a row.
+    fields: Option<HeadReader>,
+}
+
 /// Reads frames, and counts those that carry nothing.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -63,6 +75,7 @@ pub(super) struct Reader {
     greeted: bool,
     decoder: hpack::Decoder,
     block: Option<Block>,
+    recent: Recent,
     /// Frames that carried nothing, since when.
     empty_frames: (Instant, usize),
     /// What the frames have cost that were read since this was set to zero, in bytes of fields.
@@ -77,6 +90,7 @@ impl Reader {
             greeted: false,
             decoder: hpack::Decoder::default(),
             block: None,
+            recent: Recent::default(),
             empty_frames: (now, 0),
             work: 0,
         }
@@ -209,14 +223,24 @@ impl Reader {
 
     /// Every block is decoded, wanted or not: the table must stay in step.
     fn block<'a>(&mut self, stream: u32, end: bool, block: &[u8]) -> Result<Frame<'a>, Fault> {
+        let is_repeated = self.recent.block == block;
+        if is_repeated && let Some(fields) = &self.recent.fields {
+            return Ok(Frame::Headers { stream, fields: fields.clone(), end });
+        }
+        let generation = self.decoder.generation();
         let mut fields = HeadReader::new(self.fields_bytes_max);
         let decoded = self.decoder.decode(block, |name, value, known_bytes| {
             fields.field(name, value, known_bytes);
         });
-        match decoded {
-            Ok(()) => Ok(Frame::Headers { stream, fields, end }),
-            Err(malformed) => Err(Fault(ErrorCode::Compression, malformed.text())),
+        decoded.map_err(|malformed| Fault(ErrorCode::Compression, malformed.text()))?;
+        let is_small = block.len().max(fields.bytes()) <= RECENT_BYTES_MAX;
+        let is_kept = is_small && self.decoder.generation() == generation;
+        self.recent.fields = (is_kept && is_repeated).then(|| fields.clone());
+        self.recent.block.clear();
+        if is_kept {
+            self.recent.block.extend_from_slice(block);
         }
+        Ok(Frame::Headers { stream, fields, end })
     }
 }
 
@@ -270,4 +294,31 @@ fn window_update<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fa
         .map_err(|_| Fault(ErrorCode::FrameSize, "window update has four bytes"))?;
     let bytes = i64::from(u32::from_be_bytes(bytes) & 0x7fff_ffff);
     Ok(Frame::WindowUpdate { stream: head.stream, bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http2::head::Head;
+
+    #[test]
+    fn a_block_that_comes_again_is_read_by_the_table_as_it_is_then() {
+        let mut reader = Reader::new(1 << 20, Instant(0));
+        // Three times a GET of `/`, and these bytes; what the field `a` is each time.
+        let mut thrice = |more: &[u8]| {
+            [(); 3].map(|()| {
+                let frame = reader.block(1, true, &[b"\x82\x86\x84", more].concat());
+                let Ok(Frame::Headers { fields, .. }) = frame else { panic!("{frame:?}") };
+                let Head::Request(request) = fields.finish(false) else { panic!("a request") };
+                request.headers.first("a").expect("it was sent")[0]
+            })
+        };
+        let entry = |age: u8| [0x80 | (62 + age)];
+        assert_eq!(&thrice(b"\x40\x01a\x01x"), b"xxx");
+        assert_eq!(&thrice(&entry(0)), b"xxx");
+        assert_eq!(&thrice(b"\x40\x01a\x01y"), b"yyy");
+        assert_eq!(&thrice(&entry(0)), b"yyy");
+        assert_eq!(&thrice(&entry(2)), b"yyy", "each of the three was remembered");
+        assert_eq!(&thrice(&entry(3)), b"xxx");
+    }
 }

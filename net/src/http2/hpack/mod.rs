@@ -94,6 +94,11 @@ impl Decoder {
         Ok(())
     }
 
+    /// As long as this stays the same, the same block means the same fields.
+    pub(super) fn generation(&self) -> u64 {
+        self.table.generation
+    }
+
     /// What the table has cost since this was last asked, in bytes: two that were sent may have
     /// thousands copied.
     pub(super) fn take_remembered_bytes(&mut self) -> usize {

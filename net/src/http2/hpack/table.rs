@@ -83,11 +83,13 @@ pub(super) struct DynamicTable {
     entries: VecDeque<(Box<[u8]>, usize)>,
     bytes: usize,
     bytes_max: usize,
+    /// Grows whenever an index may have come to mean something else.
+    pub(super) generation: u64,
 }
 
 impl Default for DynamicTable {
     fn default() -> Self {
-        Self { entries: VecDeque::new(), bytes: 0, bytes_max: TABLE_BYTES_MAX }
+        Self { entries: VecDeque::new(), bytes: 0, bytes_max: TABLE_BYTES_MAX, generation: 0 }
     }
 }
 
@@ -120,7 +122,9 @@ impl DynamicTable {
         true
     }
 
+    /// Every change begins here.
     fn evict(&mut self, bytes_max: usize) {
+        self.generation += 1;
         while self.bytes > bytes_max {
             let (text, _) = self.entries.pop_back().expect("an empty table has no bytes");
             self.bytes -= text.len() + ENTRY_BYTES;
