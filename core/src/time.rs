@@ -20,6 +20,14 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
+    /// The earliest of those that are set, and come before the end of time.
+    #[inline]
+    #[must_use]
+    pub fn earliest(times: &[Option<Self>]) -> Option<Self> {
+        let never = Self(u64::MAX);
+        Some(never.or_earlier(times)).filter(|earliest| *earliest != never)
+    }
+
     /// The earliest of this and of those others that are set.
     #[inline]
     #[must_use]

@@ -93,6 +93,7 @@ pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     driver.done(Step::Members);
     if is_due {
         driver.machine().input(now, Input::Tick);
+        driver.done(Step::Tick);
     }
     driver.accept(now);
     serve_clients(driver, now)?;
@@ -104,18 +105,16 @@ pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
 /// Each ready client once, until the turn's budget is spent.
 fn serve_clients<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     let until = now.monotonic + TIME_MAX;
-    let (mut received, mut step) = (0, Step::Tick);
+    let mut received = 0;
     for _ in 0..driver.ready().clients.len() {
-        driver.done(step);
         if received >= BYTES_MAX || !driver.is_before(until) {
             return Ok(());
         }
         if let Some(id) = driver.ready().clients.pop_front() {
             received += driver.serve(now, id)?;
-            step = Step::Client;
+            driver.done(Step::Client);
         }
     }
-    driver.done(step);
     Ok(())
 }
 

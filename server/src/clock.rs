@@ -1,6 +1,6 @@
 //! The two clocks, read once for each turn of the reactor.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorra_core::time::{Instant, Now, WallTime};
 
@@ -27,12 +27,6 @@ impl Clock {
     #[must_use]
     pub fn monotonic(&self) -> Instant {
         Instant(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
-    }
-
-    /// How long it is until then; zero for the past.
-    #[must_use]
-    pub fn until(&self, then: Instant) -> Duration {
-        then.since(self.monotonic())
     }
 }
 

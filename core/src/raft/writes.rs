@@ -101,14 +101,15 @@ impl Writes {
     ) -> Option<LogBatch> {
         assert!(self.unnamed.is_none(), "the ticket of the last batch is told before the next");
         assert!(self.handed_index <= log.last().index, "nothing was handed over that is gone");
-        let entries = log.entries_behind(self.handed_index).cloned().collect::<Vec<_>>();
+        let has_entries = self.handed_index < log.last().index;
         let change = log.first_change().filter(|&change| change <= commit_index);
         let is_news = change.is_some_and(|change| change > self.handed_commit);
         let changed = (hard_state != self.handed).then_some(hard_state);
         let reset = self.reset.take();
-        if entries.is_empty() && changed.is_none() && reset.is_none() && !is_news {
+        if !has_entries && changed.is_none() && reset.is_none() && !is_news {
             return None;
         }
+        let entries = log.entries_behind(self.handed_index).cloned().collect::<Vec<_>>();
         self.handed = hard_state;
         self.handed_index = log.last().index;
         self.handed_commit = commit_index;

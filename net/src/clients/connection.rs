@@ -211,7 +211,7 @@ impl<C> Connection<C> {
         }
         let closing = self.closing;
         let own = self.protocol().filter(|_| !closing).and_then(|protocol| protocol.deadline());
-        stall.into_iter().chain(own).min()
+        Instant::earliest(&[stall, own])
     }
 
     /// Whether its reader has taken nothing, or a member has said nothing, for too long.

@@ -112,7 +112,7 @@ impl<C> Clients<C> {
 
     /// When it is due otherwise, if ever.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.budget.deadline()).min()
+        Instant::earliest(&[self.timers.first().map(|(at, _)| *at), self.budget.deadline()])
     }
 }
 

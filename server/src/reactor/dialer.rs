@@ -87,6 +87,7 @@ impl Dialer {
         if let Err(error) = thread {
             let failed = Attempt { id, url, result: Err(error) };
             self.sender.send(failed).expect("the receiver is a field beside the sender");
+            let _gone = self.waker.wake();
         }
     }
 

@@ -103,6 +103,8 @@ pub struct Reactor<M> {
     /// In the order of their time.
     lingering: VecDeque<(Instant, ConnectionId)>,
     pending: Vec<Pending>,
+    /// Another thread may have something for this turn. Each wakes the loop after it has sent.
+    woken: bool,
     /// The system told of a signal that was not taken yet.
     signalled: bool,
     /// Set by the first signal.
@@ -150,6 +152,7 @@ impl<M: Machine> Reactor<M> {
             closing: VecDeque::new(),
             lingering: VecDeque::new(),
             pending: Vec::new(),
+            woken: true,
             signalled: false,
             stop_before: None,
             buffers: Buffers::default(),
@@ -181,6 +184,7 @@ impl<M: Machine> Reactor<M> {
     /// Runs the member to its end.
     pub fn run(mut self) -> io::Result<Ended> {
         let mut events = Events::with_capacity(EVENTS_MAX);
+        self.meter.begin(self.clock.monotonic());
         loop {
             let timeout = self.timeout();
             match self.waiter.poll.poll(&mut events, Some(timeout)) {
@@ -189,6 +193,10 @@ impl<M: Machine> Reactor<M> {
             }
             let now = self.clock.now();
             events.iter().for_each(|event| self.on_event(event));
+            // The waker's event may still wait in the system. What the disk has done must not come
+            // behind a crowd, or behind a timer that would take the disk for stalled.
+            self.woken |=
+                events.iter().count() == EVENTS_MAX || self.host.deadline() <= now.monotonic;
             self.meter.begin(now.monotonic);
             if let Some(ended) = self.turn(now)? {
                 return Ok(ended);
@@ -205,18 +213,14 @@ impl<M: Machine> Reactor<M> {
         let accept = self.doors.resume_at();
         let [closing, linger] =
             [&self.closing, &self.lingering].map(|queue| queue.front().map(|(until, _)| *until));
-        self.clock.until(self.host.deadline().or_earlier(&[
-            accept,
-            closing,
-            linger,
-            self.stop_before,
-        ]))
+        let until = self.host.deadline().or_earlier(&[accept, closing, linger, self.stop_before]);
+        until.since(self.meter.ended())
     }
 
     /// Remembers what the system named.
     fn on_event(&mut self, event: &Event) {
         match event.token() {
-            WAKER => {}
+            WAKER => self.woken = true,
             SIGNALS => self.signalled = true,
             token if self.doors.on_event(token) => {}
             Token(connection) => {
@@ -235,6 +239,7 @@ impl<M: Machine> Reactor<M> {
             return Ok(Some(ended));
         }
         let Ok(()) = turn::gather(self, now);
+        self.woken = false;
         self.end_closing(now);
         self.end_lingering(now);
         self.perform(now)
@@ -255,6 +260,26 @@ impl<M: Machine> Reactor<M> {
         }
         let late = self.stop_before.is_some_and(|deadline| deadline <= now.monotonic);
         late.then_some(Ended::Gracefully)
+    }
+
+    /// Tells the host what the disk, the workers and the dialer have done.
+    fn hear_threads(&mut self, now: Now) {
+        while let Some(answer) = self.disk.as_ref().and_then(|disk| disk.completions().next()) {
+            self.host.input(
+                now,
+                match answer {
+                    Completion::Durable(lane, ticket) => Input::Durable(lane, ticket),
+                    Completion::Failed(lane, ticket, failure) => {
+                        Input::Failed(lane, ticket, failure)
+                    }
+                    Completion::Read(id, result) => Input::Read(id, result),
+                },
+            );
+        }
+        while let Some((id, result)) = self.workers.as_mut().and_then(Workers::take) {
+            self.host.input(now, Input::Job(id, result));
+        }
+        self.finish_dialing(now);
     }
 
     fn finish_dialing(&mut self, now: Now) {
@@ -430,20 +455,8 @@ impl<M: Machine> Driver for Reactor<M> {
     }
 
     fn tell_answers(&mut self, now: Now) {
-        for answer in self.disk.iter().flat_map(Disk::completions) {
-            self.host.input(
-                now,
-                match answer {
-                    Completion::Durable(lane, ticket) => Input::Durable(lane, ticket),
-                    Completion::Failed(lane, ticket, failure) => {
-                        Input::Failed(lane, ticket, failure)
-                    }
-                    Completion::Read(id, result) => Input::Read(id, result),
-                },
-            );
-        }
-        while let Some((id, result)) = self.workers.as_mut().and_then(Workers::take) {
-            self.host.input(now, Input::Job(id, result));
+        if self.woken {
+            self.hear_threads(now);
         }
         for pending in std::mem::take(&mut self.pending) {
             self.host.input(
@@ -455,7 +468,6 @@ impl<M: Machine> Driver for Reactor<M> {
                 },
             );
         }
-        self.finish_dialing(now);
         if let Some(expiry) = self.expiry.as_ref().and_then(|told| told.try_recv().ok()) {
             self.host.input(now, Input::Expiry(Box::new(expiry)));
         }
@@ -466,6 +478,9 @@ impl<M: Machine> Driver for Reactor<M> {
     }
 
     fn accept(&mut self, now: Now) {
+        if !self.woken && self.doors.resume_at().is_none() {
+            return;
+        }
         let room = self.room();
         for newcomer in self.doors.newcomers(now.monotonic, room) {
             let Newcomer { socket, filter, listener, remote, security, early } = newcomer;
@@ -486,6 +501,7 @@ impl<M: Machine> Driver for Reactor<M> {
                 }
                 Err(error) => log::warn!(error:% = error; "cannot watch a connection"),
             }
+            self.done(Step::Tick);
         }
     }
 

@@ -54,7 +54,7 @@ impl Leases {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let clock = self.clock.as_ref().and_then(LeaseClock::deadline);
         let checkpoints = self.checkpoints.deadline().filter(|_| self.clock.is_some());
-        clock.into_iter().chain(checkpoints).chain(self.questions.deadline()).min()
+        Instant::earliest(&[clock, checkpoints, self.questions.deadline()])
     }
 
     /// Questions that wait for the leader.

@@ -232,7 +232,7 @@ impl Transfers {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let ends = |it: &&Inbound| !it.is_complete() && !Bug::StaleSnapshot.is_planted();
         let inbound = self.inbound.as_ref().filter(ends);
-        inbound.map(Inbound::gives_up_at).into_iter().chain(self.outbound.deadline()).min()
+        Instant::earliest(&[inbound.map(Inbound::gives_up_at), self.outbound.deadline()])
     }
 }
 

@@ -157,6 +157,6 @@ impl LogLane {
     /// When something is to be done that no disk answer announces.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let gap = self.quiet_since.map(|since| since + QUIET);
-        [gap, self.retry_at].into_iter().flatten().min()
+        Instant::earliest(&[gap, self.retry_at])
     }
 }

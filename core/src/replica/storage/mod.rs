@@ -455,8 +455,13 @@ impl Storage {
     /// When something is to be done that no disk answer announces.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let note = self.notes.deadline(self.log.wal.mark());
-        let disk = [self.log.deadline(), self.space.deadline(), self.read_back.deadline(), note];
-        disk.into_iter().flatten().chain(self.transfers.deadline()).min()
+        Instant::earliest(&[
+            self.log.deadline(),
+            self.space.deadline(),
+            self.read_back.deadline(),
+            self.transfers.deadline(),
+            note,
+        ])
     }
 
     /// Whether a snapshot is coming in that will take the state's place.

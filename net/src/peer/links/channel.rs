@@ -116,6 +116,6 @@ impl Connection {
             }
             _ => Some(self.heard + SILENCE_MAX),
         };
-        [stall, other, self.shows_by].into_iter().flatten().min()
+        Instant::earliest(&[stall, other, self.shows_by])
     }
 }
