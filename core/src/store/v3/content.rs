@@ -69,6 +69,16 @@ impl Content {
 
     /// The place of a key's version that is alive at `at`.
     pub(super) fn alive(&self, key: &[u8], versions: &Versions, at: Revision) -> Option<Revision> {
+        self.alive_lazily(|| key, versions, at)
+    }
+
+    /// The same, and the key is looked at only if it matters: in a walk each is a cache miss.
+    pub(super) fn alive_lazily<'a>(
+        &self,
+        key: impl FnOnce() -> &'a [u8],
+        versions: &Versions,
+        at: Revision,
+    ) -> Option<Revision> {
         let newest = versions.newest_at(at)?;
         let is_ended = match newest == versions.newest() {
             true => versions.is_ended(),
@@ -77,7 +87,8 @@ impl Content {
         if is_ended {
             return None;
         }
-        self.removals.ending(key, newest, at).is_none().then_some(newest)
+        (self.removals.is_empty() || self.removals.ending(key(), newest, at).is_none())
+            .then_some(newest)
     }
 
     /// A key's version that is alive at `at`.
@@ -94,7 +105,7 @@ impl Content {
         at: Revision,
         keys: &mut usize,
     ) -> Option<usize> {
-        if at < self.history.newest() || self.removals.len() > 0 {
+        if at < self.history.newest() || !self.removals.is_empty() {
             return None;
         }
         let pages_max = keys.saturating_mul(PAGES_PER_KEY);
@@ -182,7 +193,7 @@ impl Content {
     pub(super) fn hash(&self) -> Option<u64> {
         let revisions = hash_of_revisions(self.history.revision(), self.compact_revision);
         let hash = self.live_hash.wrapping_add(revisions).wrapping_add(self.leases.hash());
-        (self.removals.len() == 0).then_some(hash)
+        self.removals.is_empty().then_some(hash)
     }
 
     /// Panics if an invariant is broken.
@@ -209,7 +220,7 @@ impl Content {
                 live_hash = live_hash.wrapping_add(self.history.record(place).hash());
             }
         }
-        if self.removals.len() > 0 {
+        if !self.removals.is_empty() {
             return;
         }
         assert!(live_hash == self.live_hash, "the hash is the sum of what is alive");
@@ -231,7 +242,7 @@ impl Content {
         });
         let (alive, attached): (Vec<&Record>, _) = (alive.collect(), self.leases.keys_len());
         self.leases.check(&alive);
-        let is_exact = self.removals.len() > 0 || alive.len() == attached;
+        let is_exact = !self.removals.is_empty() || alive.len() == attached;
         assert!(is_exact, "only keys that are alive have a lease");
     }
 }

@@ -345,7 +345,7 @@ impl Store {
 
     /// Whether removals of many keys are being carried out.
     pub(super) fn has_removals(&self) -> bool {
-        self.content.removals.len() > 0
+        !self.content.removals.is_empty()
     }
 
     /// How many keys there are now.

@@ -72,6 +72,10 @@ pub(super) struct Removals {
 }
 
 impl Removals {
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// The removal that ends a version of `key` put at `version`, as seen from the place `at`:
     /// the first one between the two that has not come to the key.
     pub(super) fn ending(&self, key: &[u8], version: Revision, at: Revision) -> Option<Revision> {

@@ -3,6 +3,8 @@
 //! A scan is a place in the key index and costs no more than that, however large the interval is and
 //! however slowly its reader reads: what it has yet to come to is not gathered anywhere.
 
+use alloc::vec::Vec;
+
 use super::walk::{Progress, Walk};
 use super::{Interval, Record, Revision, Store};
 
@@ -20,16 +22,24 @@ impl Scan {
         Self { walk: Walk::new(interval), at: Revision::end_of(revision) }
     }
 
-    /// Visits at most `keys` more keys, in order, until the visitor answers false. True when all
-    /// were. Whoever goes on must see to it that the revision was not compacted meanwhile.
+    /// The next records in order, and whether all keys were visited. It visits at most `keys`, and stops
+    /// behind the record by which there are `records_max`, or `bytes_max` as they are stored. Whoever
+    /// goes on must see to it that the revision was not compacted meanwhile.
     pub fn advance(
         &mut self,
         store: &Store,
         keys: &mut usize,
-        mut visit: impl FnMut(&Record) -> bool,
-    ) -> bool {
-        let content = &store.content;
-        let visit = |place| visit(content.history.record(place));
-        self.walk.advance(content, self.at, keys, visit) == Progress::Finished
+        records_max: usize,
+        bytes_max: usize,
+    ) -> (Vec<Record>, bool) {
+        let (content, mut found, mut bytes) = (&store.content, Vec::new(), 0);
+        let progress = self.walk.advance(content, self.at, keys, |place| {
+            let record = content.history.record(place);
+            found.push(record);
+            bytes += record.block().len();
+            found.len() < records_max && bytes < bytes_max
+        });
+        // Records are first touched in a loop of their own, where their cache misses overlap.
+        (found.into_iter().cloned().collect(), progress == Progress::Finished)
     }
 }

@@ -97,7 +97,7 @@ fn over<'a>(
         }
         *keys -= 1;
         seen = Some(key);
-        let alive = content.alive(key.key(), versions, at);
+        let alive = content.alive_lazily(|| key.key(), versions, at);
         if alive.is_some_and(|place| !visit(place)) {
             progress = Progress::Stopped;
             break;

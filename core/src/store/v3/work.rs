@@ -86,7 +86,7 @@ impl Store {
                 is_complete
             }
             // A removal that is not complete has yet to say what it has changed.
-            Task::Hash(_) if self.content.removals.len() > 0 => false,
+            Task::Hash(_) if !self.content.removals.is_empty() => false,
             Task::Hash(hashing) => hashing.advance(&self.content, keys),
         };
         if !part {

@@ -192,13 +192,21 @@ impl Counted {
             return Some(true);
         }
         let mut visits = VISITS_MAX;
-        let is_over = scan.advance(store, &mut visits, |record| {
-            gathered.push(record.clone());
-            *left -= 1;
-            let has_room =
-                gathered.len() < *gathered_max && gathered.message_bytes(range.detail()) < bytes;
-            *left > 0 && has_room
-        });
-        (!is_over || *left == 0).then_some(visits > 0 || *left == 0)
+        loop {
+            let wanted = usize::try_from(*left).unwrap_or(usize::MAX);
+            let records_max = wanted.min(*gathered_max - gathered.len());
+            let room = bytes.saturating_sub(gathered.message_bytes(range.detail()));
+            let (records, is_over) = scan.advance(store, &mut visits, records_max, room);
+            *left -= records.len() as u64;
+            records.into_iter().for_each(|record| gathered.push(record));
+            let is_full =
+                gathered.len() >= *gathered_max || gathered.message_bytes(range.detail()) >= bytes;
+            if *left == 0 || is_full {
+                return Some(true);
+            }
+            if is_over || visits == 0 {
+                return (!is_over).then_some(false);
+            }
+        }
     }
 }
