@@ -32,5 +32,6 @@ mod restore;
 mod rollback;
 pub mod runner;
 mod tenants;
+pub mod timeline;
 pub mod trace;
 pub mod workload;

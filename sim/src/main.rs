@@ -25,11 +25,20 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     let (mut passed, mut failed, mut struck) = (0, 0, Struck::new());
     let mut counts = Counts::new();
+    let mut timeline = None;
     runner::run(&options, |report| {
         report.lines.iter().for_each(|line| println!("{line}"));
         if options.trace {
             println!("{} steps, trace hash {:016x}", report.steps, report.hash);
         }
+        timeline = report.timeline.map(|timeline| {
+            let world = format!("{:?}", options.world).to_lowercase();
+            let end = report
+                .verdict
+                .as_ref()
+                .map_or_else(|broken| &*broken.0, |()| "every rule was kept");
+            timeline.into_json(&format!("seed {} of the {world} world; {end}", report.seed))
+        });
         for (fault, times) in report.struck {
             *struck.entry(fault).or_default() += times;
         }
@@ -54,6 +63,12 @@ fn main() -> ExitCode {
         println!("v3 services: {}", counts.join(", "));
     }
     println!("{passed} passed, {failed} failed");
+    if let Some((file, timeline)) = options.timeline.zip(timeline)
+        && let Err(error) = std::fs::write(&file, format!("{timeline}\n"))
+    {
+        eprintln!("cannot write {}: {error}", file.display());
+        return ExitCode::from(2);
+    }
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use quorra_core::plant::Bug;
 
@@ -71,6 +72,8 @@ pub struct Options {
     pub world: World,
     /// Tell every step.
     pub trace: bool,
+    /// Where to write who led when, for the page.
+    pub timeline: Option<PathBuf>,
     /// Run every seed twice and compare.
     pub twice: bool,
     /// See there.
@@ -89,7 +92,7 @@ impl fmt::Display for Misuse {
 }
 
 const USAGE: &str = "usage: cargo sim --seeds A..B [--world core|host] [--twice] [--plant BUG]
-       cargo sim --seed N [--trace] [--world core|host] [--plant BUG]
+       cargo sim --seed N [--trace] [--timeline FILE] [--world core|host] [--plant BUG]
        cargo plants ..     the same, for bugs in the members' code
        cargo plants --all  finds a seed for every bug";
 
@@ -99,7 +102,7 @@ impl Options {
     /// # Errors
     /// When they make no sense; the error tells the usage.
     pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, Misuse> {
-        let mut seeds = None;
+        let (mut seeds, mut timeline) = (None, None);
         let (mut world, mut trace, mut twice, mut plant) = (World::Core, false, false, None);
         let mut arguments = arguments.into_iter();
         while let Some(argument) = arguments.next() {
@@ -114,6 +117,7 @@ impl Options {
                 "--world" => world = world_of(&value()?)?,
                 "--plant" => plant = Some(plant_of(&value()?)?),
                 "--trace" => trace = true,
+                "--timeline" => timeline = Some(PathBuf::from(value()?)),
                 "--twice" => twice = true,
                 _ => return Err(Misuse(format!("{argument} is not known"))),
             }
@@ -122,10 +126,13 @@ impl Options {
         if trace && seeds.end - seeds.start != 1 {
             return Err(Misuse("--trace tells one seed".into()));
         }
+        if timeline.is_some() && seeds.end - seeds.start != 1 {
+            return Err(Misuse("--timeline tells one seed".into()));
+        }
         if matches!(plant, Some(Plant::Code(_))) && !cfg!(feature = "plants") {
             return Err(Misuse("this bug takes `cargo plants`".into()));
         }
-        Ok(Self { seeds, world, trace, twice, plant })
+        Ok(Self { seeds, world, trace, timeline, twice, plant })
     }
 
     /// The command that lives through one seed again.
@@ -185,6 +192,7 @@ mod tests {
             ("--seeds 5", "5 is not A..B"),
             ("--seeds 5..5", "5..5 holds no seed"),
             ("--seeds 0..9 --trace", "--trace tells one seed"),
+            ("--seeds 0..9 --timeline file", "--timeline tells one seed"),
             ("--seed", "--seed needs a value"),
             ("--seed 1 --world moon", "moon is not a world"),
             ("--seed 1 --plant tree", "tree is not a known bug"),

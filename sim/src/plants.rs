@@ -45,7 +45,9 @@ impl Search {
     pub fn run(self) -> Option<(u64, Violation)> {
         let verdict = |seed, plant| {
             let (seeds, world) = (seed..seed + 1, self.world);
-            run_seed(seed, &Options { seeds, world, trace: false, twice: false, plant }).verdict
+            let options =
+                Options { seeds, world, trace: false, timeline: None, twice: false, plant };
+            run_seed(seed, &options).verdict
         };
         [self.recorded].into_iter().chain(0..self.budget).find_map(|seed| {
             let violation = verdict(seed, Some(self.plant)).err()?;

@@ -11,6 +11,7 @@ use crate::check::{Verdict, Violation};
 use crate::core_world::CoreWorld;
 use crate::host_world::HostWorld;
 use crate::options::{Options, World};
+use crate::timeline::Timeline;
 use crate::trace::{Counts, Struck, Trace};
 
 /// What came of a seed.
@@ -30,6 +31,8 @@ pub struct Report {
     pub counts: Counts,
     /// The steps, where they were to be told.
     pub lines: Vec<String>,
+    /// Where one was asked for; of a run that broke a rule, up to there.
+    pub timeline: Option<Timeline>,
 }
 
 /// Runs all seeds on as many threads as the machine has processors. `each` hears the reports in
@@ -86,7 +89,7 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 fn failed(seed: u64, panic: &(dyn Any + Send)) -> Report {
     let verdict = Err(Violation(told(panic)));
     let (struck, counts) = (Struck::new(), Counts::new());
-    Report { seed, verdict, hash: 0, steps: 0, struck, counts, lines: Vec::new() }
+    Report { seed, verdict, hash: 0, steps: 0, struck, counts, lines: Vec::new(), timeline: None }
 }
 
 /// What a panic says, without the place: that is on standard error.
@@ -107,6 +110,7 @@ fn live(seed: u64, options: &Options) -> Report {
 
 fn live_core(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
     let mut world = CoreWorld::new(seed, options.plant, options.trace);
+    world.trace.timeline = options.timeline.is_some().then(Timeline::default);
     let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
     let verdict = catch_unwind(AssertUnwindSafe(|| world.run()));
     (report(seed, verdict, swarm, world.trace), world.healed)
@@ -114,6 +118,7 @@ fn live_core(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
 
 fn live_host(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
     let mut world = HostWorld::new(seed, options.plant, options.trace);
+    world.trace.timeline = options.timeline.is_some().then(Timeline::default);
     let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
     let verdict = catch_unwind(AssertUnwindSafe(|| enclosed(seed, || world.run())));
     (report(seed, verdict, swarm, world.trace), world.healed)
@@ -136,12 +141,12 @@ fn report(
     seed: u64,
     verdict: Result<Verdict, Box<dyn Any + Send>>,
     swarm: Option<String>,
-    trace: Trace,
+    mut trace: Trace,
 ) -> Report {
     let verdict = verdict.unwrap_or_else(|panic| Err(Violation(told(&*panic))));
     let (hash, steps, struck) = (trace.hash(), trace.steps(), trace.struck().clone());
-    let counts = trace.counts().clone();
+    let (counts, timeline) = (trace.counts().clone(), trace.timeline.take());
     let mut lines: Vec<String> = swarm.into_iter().collect();
     lines.extend(trace.into_lines());
-    Report { seed, verdict, hash, steps, struck, counts, lines }
+    Report { seed, verdict, hash, steps, struck, counts, lines, timeline }
 }

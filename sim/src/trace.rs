@@ -8,6 +8,7 @@ use std::fmt;
 use std::hash::Hasher;
 
 use crate::faults::Fault;
+use crate::timeline::Timeline;
 
 /// How often each fault struck.
 pub type Struck = BTreeMap<Fault, u64>;
@@ -28,6 +29,8 @@ pub struct Trace {
     struck: Struck,
     counts: Counts,
     lines: Option<Vec<String>>,
+    /// Where one is wanted. It is no part of the hash.
+    pub timeline: Option<Timeline>,
 }
 
 impl Trace {
@@ -35,7 +38,14 @@ impl Trace {
     #[must_use]
     pub fn new(told: bool) -> Self {
         let (hash, struck) = (Fnv::default(), Struck::new());
-        Self { hash, steps: 0, struck, counts: Counts::new(), lines: told.then(Vec::new) }
+        Self {
+            hash,
+            steps: 0,
+            struck,
+            counts: Counts::new(),
+            lines: told.then(Vec::new),
+            timeline: None,
+        }
     }
 
     /// This happened at that virtual time, in nanoseconds.

@@ -5,7 +5,7 @@ use quorra_sim::plants::Search;
 use quorra_sim::runner::{self, Report};
 
 fn options(world: World, plant: Option<Plant>) -> Options {
-    Options { seeds: 0..1, world, trace: false, twice: false, plant }
+    Options { seeds: 0..1, world, trace: false, timeline: None, twice: false, plant }
 }
 
 fn passes(report: &Report, options: &Options) {
@@ -63,6 +63,48 @@ fn a_seed_fixes_its_world() {
         reports.iter().for_each(|report| passes(report, &options));
         let differ = reports.windows(2).all(|pair| pair[0].hash != pair[1].hash);
         assert!(differ, "different seeds are different worlds");
+    }
+}
+
+/// The kinds of events in a seed's timeline, which must agree with the trace of a run without one.
+fn kinds_in_timeline(world: World, seed: u64) -> Vec<String> {
+    let plain = runner::run_seed(seed, &Options { trace: true, ..options(world, None) });
+    let wanted = Options { timeline: Some("unwritten".into()), ..options(world, None) };
+    let report = runner::run_seed(seed, &wanted);
+    assert_eq!((report.hash, report.steps), (plain.hash, plain.steps));
+
+    let told = report.timeline.expect("one was asked for").into_json("a test");
+    let rows = |list: &str| told[list].as_array().expect("a list").iter();
+    let mut compared = 0;
+    for line in plain.lines.iter().filter(|line| line.contains(" commit=")) {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let millis = words[0].replace('.', "").parse::<u64>().ok().map(|micros| micros / 1_000);
+        let mut own = rows("terms").filter(|it| it["leader"] == words[1]);
+        if words[2] == "leads" {
+            let term = own.find(|it| words[3] == format!("term={}", it["term"])).expect(line);
+            assert!((term["from"].as_u64()..=term["to"].as_u64()).contains(&millis), "{line}");
+            compared += 1;
+        } else if words[2].starts_with("term=") {
+            assert!(
+                !own.any(|it| it["from"].as_u64() < millis && millis < it["to"].as_u64()),
+                "{line}"
+            );
+        }
+    }
+    assert!(compared > 0);
+    rows("events").map(|it| it["kind"].as_str().expect("a text").to_owned()).collect()
+}
+
+#[test]
+fn a_timeline_has_the_leaders_of_the_trace_and_changes_nothing() {
+    for world in [World::Core, World::Host] {
+        let mut missing = vec!["away", "checkpoint", "members", "slow", "vote"];
+        let has_all = (2..40).any(|seed| {
+            let kinds = kinds_in_timeline(world, seed);
+            missing.retain(|kind| !kinds.iter().any(|it| it == kind));
+            missing.is_empty()
+        });
+        assert!(has_all, "no timeline of {world:?} has {missing:?}");
     }
 }
 

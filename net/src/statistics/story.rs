@@ -81,6 +81,7 @@ impl Event {
             Happening::Vote => ("vote", format!("Term {number}: {name} asked for votes")),
             Happening::Slow => ("slow", format!("One sync took {number} ms")),
             Happening::Checkpoint => ("checkpoint", format!("A checkpoint up to entry {number}")),
+            Happening::Members(_) if number == 1 => ("members", "The cluster has 1 member".into()),
             Happening::Members(voters) => {
                 ("members", format!("The cluster has {number} members, {voters} of them voting"))
             }

@@ -51,6 +51,11 @@ impl CoreWorld {
 
     pub(super) fn perform_one(&mut self, seat: usize, effect: Effect) -> Verdict {
         let incarnation = self.members[seat].incarnation;
+        if let Some(timeline) = &mut self.trace.timeline
+            && let Some(replica) = self.members[seat].replica()
+        {
+            timeline.effect(self.now, seat, replica, &effect);
+        }
         match effect {
             Effect::Disk(lane, ticket, ops) => {
                 let operations = ops.len();

@@ -79,6 +79,9 @@ impl CoreWorld {
         }
         let id = member.id();
         self.trace.record(self.now, &Step::Crashed { seat, how });
+        if let Some(timeline) = &mut self.trace.timeline {
+            timeline.crashed(self.now, seat, how);
+        }
         self.consensus.ended(id);
         for other in (0..self.members.len()).filter(|other| *other != seat) {
             if self.network.connect(seat, other, false) {
@@ -146,6 +149,9 @@ impl CoreWorld {
         let mut effects = Effects::new();
         let before = (process.replica.raft().hard_state(), process.replica.raft().last());
         for input in inputs {
+            if let Some(timeline) = &mut self.trace.timeline {
+                timeline.input(self.now, seat, process.replica.id(), &input);
+            }
             process.replica.step(now, input, &mut effects);
         }
         let tells_time = told_by.iter().any(|by| {
@@ -186,6 +192,9 @@ impl CoreWorld {
         let member = &mut self.members[seat];
         let id = member.id();
         let Some(process) = &mut member.process else { return Ok(()) };
+        if let Some(timeline) = &mut self.trace.timeline {
+            timeline.runs(self.now, seat, id);
+        }
         let view = view(&process.replica, process.compared);
         process.compared = view.state_hash.map(|(index, _)| index).or(process.compared);
         let raft = process.replica.raft();

@@ -63,6 +63,9 @@ impl HostWorld {
         member.disk.crash(how);
         self.trace.strike_all(member.disk.take_struck());
         self.trace.record(self.now, &Step::Crashed { seat, how });
+        if let Some(timeline) = &mut self.trace.timeline {
+            timeline.crashed(self.now, seat, how);
+        }
         self.consensus.ended(member.identity.id);
         let owner = Owner::Member(seat, member.incarnation);
         match how {
@@ -100,6 +103,11 @@ impl HostWorld {
         }
         let dies_after = process.dies_after.take();
         self.turn(seat, |turn| turn.gather())?;
+        if let Some(timeline) = &mut self.trace.timeline
+            && let Some(Process { host, .. }) = &self.members[seat].process
+        {
+            timeline.copy(self.now, seat, host.replica().id(), host.story());
+        }
         self.perform(seat, dies_after)?;
         if self.chance.per_mille(100)
             && let Some(process) = &self.members[seat].process
@@ -138,6 +146,9 @@ impl HostWorld {
         let member = &mut self.members[seat];
         let Some(process) = &mut member.process else { return Ok(()) };
         let replica = process.host.replica();
+        if let Some(timeline) = &mut self.trace.timeline {
+            timeline.runs(self.now, seat, replica.id());
+        }
         let view = view(replica, process.compared);
         let raft = replica.raft();
         self.consensus.shows(self.now, member.identity.id, view, |index| raft.entry(index))?;

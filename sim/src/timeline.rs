@@ -1,0 +1,171 @@
+//! A run as the page draws it: who led when and why, and what else happened to each member.
+//!
+//! Terms and events are those of each process's [`Story`], as in production. They are copied out after
+//! every turn, so that they outlive a crash, and get the world's time instead of the member's clock.
+//! Only the world knows when a process was down: that is added.
+//!
+//! The invariant: a timeline only listens. It draws no chance and records no step, so a seed's run and
+//! trace are the same with and without it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorra_core::disk::{Lane, Ticket};
+use quorra_core::identity::MemberId;
+use quorra_core::raft::Term;
+use quorra_core::replica::{Effect, Input, Replica};
+use quorra_core::time::WallTime;
+use quorra_net::statistics::{Happening, Story};
+use serde_json::{Value, json};
+
+use crate::disk::Crash;
+
+/// See above. Times are given in the world's nanoseconds.
+#[derive(Debug, Default)]
+pub struct Timeline {
+    terms: Vec<Value>,
+    events: Vec<Value>,
+    seats: BTreeMap<usize, Seat>,
+    /// Where each member has run.
+    members: BTreeMap<MemberId, usize>,
+    now: u64,
+}
+
+/// What is known of a seat since its last crash.
+#[derive(Debug, Default)]
+struct Seat {
+    /// How many events of its story were copied.
+    copied: u64,
+    /// The term in which it leads, and the place of that among the terms.
+    leads: Option<(Term, usize)>,
+    /// While it is down, the place of that among the events.
+    down: Option<usize>,
+    /// Of a replica that has no host to keep it.
+    story: Story,
+    /// Which batch of its log such a replica waits for, and since when.
+    syncing: Option<(Ticket, u64)>,
+}
+
+impl Timeline {
+    /// A replica without a host is given this.
+    pub(crate) fn input(&mut self, time: u64, seat: usize, me: MemberId, input: &Input) {
+        let Seat { story, syncing, .. } = self.seats.entry(seat).or_default();
+        match input {
+            Input::Peer(from, message) => story.heard(wall(time), *from, message),
+            Input::Disconnected(peer) => story.lost(wall(time), *peer),
+            Input::Durable(Lane::Log, ticket) => {
+                if let Some((_, since)) = syncing.take_if(|(first, _)| *first <= *ticket) {
+                    story.synced(wall(time), me, Duration::from_nanos(time - since));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A replica without a host wants this.
+    pub(crate) fn effect(&mut self, time: u64, seat: usize, replica: &Replica, effect: &Effect) {
+        let Seat { story, syncing, .. } = self.seats.entry(seat).or_default();
+        let (mut story, me) = (std::mem::take(story), replica.id());
+        match effect {
+            Effect::Notice(notice) => story.noticed(wall(time), me, notice),
+            Effect::Disk(Lane::Log, ticket, _) => _ = syncing.get_or_insert((*ticket, time)),
+            Effect::Disk(Lane::Bulk, _, operations) => story.ordered(wall(time), me, operations),
+            _ => {}
+        }
+        // A start replays the changes of the past.
+        if replica.has_caught_up() && !replica.membership().members.is_empty() {
+            story.counted(wall(time), me, replica.membership());
+        }
+        self.copy(time, seat, me, &story);
+        self.seats.entry(seat).or_default().story = story;
+    }
+
+    /// The process in a seat runs.
+    pub(crate) fn runs(&mut self, time: u64, seat: usize, me: MemberId) {
+        self.now = time;
+        self.members.insert(me, seat);
+        if let Some(place) = self.seats.entry(seat).or_default().down.take() {
+            self.events[place]["to"] = millis(time).into();
+        }
+    }
+
+    /// Takes over what is new in the story of a running process.
+    pub(crate) fn copy(&mut self, time: u64, seat: usize, me: MemberId, story: &Story) {
+        self.runs(time, seat, me);
+        let known = self.seats.entry(seat).or_default();
+        // Each tells of its own terms: so a leader that has not heard of its successor shows.
+        let reign = story.reigns.back().filter(|reign| reign.leader == me && reign.to.is_none());
+        let term = reign.map(|reign| reign.term);
+        if let Some((_, place)) = known.leads.take_if(|(led, _)| Some(*led) != term) {
+            self.terms[place]["to"] = millis(time).into();
+        }
+        if let Some(reign) = reign.filter(|_| known.leads.is_none()) {
+            known.leads = Some((reign.term, self.terms.len()));
+            self.terms.push(json!({
+                "term": reign.term.0, "leader": name(seat), "from": millis(time), "why": reign.why,
+            }));
+        }
+        let new = story.count - std::mem::replace(&mut known.copied, story.count);
+        for event in story.events.iter().rev().take(new as usize).rev() {
+            let Some(about) = self.members.get(&event.member).copied() else { continue };
+            let (kind, mut text) = event.words(&name(about));
+            if event.kind == Happening::Away && self.seats[&about].down.is_none() {
+                text = format!("{text} to {}", name(seat));
+            } else if about != seat {
+                // Its own lane tells that already.
+                continue;
+            }
+            self.push(about, kind, &text);
+        }
+    }
+
+    /// The process in a seat has ended, and its story with it.
+    pub(crate) fn crashed(&mut self, time: u64, seat: usize, how: Crash) {
+        self.now = time;
+        let Some(known) = self.seats.get_mut(&seat).filter(|it| it.down.is_none()) else { return };
+        if let Some((_, place)) = known.leads {
+            self.terms[place]["to"] = millis(time).into();
+        }
+        *known = Seat { down: Some(self.events.len()), ..Seat::default() };
+        let what = if how == Crash::Power { "lost power" } else { "ended" };
+        self.push(seat, "away", &format!("{} {what}", name(seat)));
+    }
+
+    fn push(&mut self, seat: usize, kind: &str, text: &str) {
+        let time = millis(self.now);
+        self.events.push(json!({ "time": time, "member": name(seat), "kind": kind, "text": text }));
+    }
+
+    /// An answer of the call `timeline`, in milliseconds since the world began. `simulated` says which
+    /// run it is of.
+    #[must_use]
+    pub fn into_json(mut self, simulated: &str) -> Value {
+        let end = millis(self.now);
+        for seat in self.seats.values() {
+            if let Some((_, place)) = seat.leads {
+                self.terms[place]["to"] = end.into();
+            }
+            if let Some(place) = seat.down {
+                self.events[place]["to"] = end.into();
+            }
+        }
+        let members: Vec<String> = self.seats.into_keys().map(name).collect();
+        json!({
+            "simulated": simulated, "from": 0, "to": end, "members": members,
+            "terms": self.terms, "events": self.events,
+        })
+    }
+}
+
+/// As the trace calls it.
+fn name(seat: usize) -> String {
+    format!("m{seat}")
+}
+
+fn millis(time: u64) -> u64 {
+    time / 1_000_000
+}
+
+fn wall(time: u64) -> WallTime {
+    WallTime(time.cast_signed())
+}
