@@ -242,11 +242,18 @@ export async function key(page) {
   every(10000, signal, () => (ago.textContent = `${span(Date.now() - last.time)} ago`));
   const left = h('span');
   if (last.lease !== '0') {
-    every(5000, signal, async () => (left.textContent = `, ${span(Number((await call('lease/timetolive', { ID: last.lease }, signal)).TTL ?? 0) * 1000)} left`)).catch(() => {});
+    let ends = 0;
+    const tick = () => ends && (left.textContent = `, ${span(ends - Date.now())} left`);
+    every(1000, signal, tick);
+    every(5000, signal, async () => {
+      const { TTL = 0 } = await call('lease/timetolive', { ID: last.lease }, signal);
+      ends = Date.now() + TTL * 1000;
+      tick();
+    }).catch(() => {});
   }
   return [
     h('div.top', h('h1.key-name', folders, visible(name.slice(name.lastIndexOf('/') + 1))),
-      old ? h('span.copies', copy('Copy as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`)) : copies(() => `etcdctl get ${quoted(name)}`, 'kv/range', () => ({ key: base64(name) }))),
+      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`)) : copies(() => `etcdctl get ${quoted(name)}`, 'kv/range', () => ({ key: base64(name) }))),
     lost && h('p.late', `What it was at revision ${count(wanted)} is no longer kept. This is the newest version.`),
     h('dl.facts', fact('API', old ? 'v2' : 'v3'), fact('Revision', count(last.revision)), last.version > 0 && fact('Version', count(last.version)), last.time > 0 && fact('Changed', ago),
       last.ends && fact('Ends', when(last.ends)), last.lease !== '0' && fact('Lease', [h('a', { href: '#/leases' }, hexadecimal(last.lease)), left])),
