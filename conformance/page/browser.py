@@ -172,10 +172,21 @@ class Browser:
         self.reach(name, by)
         self.press("Enter")
 
+    def give(self, name, path):
+        """Chooses a control that asks for a file, and answers with this one."""
+        self.call("Page.setInterceptFileChooserDialog", enabled=True)
+        self.choose(name)
+        until = time.monotonic() + PATIENCE
+        while not (asked := [it for it in self.events if it.get("method") == "Page.fileChooserOpened"]):
+            assert time.monotonic() < until, f"{name} asks for no file"
+            self.events.append(self._next(until) or {})
+        self.events.remove(asked[0])
+        self.call("DOM.setFileInputFiles", files=[str(path)], backendNodeId=asked[0]["params"]["backendNodeId"])
+
     def picture(self, path):
         """The page, down to where it ends or is only a long list."""
         bottom = self.run("Math.max(...[...document.querySelectorAll('main > *, dialog')].map(it => it.getBoundingClientRect().bottom + scrollY))")
-        clip = {"x": 0, "y": 0, "width": self.width, "height": min(1600, round(bottom) + 24), "scale": 1}
+        clip = {"x": 0, "y": 0, "width": self.width, "height": min(2600, round(bottom) + 24), "scale": 1}
         taken = self.call("Page.captureScreenshot", captureBeyondViewport=True, clip=clip)["data"]
         path.write_bytes(base64.b64decode(taken))
 

@@ -166,6 +166,28 @@ export function choice(name, options, chosen, onchange) {
 }
 
 /**
+ * Leafs through a list whose latest row is first, `size` rows at a time. `moved` draws it anew, with what `cut`
+ * leaves of it. A button that leads nowhere stays, so that it keeps the focus.
+ */
+export function pager(size, moved) {
+  const button = (words, by) => h('button', { type: 'button', onclick: ({ target }) => target.ariaDisabled === 'true' || pages.go(pages.first + by) }, words);
+  const [newer, older, place] = [button('Newer', -size), button('Older', size), h('span')];
+  const pages = { first: 0, node: h('p.more', { hidden: true }, newer, ' ', older, ' ', place),
+    go(first) {
+      pages.first = Math.max(0, first);
+      moved();
+    },
+    cut(rows) {
+      const end = Math.min(rows.length, pages.first + size);
+      [newer.ariaDisabled, older.ariaDisabled] = [pages.first === 0, end === rows.length];
+      pages.node.hidden = pages.first === 0 && end === rows.length;
+      place.textContent = `${count(pages.first + 1)} to ${count(end)} of ${count(rows.length)}`;
+      return rows.slice(pages.first, end);
+    } };
+  return pages;
+}
+
+/**
  * Makes the rows of `body` one tab stop, walked by arrows or `j k`. `open` is called for Enter and
  * a click; other keys of the row are left to the page.
  */

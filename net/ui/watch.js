@@ -1,6 +1,6 @@
 // Changes as they happen. Rows hold still while somebody reads them.
 
-import { clock, copies, count, every, h, many, name, visible, walk } from './dom.js';
+import { clock, copies, count, every, h, many, name, pager, visible, walk } from './dom.js';
 import { address } from './places.js';
 import { version } from './rows.js';
 import { call, stream } from './server.js';
@@ -19,6 +19,8 @@ export async function watch(page) {
   const prefix = given.prefix ?? '';
   let paused = false;
   let held = [];
+  /** The newest first; the document has only a part of them. */
+  let listed = [];
   let second = { at: 0, n: 0, before: 0 };
   let trouble = '';
   const folders = new Map();
@@ -33,6 +35,11 @@ export async function watch(page) {
 
   const line = (one) => h('tr', { tabindex: -1, 'data-to': address('key', { key: one.key }) },
     h('td', clock(one.time)), h('td.key-cell', name(one.key)), h(one.kind === 'deleted' ? 'td.gone' : 'td.soft', one.kind), h('td.number', count(one.revision)), h('td', visible(one.by)));
+
+  const pages = pager(shown, () => {
+    body.replaceChildren(...pages.cut(listed).map(line));
+    body.firstChild.tabIndex = 0;
+  });
 
   function take(one) {
     held.push(one);
@@ -57,7 +64,8 @@ export async function watch(page) {
   function release() {
     if (!held.length) return;
     const stop = body.querySelector('[tabindex="0"]');
-    body.prepend(...held.slice(-shown).reverse().map(line));
+    listed = [...held.reverse(), ...listed].slice(0, kept);
+    body.prepend(...pages.cut(listed).slice(0, held.length).map(line));
     while (body.children.length > shown) body.lastChild.remove();
     if (!stop?.isConnected) body.querySelector('[tabindex]')?.setAttribute('tabindex', 0);
     held = [];
@@ -71,10 +79,11 @@ export async function watch(page) {
   }
   function hold(still) {
     paused = still;
+    if (!still && pages.first > 0) pages.go(0);
     if (!still) release();
     tell();
   }
-  const reading = () => paused || body.matches(':hover') || body.contains(document.activeElement);
+  const reading = () => paused || pages.first > 0 || body.matches(':hover') || body.contains(document.activeElement);
 
   // First what has been, so that the page does not begin empty: a little, or all since the revision asked for.
   const newest = Number(page.now.revision ?? 0);
@@ -170,7 +179,7 @@ export async function watch(page) {
       copies(() => `etcdctl watch --prefix ${quoted(prefix)}`, 'watch', () => ({ create_request: below(prefix) }))),
     h('div.stream', h('div', lacks, state, announced,
       h('table.list.folds.events', { role: 'grid', 'aria-label': 'Changes, newest first' }, h('thead', h('tr', ['Time', 'Key', 'Change', 'Revision', 'By'].map((title, i) =>
-        h(i === 3 ? 'th.number' : 'th', { scope: 'col' }, title)))), body)),
+        h(i === 3 ? 'th.number' : 'th', { scope: 'col' }, title)))), body), pages.node),
     h('div', h('h2', 'By folder'), h('table.sums', sums))),
   ];
 }

@@ -27,6 +27,7 @@ macro_rules! files {
 
 /// Name, media type, content.
 const FILES: &[(&str, &str, &[u8])] = &files! {
+    "story.js": "text/javascript; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "mark.svg": "image/svg+xml",
     "access.js": "text/javascript; charset=utf-8",
@@ -43,6 +44,7 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "rows.js": "text/javascript; charset=utf-8",
     "server.js": "text/javascript; charset=utf-8",
     "states.js": "text/javascript; charset=utf-8",
+    "timeline.js": "text/javascript; charset=utf-8",
     "values.js": "text/javascript; charset=utf-8",
     "watch.js": "text/javascript; charset=utf-8",
 };
