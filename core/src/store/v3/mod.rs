@@ -38,6 +38,7 @@ mod changes;
 mod compaction;
 mod condition;
 mod content;
+mod counting_filter;
 mod decision;
 mod evaluation;
 mod hashed;

@@ -15,10 +15,14 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
+use super::counting_filter::CountingFilter;
 use super::hits::{Hit, Struck};
 use super::watched_ranges::{End, Ranges};
 use super::{Interval, Record};
 use crate::store::hash;
+
+/// From so many watchers of single keys on, a search among them costs more than a filter before it.
+const FILTERED_KEYS_MIN: usize = 1_024;
 
 /// Names a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +53,8 @@ type Named = (u64, Bytes);
 pub(super) struct WatchIndex {
     watchers: BTreeMap<Watcher, Arc<Interval>>,
     keys: BTreeSet<KeyWatcher>,
+    /// The hashes of `keys`, from when they are many until none is left.
+    filter: Option<CountingFilter>,
     ranges: Ranges,
     struck_keys: Struck<Named>,
     struck_ranges: Struck<(Bytes, End)>,
@@ -99,9 +105,7 @@ impl WatchIndex {
     pub(super) fn add(&mut self, watcher: Watcher, interval: Arc<Interval>, newest: i64) {
         self.remove(watcher);
         match &*interval {
-            Interval::Key(key) => {
-                self.keys.insert(KeyWatcher::new(key.clone(), watcher));
-            }
+            Interval::Key(key) => self.add_key(KeyWatcher::new(key.clone(), watcher)),
             Interval::Between(start, end) => {
                 self.ranges.insert(start.clone(), Some(end.clone()), watcher);
             }
@@ -112,6 +116,16 @@ impl WatchIndex {
             self.strike(&interval);
         }
         self.watchers.insert(watcher, interval);
+    }
+
+    fn add_key(&mut self, watcher: KeyWatcher) {
+        if self.filter.is_none() && self.keys.len() >= FILTERED_KEYS_MIN {
+            self.filter = Some(CountingFilter::of(self.keys.iter().map(|it| it.hash)));
+        }
+        if let Some(filter) = &mut self.filter {
+            filter.add(watcher.hash);
+        }
+        self.keys.insert(watcher);
     }
 
     /// Something behind what was shown may have changed in an interval that is watched.
@@ -129,18 +143,22 @@ impl WatchIndex {
     /// Forgets a watcher.
     pub(super) fn remove(&mut self, watcher: Watcher) {
         match self.watchers.remove(&watcher).map(Arc::unwrap_or_clone) {
-            Some(Interval::Key(key)) => {
-                let named = named(&key);
-                self.keys.remove(&KeyWatcher { hash: named.0, key, watcher });
-                if self.struck_keys.contains(&named)
-                    && watchers_of(&self.keys, &named).next().is_none()
-                {
-                    self.struck_keys.remove(&named);
-                }
-            }
+            Some(Interval::Key(key)) => self.remove_key(key, watcher),
             Some(Interval::Between(start, end)) => self.remove_range(start, Some(end), watcher),
             Some(Interval::From(start)) => self.remove_range(start, None, watcher),
             None => {}
+        }
+    }
+
+    fn remove_key(&mut self, key: Bytes, watcher: Watcher) {
+        let named = named(&key);
+        self.keys.remove(&KeyWatcher { hash: named.0, key, watcher });
+        match &mut self.filter {
+            Some(filter) if !self.keys.is_empty() => filter.remove(named.0),
+            filter => *filter = None,
+        }
+        if self.struck_keys.contains(&named) && watchers_of(&self.keys, &named).next().is_none() {
+            self.struck_keys.remove(&named);
         }
     }
 
@@ -187,9 +205,11 @@ impl WatchIndex {
         if self.watchers.is_empty() {
             return;
         }
-        let Self { keys, ranges, struck_keys, struck_ranges, .. } = self;
-        if !keys.is_empty() {
-            let named = named(key);
+        let Self { keys, filter, ranges, struck_keys, struck_ranges, .. } = self;
+        if let Some(hash) = (!keys.is_empty()).then(|| hash::of_block(key))
+            && filter.as_ref().is_none_or(|filter| filter.may_contain(hash))
+        {
+            let named = (hash, key.clone());
             if !struck_keys.contains(&named) && watchers_of(keys, &named).next().is_some() {
                 struck_keys.add(named, since);
             }
@@ -245,5 +265,29 @@ impl WatchIndex {
         assert!(self.keys.len() + ranges == self.watchers.len(), "a watcher has one interval");
         self.ranges
             .check_struck(&|start, end| self.struck_ranges.contains(&(start.clone(), end.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first 600 share a key, which is more than the filter can count.
+    #[test]
+    fn of_a_crowd_those_hear_who_have_stayed() {
+        let key = |number: i64| Bytes::copy_from_slice(&number.max(599).to_be_bytes());
+        let watcher = |number| Watcher { stream: 1, number };
+        let mut index = WatchIndex::default();
+        for number in 0..5_000 {
+            index.add(watcher(number), Arc::new(Interval::Key(key(number))), 0);
+        }
+        let (staying, gone): (Vec<_>, Vec<_>) = (0..5_000).partition(|number| number % 3 == 0);
+        gone.iter().for_each(|number| index.remove(watcher(*number)));
+        assert!(index.filter.is_some());
+        (0..6_000).for_each(|number| index.hit(&key(number), 1));
+        let told: Vec<_> = index.take_hits(1, 1).iter().map(|hit| hit.watcher.number).collect();
+        assert_eq!(told, staying);
+        staying.iter().for_each(|number| index.remove(watcher(*number)));
+        assert!(index.filter.is_none());
     }
 }
