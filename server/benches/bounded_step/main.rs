@@ -66,9 +66,11 @@ impl Bench {
     fn run(&self) {
         self.load(0);
         self.case("nothing else", || std::thread::sleep(Duration::from_secs(2)));
-        self.case("count of all keys", || {
-            let bytes = self.ask("KV/Range", &messages::range(true), Pace::FAST);
-            assert!(bytes < 100, "a count is a small answer");
+        self.case("count of all keys, 200 times", || {
+            for _ in 0..200 {
+                let bytes = self.ask("KV/Range", &messages::range(true), Pace::FAST);
+                assert!(bytes < 100, "a count is a small answer");
+            }
         });
         let (range, read) = (messages::range(false), messages::reading_txn());
         let delete = |previous| messages::deleting_txn(previous);
