@@ -116,6 +116,7 @@ impl<'de> DeserializeSeed<'de> for Single<'_> {
             Slot::Uint32(slot) => *slot = Number::deserialize(input)?.0,
             Slot::Int64(slot) => *slot = Number::deserialize(input)?.0,
             Slot::Uint64(slot) => *slot = Number::deserialize(input)?.0,
+            Slot::Double(slot) => *slot = f64::deserialize(input)?,
             Slot::String(slot) => *slot = String::deserialize(input)?,
             Slot::Bytes(slot) => *slot = Base64::deserialize(input)?.0,
             Slot::Message(within) => input.deserialize_map(Fields(within))?,

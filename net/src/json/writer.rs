@@ -1,4 +1,4 @@
-//! Writes any message by its declaration. Fields that are zero are left out.
+//! Writes any message by its declaration. Fields that are zero are left out, in etcd's dialects.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, BytesMut};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-use crate::proto::schema::{Declared, Field, FieldKind, Value};
+use crate::proto::schema::{Declared, Descriptor, Field, FieldKind, Value};
 
 /// Whose JSON it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,9 +18,36 @@ pub enum Dialect {
     Etcdctl,
     /// The same with the ids of members and clusters as hexadecimal text, also if they are zero.
     EtcdctlHex,
+    /// What `quorra.Insight` tells of keys: as the gateway, but an empty list is written.
+    Keys,
+    /// All else that it tells, which is for plots and sums: numbers as numbers, and zeros are written.
+    Figures,
 }
 
 impl Dialect {
+    /// In which the gateway writes a response. Of `quorra.Insight`, those about keys have a header.
+    fn of(response: &Descriptor) -> Self {
+        match response.package {
+            "quorra" if response.fields.iter().any(|field| field.name == "header") => Self::Keys,
+            "quorra" => Self::Figures,
+            _ => Self::Gateway,
+        }
+    }
+
+    /// What is written for a field that protobuf leaves out.
+    fn zero(self, field: &Field) -> Option<Value<'static>> {
+        match self {
+            Self::Keys | Self::Figures if field.is_repeated => Some(Value::List(Vec::new())),
+            Self::Figures if !field.is_optional => match field.kind {
+                FieldKind::Message(_) => None,
+                FieldKind::Bool => Some(Value::Bool(&false)),
+                FieldKind::String | FieldKind::Bytes => Some(Value::String("")),
+                _ => Some(Value::Int32(&0)),
+            },
+            _ => self.is_hexadecimal(field).then_some(Value::Uint64(&0)),
+        }
+    }
+
     fn is_hexadecimal(self, field: &Field) -> bool {
         self == Self::EtcdctlHex
             && matches!(field.kind, FieldKind::Uint64)
@@ -34,7 +61,8 @@ pub struct Json<'a>(pub &'a dyn Declared, pub Dialect);
 
 /// Appends a message as the gateway writes it.
 pub fn put(out: &mut BytesMut, message: &dyn Declared) {
-    serde_json::to_writer(out.writer(), &Json(message, Dialect::Gateway)).expect("a buffer grows");
+    let dialect = Dialect::of(message.descriptor());
+    serde_json::to_writer(out.writer(), &Json(message, dialect)).expect("a buffer grows");
 }
 
 impl Serialize for Json<'_> {
@@ -42,8 +70,8 @@ impl Serialize for Json<'_> {
         let Self(message, dialect) = *self;
         let mut object = out.serialize_map(None)?;
         for field in message.descriptor().fields {
-            let zero = dialect.is_hexadecimal(field).then_some(Value::Uint64(&0));
-            let Some(value) = &message.value(field.number).or(zero) else { continue };
+            let value = message.value(field.number).or_else(|| dialect.zero(field));
+            let Some(value) = &value else { continue };
             let value = FieldValue { field, value, dialect };
             match field.oneof.filter(|_| dialect != Dialect::Gateway) {
                 None => object.serialize_entry(field.name, &value)?,
@@ -72,8 +100,8 @@ impl Serialize for FieldValue<'_> {
             return name.serialize(out);
         }
         match (value, dialect) {
-            (Value::Int64(number), Dialect::Gateway) => out.collect_str(number),
-            (Value::Uint64(number), Dialect::Gateway) => out.collect_str(number),
+            (Value::Int64(number), Dialect::Gateway | Dialect::Keys) => out.collect_str(number),
+            (Value::Uint64(number), Dialect::Gateway | Dialect::Keys) => out.collect_str(number),
             (Value::Uint64(id), _) if dialect.is_hexadecimal(field) => {
                 format!("{id:x}").serialize(out)
             }
@@ -81,6 +109,11 @@ impl Serialize for FieldValue<'_> {
             (Value::Uint64(number), _) => number.serialize(out),
             (Value::Int32(number), _) => number.serialize(out),
             (Value::Uint32(number), _) => number.serialize(out),
+            // As Go and JavaScript write them: 3, not 3.0.
+            (Value::Double(number), _) => match **number as i64 {
+                whole if whole as f64 == **number => whole.serialize(out),
+                _ => number.serialize(out),
+            },
             (Value::Bool(truth), _) => truth.serialize(out),
             (Value::String(text), _) => text.serialize(out),
             (Value::Bytes(bytes), _) => STANDARD.encode(bytes).serialize(out),

@@ -23,6 +23,7 @@ use super::schema::{Declared, FieldKind, Slot, Value};
 pub(super) trait FieldType {
     const KIND: FieldKind;
     const IS_REPEATED: bool = false;
+    const IS_OPTIONAL: bool = false;
 
     /// What is not is left out, except in a oneof (proto3).
     fn is_set(&self) -> bool;
@@ -79,6 +80,7 @@ scalar!(i32, Int32, int32);
 scalar!(u32, Uint32, uint32);
 scalar!(i64, Int64, int64);
 scalar!(u64, Uint64, uint64);
+scalar!(f64, Double, double);
 scalar!(String, String, string);
 scalar!(Bytes, Bytes, bytes);
 
@@ -106,6 +108,10 @@ macro_rules! list_of {
 
 impl FieldType for Vec<i32> {
     list_of!(i32, int32: encode_packed, encoded_len_packed);
+}
+
+impl FieldType for Vec<f64> {
+    list_of!(f64, double: encode_packed, encoded_len_packed);
 }
 
 impl FieldType for Vec<String> {
@@ -140,6 +146,7 @@ impl<M: Declared> FieldType for M {
 
 impl<T: FieldType + Default> FieldType for Option<T> {
     const KIND: FieldKind = T::KIND;
+    const IS_OPTIONAL: bool = !matches!(T::KIND, FieldKind::Message(_));
 
     fn is_set(&self) -> bool {
         self.is_some()
@@ -201,7 +208,7 @@ macro_rules! messages {
     )*) => {$(
         $(#[$doc])*
         #[doc = concat!("\n\nA message of `", $package, "`.")]
-        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $message {
             $(
                 $(#[$field_doc])*
@@ -217,7 +224,7 @@ macro_rules! messages {
 
         $(
             #[doc = concat!("The oneof of [`", stringify!($message), "`].")]
-            #[derive(Clone, Debug, PartialEq, Eq)]
+            #[derive(Clone, Debug, PartialEq)]
             pub enum $union {$(
                 $(#[$variant_doc])*
                 #[doc = concat!("Field ", $choice, ".")]
@@ -242,6 +249,7 @@ macro_rules! messages {
                         name: first!($($field_name,)? stringify!($field)),
                         kind: first!($(FieldKind::Enum($enum::DECLARATION),)? <$type>::KIND),
                         is_repeated: <$type>::IS_REPEATED,
+                        is_optional: <$type>::IS_OPTIONAL,
                         oneof: None,
                     },)*
                     $($(Field {
@@ -249,6 +257,7 @@ macro_rules! messages {
                         name: $variant_name,
                         kind: <$variant_type>::KIND,
                         is_repeated: false,
+                        is_optional: false,
                         oneof: Some(ONEOF),
                     },)+)?
                 ],

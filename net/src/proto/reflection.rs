@@ -93,6 +93,7 @@ messages! {
         6 type_name: String,
         9 oneof_index: Option<i32>,
         10 json_name: String,
+        17 proto3_optional: bool,
     }
 
     OneofDescriptorProto {
@@ -129,6 +130,6 @@ enums! {
     Label "FieldDescriptorProto.Label" { LABEL_OPTIONAL = 1, LABEL_REPEATED = 3 }
     Type "FieldDescriptorProto.Type" {
         TYPE_INT64 = 3, TYPE_UINT64 = 4, TYPE_INT32 = 5, TYPE_BOOL = 8, TYPE_STRING = 9,
-        TYPE_MESSAGE = 11, TYPE_BYTES = 12, TYPE_UINT32 = 13, TYPE_ENUM = 14
+        TYPE_MESSAGE = 11, TYPE_BYTES = 12, TYPE_UINT32 = 13, TYPE_ENUM = 14, TYPE_DOUBLE = 1
     }
 }

@@ -49,6 +49,8 @@ pub struct Field {
     pub kind: FieldKind,
     /// Whether it is a list.
     pub is_repeated: bool,
+    /// Whether it is a scalar whose zero differs from its absence (proto3's `optional`).
+    pub is_optional: bool,
     /// The oneof that it belongs to. A message has at most one.
     pub oneof: Option<&'static str>,
 }
@@ -74,6 +76,7 @@ pub enum FieldKind {
     Uint32,
     Int64,
     Uint64,
+    Double,
     String,
     Bytes,
     Enum(&'static Enumeration),
@@ -115,6 +118,7 @@ pub enum Value<'a> {
     Uint32(&'a u32),
     Int64(&'a i64),
     Uint64(&'a u64),
+    Double(&'a f64),
     String(&'a str),
     Bytes(&'a [u8]),
     Message(&'a dyn Declared),
@@ -130,6 +134,7 @@ pub enum Slot<'a> {
     Uint32(&'a mut u32),
     Int64(&'a mut i64),
     Uint64(&'a mut u64),
+    Double(&'a mut f64),
     String(&'a mut String),
     Bytes(&'a mut Bytes),
     Message(&'a mut dyn Declared),

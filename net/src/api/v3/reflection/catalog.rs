@@ -93,6 +93,13 @@ impl Draft {
             let described = self.described(package, name);
             described.field = field;
             described.oneof_decl.extend(oneof.map(|it| OneofDescriptorProto { name: it.into() }));
+            // Each optional field is a oneof of its own, behind the real one.
+            let optional = described.field.iter_mut().filter(|field| field.proto3_optional);
+            for (index, field) in (i32::from(oneof.is_some())..).zip(optional) {
+                field.oneof_index = Some(index);
+                let name = format!("_{}", field.name);
+                described.oneof_decl.push(OneofDescriptorProto { name });
+            }
             // A map is a list of such messages.
             let is_entry = name.contains('.') && name.ends_with("Entry");
             described.options = is_entry.then_some(MessageOptions { map_entry: true });
@@ -124,6 +131,7 @@ impl Draft {
             FieldKind::Uint32 => (Type::TYPE_UINT32, String::new()),
             FieldKind::Int64 => (Type::TYPE_INT64, String::new()),
             FieldKind::Uint64 => (Type::TYPE_UINT64, String::new()),
+            FieldKind::Double => (Type::TYPE_DOUBLE, String::new()),
             FieldKind::String => (Type::TYPE_STRING, String::new()),
             FieldKind::Bytes => (Type::TYPE_BYTES, String::new()),
             FieldKind::Enum(names) => (Type::TYPE_ENUM, self.enumeration(package, names)),
@@ -137,6 +145,7 @@ impl Draft {
             type_name,
             oneof_index: field.oneof.map(|_| 0),
             json_name: field.camel_case().map(char::from).collect(),
+            proto3_optional: field.is_optional,
         }
     }
 

@@ -1,6 +1,6 @@
 //! gRPC's server reflection: tools such as grpcurl ask what there is, and need no `.proto` files.
 //!
-//! It tells nothing but etcd's published contract, so anybody may ask. A stream holds one request
+//! It tells nothing but published contracts, so anybody may ask. A stream holds one request
 //! at a time, whose answer is made when there is room for it.
 
 mod catalog;
