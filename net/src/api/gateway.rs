@@ -13,11 +13,9 @@ const IGNORED_NAME: &str = "CommonName of client sending a request against gatew
 
 /// Begins a request below `/v3/`. `path` is decoded and clean.
 pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
-    let insight = path.strip_prefix(b"/v3/quorra/");
-    let method = path.strip_prefix(b"/v3").and_then(v3::route_of_path);
-    if insight.is_none() && method.is_none() {
+    let Some(method) = path.strip_prefix(b"/v3").and_then(v3::route_of_path) else {
         return refused(Code::NotFound, "Not Found");
-    }
+    };
     if request.method != Method::Post {
         // Unlike the v2 API, the gateway does not say which method is allowed.
         return refused(Code::Unimplemented, "Method Not Allowed");
@@ -27,14 +25,11 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     }
     let is_named = view.identity.is_some_and(|identity| !identity.common_name.is_empty());
     // A proxy lends its certificate to all its clients: so that is enough only where no key is told.
-    let is_about_health = matches!(insight, Some(b"overview" | b"findings"));
+    let is_about_health = matches!(path, b"/v3/quorra/overview" | b"/v3/quorra/findings");
     if is_named && !is_about_health && view.replica.state().v3_auth().is_enabled() {
         return respond(plain_error(400, IGNORED_NAME));
     }
-    match (method, insight) {
-        (Some(method), _) => method.begin(request, view),
-        (None, name) => v3::look(name.unwrap_or_default(), request, view),
-    }
+    method.begin(request, view)
 }
 
 fn refused(code: Code, text: &'static str) -> Begun {

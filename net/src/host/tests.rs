@@ -15,6 +15,7 @@ mod cluster;
 mod contests;
 mod findings;
 mod greed;
+mod insight;
 mod listings;
 mod reflection;
 mod setup;

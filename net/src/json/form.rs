@@ -41,10 +41,7 @@ impl<'de> Deserialize<'de> for Name<'de> {
 
 /// A 64-bit number: as a number, or as text that is the JSON of one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Number<T>(pub(crate) T);
-
-/// With a sign.
-pub(crate) type Int64 = Number<i64>;
+pub(super) struct Number<T>(pub(super) T);
 
 impl<'de, T> Deserialize<'de> for Number<T>
 where
@@ -121,7 +118,7 @@ fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
 
 /// Bytes: as base64, which may be broken into lines, or as a list of numbers (Go reads both).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Base64(pub(crate) Bytes);
+pub(super) struct Base64(pub(super) Bytes);
 
 impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

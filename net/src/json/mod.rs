@@ -21,7 +21,6 @@ mod writer;
 
 pub use answer::answer;
 pub use error::{error, stream_error};
-pub(crate) use form::{Base64, Int64};
 pub use lease::{lease, leases};
 pub use watch::{put_event, put_watch};
 pub use writer::{Dialect, Json, put};
@@ -37,16 +36,12 @@ use reader::Document;
 /// # Errors
 /// A text for the client: what is wrong, and where.
 pub fn read<M: Declared + Default>(text: &[u8]) -> Result<M, String> {
-    read_any(text).map(|Document(message)| message)
-}
-
-/// The same for what is no message of etcd's.
-pub(crate) fn read_any<'a, M: Default + Deserialize<'a>>(text: &'a [u8]) -> Result<M, String> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(M::default());
     }
     let mut reader = serde_json::Deserializer::from_slice(text);
-    M::deserialize(&mut reader).map_err(|error| error.to_string())
+    let document = Document::deserialize(&mut reader).map_err(|error| error.to_string())?;
+    Ok(document.0)
 }
 
 /// Documents of one body: each may be two bytes long, and makes a message of hundreds.

@@ -9,6 +9,7 @@
 
 mod answer;
 mod declare;
+pub mod insight;
 mod lease;
 mod messages;
 mod operations;

@@ -36,6 +36,7 @@ pub use requests::{
 pub use series::{Figure, PLOTS, Plot, Series, Window};
 pub(crate) use sizes::Sizes;
 pub use steps::{Seen, Step, Steps};
+pub(crate) use story::Cursor;
 pub use story::{Event, Excerpt, Happening, Reign, Story};
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};

@@ -1,6 +1,7 @@
 //! What the APIs count of their requests.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use quorra_core::time::Duration;
 
@@ -31,7 +32,7 @@ impl Counter {
 }
 
 /// There are no more methods of v3 than that.
-pub const METHODS_MAX: usize = 64;
+pub const METHODS_MAX: usize = 72;
 
 /// All that is counted of requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +53,8 @@ pub struct Requests {
     pub probes: [Probe; 8],
     /// Keys that were visited, or as much work, for those who look into the cluster.
     pub looked: Counter,
+    /// Each open stream of `quorra.Insight` holds a clone.
+    pub insight_streams: Rc<()>,
     /// How long changes of both APIs took, since the last sample.
     pub changes: Histogram,
     /// How long ranges took that failed, and that did not.
@@ -75,6 +78,7 @@ impl Default for Requests {
             unhealthy: Counter::default(),
             watches: Counter::default(),
             keys: std::array::from_fn(|_| KeysCount::default()),
+            insight_streams: Rc::default(),
             calls: vec![Calls::default(); METHODS_MAX],
             versions: Versions::default(),
             probes: std::array::from_fn(|_| Probe::default()),

@@ -3,7 +3,7 @@
 //! The story only listens: nothing that a member decides depends on it. Terms and events are rings of
 //! plain numbers, 256 KiB at most; words are made when somebody asks.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorra_core::disk::{DiskOp, File};
 use quorra_core::identity::MemberId;
@@ -73,6 +73,11 @@ pub struct Event {
 }
 
 impl Event {
+    /// Whether it has an end that is yet to come.
+    pub(crate) fn lasts(&self) -> bool {
+        self.kind == Happening::Away && self.to.is_none()
+    }
+
     /// The name of its kind, and a sentence about the member of this `name`.
     #[must_use]
     pub fn words(&self, name: &str) -> (&'static str, String) {
@@ -100,6 +105,15 @@ pub struct Excerpt<'a> {
     pub events: VecDeque<&'a Event>,
     /// What to ask as `before` for older events; zero if there are none.
     pub before: u64,
+}
+
+/// How far a reader has followed a story. It goes by numbers, for a clock may be set back.
+#[derive(Debug)]
+pub(crate) struct Cursor {
+    count: u64,
+    term: Option<Term>,
+    /// The events that were not over.
+    lasting: BTreeSet<u64>,
 }
 
 /// The last 256 terms and 4,096 events.
@@ -133,6 +147,38 @@ impl Story {
         before: u64,
         name: impl Fn(MemberId) -> String,
     ) -> Excerpt<'_> {
+        let reigns = |reign: &Reign| before == 0 && reign.to.is_none_or(|to| to >= since);
+        let events = |number, event: &Event| {
+            (before == 0 || number < before)
+                && (event.lasts() || event.to.unwrap_or(event.time) >= since)
+        };
+        self.select(reigns, events, name)
+    }
+
+    /// Where the story is now.
+    pub(crate) fn cursor(&self) -> Cursor {
+        let lasting = self.latest().filter(|(_, event)| event.lasts());
+        Cursor {
+            count: self.count,
+            term: self.reigns.back().map(|reign| reign.term),
+            lasting: lasting.map(|(number, _)| number).collect(),
+        }
+    }
+
+    /// The latest of the events that have happened or ended since then, and the terms from that one on.
+    pub(crate) fn since(&self, then: &Cursor, name: impl Fn(MemberId) -> String) -> Excerpt<'_> {
+        let events = |number, event: &Event| {
+            number > then.count || (event.to.is_some() && then.lasting.contains(&number))
+        };
+        self.select(|reign| Some(reign.term) >= then.term, events, name)
+    }
+
+    fn select(
+        &self,
+        reigns: impl Fn(&Reign) -> bool,
+        events: impl Fn(u64, &Event) -> bool,
+        name: impl Fn(MemberId) -> String,
+    ) -> Excerpt<'_> {
         let (mut excerpt, mut rows, mut bytes) = (Excerpt::default(), 0, 0);
         let mut fits = |member| {
             // A row has the name twice, and JSON writes a control character in six bytes.
@@ -141,12 +187,11 @@ impl Story {
             rows += 1;
             rows == 1 || (rows <= EXCERPT_ROWS && bytes <= EXCERPT_BYTES)
         };
-        let reigns = self.reigns.iter().rev().filter(|it| it.to.is_none_or(|to| to >= since));
-        for reign in reigns.take_while(|reign| before == 0 && fits(reign.leader)) {
+        let reigns = self.reigns.iter().rev().filter(|reign| reigns(reign));
+        for reign in reigns.take_while(|reign| fits(reign.leader)) {
             excerpt.reigns.push_front(reign);
         }
-        let events = self.latest().filter(|(number, _)| before == 0 || *number < before);
-        for (number, event) in events.filter(|(_, it)| it.to.unwrap_or(it.time) >= since) {
+        for (number, event) in self.latest().filter(|(number, event)| events(*number, event)) {
             if !fits(event.member) {
                 excerpt.before = number + 1;
                 break;

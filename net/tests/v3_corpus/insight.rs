@@ -208,12 +208,12 @@ fn top_ranks_three_heavy_prefixes_of_both_apis() {
         answer["rows"].clone()
     });
     let told = |row: &Value| json!([row["name"], row["writes"], row["reads"], row["watchers"]]);
-    assert_eq!(told(&prefixes[0]), json!([encoded("/app/txn/"), 30.0, 0.0, 0]));
-    assert_eq!(told(&prefixes[1]), json!([encoded("/app/read/"), 0.0, 20.0, 1]));
-    assert_eq!(told(&prefixes[2]), json!([encoded("/old/api/"), 10.0, 0.0, 0]));
-    assert_eq!(told(&keys[0]), json!([encoded("/app/read/k"), 0.0, 20.0, 1]));
-    assert_eq!(told(&clients[0]), json!([encoded("client"), 40.0, 20.0, 1]));
-    assert_eq!((&prefixes[0]["share"], &prefixes[0]["bytes"]), (&json!(0.5), &json!(300.0)));
+    assert_eq!(told(&prefixes[0]), json!([encoded("/app/txn/"), 30, 0, 0]));
+    assert_eq!(told(&prefixes[1]), json!([encoded("/app/read/"), 0, 20, 1]));
+    assert_eq!(told(&prefixes[2]), json!([encoded("/old/api/"), 10, 0, 0]));
+    assert_eq!(told(&keys[0]), json!([encoded("/app/read/k"), 0, 20, 1]));
+    assert_eq!(told(&clients[0]), json!([encoded("client"), 40, 20, 1]));
+    assert_eq!((&prefixes[0]["share"], &prefixes[0]["bytes"]), (&json!(0.5), &json!(300)));
     assert!(prefixes[1]["bytes"].as_f64().is_some_and(|read| (20e3..21e3).contains(&read)));
 }
 
@@ -233,8 +233,7 @@ fn top_by_size_is_exact_over_slices_and_around_folders() {
     let answer = ask(&mut member, "quorra/top", &json!({ "by": "size" }));
     let rows = answer["rows"].as_array().expect("rows").iter();
     let rows = Value::from_iter(rows.map(|row| json!([row["name"], row["keys"], row["bytes"]])));
-    let expected =
-        json!([[encoded("/a/m/"), 1_200, 10_800], [encoded("/a/"), 2, 11], [null, 1, 4]]);
+    let expected = json!([[encoded("/a/m/"), 1_200, 10_800], [encoded("/a/"), 2, 11], ["", 1, 4]]);
     assert_eq!((rows, &answer["total"]), (expected, &json!(10_815)));
 }
 

@@ -7,7 +7,7 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use super::request::{Action, Error, Event, Get, NodeView, Seen};
-use super::tree::{DirectoryId, Listing, ListingId, Node, Visitor, Walk};
+use super::tree::{Content, DirectoryId, Listing, ListingId, Node, Visitor, Walk};
 use super::{Path, Store};
 use crate::limits::V2_WHOLE_ANSWER_BYTES_MAX;
 
@@ -90,6 +90,21 @@ impl Store {
 
     fn whole(&self, node: NodeView) -> Read {
         Read::Whole(Rc::new(Event::new(Action::Get, node, self.index, None)))
+    }
+
+    /// The visible entries of a directory from the name `from` on, in order, each with its name in
+    /// place of its path. None if there is no such directory.
+    pub fn children<'a>(
+        &'a self,
+        directory: &Path,
+        from: &[u8],
+    ) -> impl Iterator<Item = Seen<'a>> + use<'a> {
+        let directory = match self.tree.walk(directory) {
+            Walk::Root => Some(DirectoryId::ROOT),
+            Walk::Found(_, Node { content: Content::Directory(id), .. }) => Some(*id),
+            _ => None,
+        };
+        directory.map(|id| self.tree.visible_entries(id, from)).into_iter().flatten()
     }
 
     /// Goes on with a listing, and looks at `budget` more nodes at most.

@@ -7,17 +7,16 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 
 use super::changes::Reached;
 use super::history::Slot;
 use super::{Authorship, Change, Error, Interval, Record, Revision, Store, evaluation};
 use crate::time::WallTime;
 
-/// What ends a folder's name.
-const DELIMITER: u8 = b'/';
 /// Bytes of a value that take as long to look through as a key to find.
 const BYTES_OF_A_VISIT: usize = 64;
-/// The names on a page, in bytes; one that is longer is told alone.
+/// A page ends with the row that makes its keys so long, in bytes.
 const PAGE_BYTES: usize = 256 << 10;
 
 /// Something that has a name.
@@ -25,7 +24,7 @@ const PAGE_BYTES: usize = 256 << 10;
 pub enum Row {
     /// A key, and what has become of it since.
     Key(Record, Since),
-    /// Whatever begins with this; it ends with a slash.
+    /// Whatever begins with this; it ends with the delimiter.
     Folder(Bytes),
 }
 
@@ -60,19 +59,21 @@ pub enum Version {
 
 impl Store {
     /// What lies directly below a prefix, from the key `from` on, as it was at a revision (or is, for
-    /// zero): at most `limit` rows. A slash that a name begins with does not end it.
+    /// zero): at most `limit` rows. A folder's name ends with the first `delimiter` that begins behind
+    /// the name's first byte. The key to go on from begins with the prefix.
     ///
     /// # Errors
     /// When the revision is no more, or not yet, to be read.
     pub fn children(
         &self,
-        prefix: &Bytes,
-        from: &Bytes,
+        (prefix, from): (&Bytes, &Bytes),
+        delimiter: &[u8],
         revision: i64,
         limit: usize,
         visits: &mut usize,
     ) -> Result<Page<Row>, Error> {
         let at = self.readable(revision)?;
+        let finder = Finder::new(delimiter);
         let (mut rows, mut next, mut bytes) = (Vec::new(), prefix.max(from).clone(), 0);
         while rows.len() < limit && bytes < PAGE_BYTES {
             let Some(rest) = from_within(&next, prefix) else {
@@ -84,16 +85,19 @@ impl Store {
                 Err(seen) => return Ok(Page { rows, next: Some(behind(seen.key())) }),
             };
             let name = &record.key()[prefix.len()..];
-            bytes += name.len();
-            let end = name.iter().skip(1).position(|byte| *byte == DELIMITER);
+            // The prefix is not told, but compared and copied for each row.
+            bytes += record.key().len();
+            *visits = visits.saturating_sub(record.key().len() / BYTES_OF_A_VISIT);
+            let end = name.get(1..).and_then(|rest| finder.find(rest));
             let Some(end) = end else {
                 next = behind(record.key());
                 rows.push(Row::Key(record.clone(), self.since(record)));
                 continue;
             };
-            let folder = Bytes::copy_from_slice(&record.key()[..prefix.len() + end + 2]);
+            let end = prefix.len() + 1 + end + delimiter.len();
+            let folder = Bytes::copy_from_slice(&record.key()[..end]);
             rows.push(Row::Folder(folder.clone()));
-            match Interval::behind_prefix(&folder) {
+            match Interval::behind_prefix(&folder).filter(|key| key.starts_with(prefix)) {
                 Some(behind) => next = behind,
                 None => return Ok(Page { rows, next: None }),
             }
@@ -142,7 +146,7 @@ impl Store {
         visits: &mut usize,
     ) -> Page<Record> {
         let at = self.content.history.newest();
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let (mut rows, mut bytes, finder) = (Vec::new(), 0, Finder::new(text));
         let Some(interval) = from_within(prefix.max(from), prefix) else {
             return Page { rows, next: None };
         };
@@ -159,7 +163,7 @@ impl Store {
                 false => &record.key()[prefix.len()..],
             };
             *visits = visits.saturating_sub(searched.len() / BYTES_OF_A_VISIT);
-            if memchr::memmem::find(searched, text).is_some() {
+            if finder.find(searched).is_some() {
                 bytes += record.key().len();
                 rows.push(record.clone());
             }

@@ -32,7 +32,6 @@ mod unary;
 mod watch;
 
 pub(super) use format::Format;
-pub(super) use insight::begin as look;
 pub use parse::logged_write;
 pub(super) use rights::are_open;
 pub(crate) use services::methods;

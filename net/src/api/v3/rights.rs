@@ -11,7 +11,7 @@
 //! | the same through v2 | anybody | v2's role `root` | nobody |
 //! | to change v2's users and roles | anybody | v2's role `root` | the same; nobody, if v2's do not count |
 //! | v2's keys | anybody | v2's rights | v2's rights, if they count |
-//! | v2's keys and users in a snapshot | anybody | v2's role `root` | v3's role `root` |
+//! | v2's keys and users in a snapshot; its keys in `Top` | anybody | v2's role `root` | v3's role `root` |
 //!
 //! v3's users say who they are as in etcd: by a token, in the call's metadata or the gateway's
 //! `Authorization`, or by their certificate's name. The replica finds out whose it is, and judges what is

@@ -12,8 +12,8 @@ use super::method::{Method, Route, Service, changes, reads};
 use super::reflection::{self, Catalog};
 use super::stream::lasting;
 use super::{
-    auth, cluster, contest, downgrade, health, keep_alive, kv, lease, listing, maintenance,
-    snapshot, watch,
+    auth, cluster, contest, downgrade, health, insight, keep_alive, kv, lease, listing,
+    maintenance, snapshot, watch,
 };
 use crate::grpc::{Code, Status};
 use crate::proto::reflection::{ServerReflectionRequest, ServerReflectionResponse};
@@ -31,6 +31,7 @@ static SERVICES: &[Service] = &[
     Service { name: "etcdserverpb.Auth", methods: AUTH },
     Service { name: "v3lockpb.Lock", methods: LOCK },
     Service { name: "v3electionpb.Election", methods: ELECTION },
+    Service { name: "quorra.Insight", methods: insight::METHODS },
     Service { name: "grpc.reflection.v1.ServerReflection", methods: REFLECTION },
     Service { name: "grpc.reflection.v1alpha.ServerReflection", methods: REFLECTION },
 ];

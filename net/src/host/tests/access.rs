@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::*;
 
 /// The answer to one request, on a connection of its own.
-fn ask(driver: &mut Driver, line: &str, fields: &str, body: &str) -> String {
+pub(super) fn ask(driver: &mut Driver, line: &str, fields: &str, body: &str) -> String {
     let id = ConnectionId(1_000);
     driver.open(id);
     let length = body.len();
@@ -43,7 +43,7 @@ fn a_page_of_another_site_reads_and_changes_nothing() {
     }
 }
 
-fn basic(user: &str, password: &str) -> String {
+pub(super) fn basic(user: &str, password: &str) -> String {
     format!("Authorization: Basic {}\r\n", STANDARD.encode(format!("{user}:{password}")))
 }
 

@@ -8,7 +8,7 @@ use crate::grpc::{Code, PREFIX_BYTES};
 use crate::proto::reflection::*;
 
 /// The messages in the DATA frames of a connection with one stream.
-fn answers(mut frames: &[u8]) -> Vec<Reflected> {
+pub(super) fn messages<M: Message + Default>(mut frames: &[u8]) -> Vec<M> {
     let mut body = Vec::new();
     while let [_, high, low, kind, _, _, _, _, _, rest @ ..] = frames {
         let payload;
@@ -19,9 +19,14 @@ fn answers(mut frames: &[u8]) -> Vec<Reflected> {
     while let Some(([.., high, low], behind)) = rest.split_first_chunk::<PREFIX_BYTES>() {
         let message;
         (message, rest) = behind.split_at(u16::from_be_bytes([*high, *low]).into());
-        answers.extend(ServerReflectionResponse::decode(message).expect("whole").message_response);
+        answers.push(M::decode(message).expect("whole"));
     }
     answers
+}
+
+fn answers(frames: &[u8]) -> Vec<Reflected> {
+    let responses = messages::<ServerReflectionResponse>(frames);
+    responses.into_iter().filter_map(|response| response.message_response).collect()
 }
 
 #[test]
@@ -48,6 +53,7 @@ fn what_is_asked_at_once_is_answered_in_order_and_then_the_call_ends() {
             panic!("{answers:?}")
         };
         assert_eq!(all.service[0].name, "etcdserverpb.KV");
+        assert!(all.service.iter().any(|service| service.name == "quorra.Insight"));
         assert_eq!(error.error_code, Code::NotFound as i32);
         let decoded = |file| FileDescriptorProto::decode(file).expect("a file");
         let files: Vec<_> = found.file_descriptor_proto.iter().cloned().map(decoded).collect();

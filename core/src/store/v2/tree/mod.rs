@@ -33,7 +33,7 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use super::Path;
+use super::{Path, Seen};
 use crate::time::WallTime;
 pub(super) use builder::Builder;
 use image::Image;
@@ -163,6 +163,19 @@ impl Tree {
         let (start, end) = (directory.0.to_be_bytes(), directory.next().0.to_be_bytes());
         let range = (Bound::Included(&start[..]), Bound::Excluded(&end[..]));
         self.nodes.range::<[u8], _>(range).map(|(key, node)| (split(key).1, node))
+    }
+
+    /// Those that are not hidden, from a name on, each with its name for a path.
+    pub(super) fn visible_entries<'a>(
+        &'a self,
+        directory: DirectoryId,
+        from: &[u8],
+    ) -> impl Iterator<Item = Seen<'a>> + use<'a> {
+        let place = |name: &[u8]| Key::from(key(directory, name.max(from)));
+        // Hidden names lie side by side: one search passes them all.
+        let before = self.nodes.range(place(b"")..place(b"_"));
+        let behind = self.nodes.range(place(&[b'_' + 1])..key(directory.next(), b"").into());
+        before.chain(behind).map(|(key, node)| node.seen(split(key).1))
     }
 
     /// Makes a node where a walk found none, and the directories missing above it.

@@ -13,7 +13,7 @@ fn level(
 ) -> Vec<String> {
     let (prefix, mut from, mut names) = (bytes(prefix), Bytes::new(), Vec::new());
     loop {
-        let page = store.children(&prefix, &from, revision, limit, &mut { visits });
+        let page = store.children((&prefix, &from), b"/", revision, limit, &mut { visits });
         let page = page.expect("the revision can be read");
         assert!(page.rows.len() <= limit);
         names.extend(page.rows.iter().map(|row| match row {
@@ -50,7 +50,7 @@ fn a_level_has_its_folders_whole_however_it_is_paged() {
         assert_eq!(level(&store, "", then, paging), past);
         assert!(level(&store, "/z/", 0, paging).is_empty());
     }
-    let future = store.children(&bytes(""), &bytes(""), 99, 1, &mut { MANY });
+    let future = store.children((&bytes(""), &bytes("")), b"/", 99, 1, &mut { MANY });
     assert_eq!(future, Err(Error::FutureRevision));
 }
 
@@ -62,7 +62,7 @@ fn names_of_any_bytes_end_the_search() {
         apply(&mut store, Write::Put(Put { key, ..put("", "v") })).expect("a put succeeds");
     }
     let of = |prefix: &'static [u8]| {
-        let page = store.children(&prefix.into(), &Bytes::new(), 0, 10, &mut { MANY });
+        let page = store.children((&prefix.into(), &Bytes::new()), b"/", 0, 10, &mut { MANY });
         page.expect("the present can be read").rows.len()
     };
     assert_eq!((of(b""), of(b"\xff"), of(b"\xff\xff/"), of(b"\xff\xff\xff")), (2, 2, 2, 0));

@@ -56,6 +56,7 @@ enum Check {
 }
 
 /// What a request says of its caller.
+#[derive(Debug)]
 pub(in crate::api) enum Said {
     /// It is this one.
     Known(Caller),

@@ -2,36 +2,40 @@
 //! the last quarter of an hour.
 
 use quorra_core::time::WallTime;
-use serde_json::{Value, json};
 
 use super::standing::{Role, Seen, Standing, campaigns};
+use super::{MILLISECOND, Query, Step, millis};
 use crate::api::View;
 use crate::options::Ui;
-use crate::statistics::{Event, Figure, PLOTS};
+use crate::proto::insight::*;
+use crate::statistics::{Cursor, Figure, PLOTS};
 
-const MILLISECOND: i64 = 1_000_000;
+impl Query for OverviewRequest {
+    type Response = OverviewResponse;
+    type State = ();
 
-fn millis(time: WallTime) -> i64 {
-    time.0 / MILLISECOND
-}
+    fn is_stream(&self) -> bool {
+        self.stream
+    }
 
-/// `overview`
-pub(super) fn overview(view: View<'_>) -> Value {
-    let standing = Standing::of(view);
-    let status = view.replica.status();
-    let (level, verdict, then) = verdict(&standing, view);
-    json!({
-        "answers": standing.name(status.member),
-        "ui": match view.options.ui { Ui::Edit => "edit", Ui::Read | Ui::Off => "read" },
-        "level": level,
-        "verdict": verdict,
-        "then": then,
-        "term": status.term.0,
-        "leader": standing.leader.map(|leader| standing.name(leader)),
-        "revision": view.replica.header().revision,
-        "members": Value::from_iter(standing.members.iter().map(|seen| member(&standing, seen))),
-        "links": links(&standing, view),
-    })
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<OverviewResponse> {
+        let standing = Standing::of(view);
+        let status = view.replica.status();
+        let (level, verdict, then) = verdict(&standing, view);
+        Ok(Some(OverviewResponse {
+            member: status.member.to_string(),
+            answers: standing.name(status.member),
+            ui: if view.options.ui == Ui::Edit { "edit" } else { "read" }.into(),
+            level: level.into(),
+            verdict,
+            then,
+            term: status.term.0,
+            leader: standing.leader.map(|leader| standing.name(leader)),
+            revision: view.replica.header().revision,
+            members: standing.members.iter().map(|seen| member(&standing, seen)).collect(),
+            links: links(&standing, view),
+        }))
+    }
 }
 
 /// How the cluster is, what that means, and a word for the one who has to hurry.
@@ -101,7 +105,7 @@ pub(super) fn span(nanos: i64) -> String {
     }
 }
 
-fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Value {
+fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Member {
     let (role, since) = match seen.role {
         Role::Leads => ("leads", None),
         Role::Follows => ("follows", None),
@@ -109,113 +113,119 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Value {
         Role::Asks => ("asks", None),
         Role::Silent(since) => ("silent", Some(millis(since))),
     };
-    let mut told = json!({ "id": seen.member.id.to_string(), "name": seen.name(), "role": role });
-    told["urls"] = seen.member.client_urls.clone().into();
-    if let Some(since) = since {
-        told["since"] = since.into();
+    let known = Member {
+        id: seen.member.id.to_string(),
+        name: seen.name(),
+        role: role.into(),
+        urls: seen.member.client_urls.clone(),
+        since,
+        ..Member::default()
+    };
+    let Some(vitals) = seen.vitals else { return known };
+    let (applied, quota) = (vitals.applied.0 as f64, vitals.quota_bytes);
+    Member {
+        behind: Some(seen.behind),
+        late: Some(standing.late(seen)),
+        sync: Some(vitals.sync_micros as f64 / 1e3),
+        size: Some(vitals.state_bytes),
+        disk: (quota > 0).then(|| vitals.state_bytes as f64 * 100.0 / quota as f64),
+        clients: Some(vitals.clients),
+        watchers: Some(vitals.watchers),
+        version: Some(vitals.version.clone()),
+        has: (seen.role == Role::Learns).then(|| applied / (applied + seen.behind as f64).max(1.0)),
+        ..known
     }
-    let Some(vitals) = seen.vitals else { return told };
-    told["behind"] = seen.behind.into();
-    told["late"] = standing.late(seen).into();
-    told["sync"] = (vitals.sync_micros as f64 / 1e3).into();
-    told["size"] = vitals.state_bytes.into();
-    if vitals.quota_bytes > 0 {
-        told["disk"] = (vitals.state_bytes as f64 * 100.0 / vitals.quota_bytes as f64).into();
-    }
-    told["clients"] = vitals.clients.into();
-    told["watchers"] = vitals.watchers.into();
-    told["version"] = (&*vitals.version).into();
-    if seen.role == Role::Learns {
-        let applied = vitals.applied.0 as f64;
-        told["has"] = (applied / (applied + seen.behind as f64).max(1.0)).into();
-    }
-    told
 }
 
 /// The ways between members: this one's, and what the others tell of theirs.
-fn links(standing: &Standing<'_>, view: View<'_>) -> Value {
+fn links(standing: &Standing<'_>, view: View<'_>) -> Vec<Link> {
     let me = view.replica.status().member;
     let mut links = Vec::new();
     for (place, one) in standing.members.iter().enumerate() {
         for other in &standing.members[place + 1..] {
-            let between = [one.name(), other.name()];
+            let between = vec![one.name(), other.name()];
             let lost = [one, other].into_iter().find_map(|seen| match seen.role {
                 Role::Silent(since) => Some(millis(since)),
                 _ => None,
             });
             let is_own = one.member.id == me || other.member.id == me;
             if let Some(lost) = lost.filter(|_| is_own) {
-                links.push(json!({ "between": between, "lost": lost }));
+                links.push(Link { between: between.clone(), ms: None, lost: Some(lost) });
             }
             let told = |from: &Seen<'_>, to: &Seen<'_>| {
                 let trips = &from.vitals.filter(|_| lost.is_none())?.round_trips;
                 trips.iter().find(|(peer, _)| *peer == to.member.id).map(|(_, micros)| *micros)
             };
             if let Some(micros) = told(one, other).or_else(|| told(other, one)) {
-                links.push(json!({ "between": between, "ms": micros as f64 / 1e3 }));
+                links.push(Link { between, ms: Some(micros as f64 / 1e3), lost: None });
             }
         }
     }
-    links.into()
+    links
 }
 
-/// `timeline`: the newest of what has happened from `since` on, in milliseconds.
-pub(super) fn timeline(since: i64, before: u64, view: View<'_>) -> Value {
-    let standing = Standing::of(view);
-    let story = &view.statistics.story;
-    let now = millis(view.now.wall);
-    let since = WallTime(since.saturating_mul(MILLISECOND));
-    let excerpt = story.excerpt(since, before, |member| standing.name(member));
-    let terms = excerpt.reigns.iter().map(|reign| {
-        json!({
-            "term": reign.term.0,
-            "leader": standing.name(reign.leader),
-            "from": millis(reign.from),
-            "to": reign.to.map_or(now, millis),
-            "why": reign.why,
-        })
-    });
-    let events = excerpt.events.iter().map(|event| {
-        let Event { time, to, member, .. } = event;
-        let name = standing.name(*member);
-        let (kind, text) = event.words(&name);
-        let mut told = json!({ "time": millis(*time), "member": name, "kind": kind, "text": text });
-        if kind == "away" {
-            told["to"] = to.map_or(now, millis).into();
-        }
-        told
-    });
-    let first = story.reigns.iter().map(|reign| reign.from);
-    let first = first.chain(story.events.iter().map(|event| event.time)).min();
-    json!({
-        "from": first.map_or(now, millis),
-        "to": now,
-        "before": excerpt.before,
-        "members": Value::from_iter(standing.members.iter().map(Seen::name)),
-        "terms": Value::from_iter(terms),
-        "events": Value::from_iter(events),
-    })
-}
+impl Query for TimelineRequest {
+    type Response = TimelineResponse;
+    type State = Option<Cursor>;
 
-/// `series`, from `ago` milliseconds ago on, without the last `before` of them.
-pub(super) fn series(view: View<'_>, ago: i64, before: i64) -> Value {
-    let window = view.statistics.series.window(ago, before);
-    let plots = PLOTS.map(|plot| {
-        let mut told = json!({ "name": plot.name, "unit": plot.unit, "digits": plot.digits });
-        let lines = plot.lines.iter().map(|(label, figure)| {
-            Value::from_iter([
-                ("label", Value::from(*label)),
-                ("values", window.values(*figure).collect()),
-            ])
+    fn is_stream(&self) -> bool {
+        self.stream
+    }
+
+    fn step(&self, told: &mut Option<Cursor>, view: View<'_>) -> Step<TimelineResponse> {
+        let (standing, story) = (Standing::of(view), &view.statistics.story);
+        let (now, name) = (millis(view.now.wall), |member| standing.name(member));
+        let since = WallTime(self.since.saturating_mul(MILLISECOND));
+        let excerpt = match told.replace(story.cursor()) {
+            Some(told) => story.since(&told, name),
+            None => story.excerpt(since, self.before, name),
+        };
+        let terms = excerpt.reigns.iter().map(|reign| Reign {
+            term: reign.term.0,
+            leader: name(reign.leader),
+            from: millis(reign.from),
+            to: reign.to.map_or(now, millis),
+            why: reign.why.into(),
         });
-        told["lines"] = lines.collect();
-        if let Some(quota) = view.options.quota_bytes.filter(|_| plot.lines[0].1 == Figure::Size) {
-            told["top"] = (quota as f64 / 1e6).into();
-        }
-        told
-    });
-    Value::from_iter([
-        ("interval", Value::from(window.interval)),
-        ("series", Value::from_iter(plots)),
-    ])
+        let events = excerpt.events.iter().map(|event| {
+            let member = name(event.member);
+            let (kind, text) = event.words(&member);
+            let to = if event.lasts() { Some(now) } else { event.to.map(millis) };
+            Event { time: millis(event.time), to, member, kind: kind.into(), text }
+        });
+        let first = story.reigns.iter().map(|reign| reign.from);
+        let first = first.chain(story.events.iter().map(|event| event.time)).min();
+        Ok(Some(TimelineResponse {
+            member: view.replica.id().to_string(),
+            from: first.map_or(now, millis),
+            to: now,
+            members: standing.members.iter().map(Seen::name).collect(),
+            terms: terms.collect(),
+            events: events.collect(),
+            before: excerpt.before,
+        }))
+    }
+}
+
+impl Query for SeriesRequest {
+    type Response = SeriesResponse;
+    type State = ();
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<SeriesResponse> {
+        let window = view.statistics.series.window(self.ago, self.before);
+        let quota = view.options.quota_bytes.map(|bytes| bytes as f64 / 1e6);
+        let line = |&(label, figure): &(&str, Figure)| Line {
+            label: label.into(),
+            values: window.values(figure).collect(),
+        };
+        let plots = PLOTS.map(|plot| Plot {
+            name: plot.name.into(),
+            unit: plot.unit.into(),
+            digits: plot.digits.into(),
+            top: quota.filter(|_| plot.lines[0].1 == Figure::Size),
+            lines: plot.lines.iter().map(line).collect(),
+        });
+        let member = view.replica.id().to_string();
+        Ok(Some(SeriesResponse { member, interval: window.interval, series: plots.into() }))
+    }
 }

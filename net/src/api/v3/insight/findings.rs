@@ -3,11 +3,12 @@
 
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::Duration;
-use serde_json::{Value, json};
 
 use super::cluster::{span, verdict};
 use super::standing::{Role, Seen, Standing};
+use super::{Query, Step};
 use crate::api::View;
+use crate::proto::insight::{self, FindingsRequest, FindingsResponse};
 use crate::statistics::{Condition, Vitals};
 
 /// How long a disk or a link is slow, and a member a learner, before people hear of it.
@@ -50,8 +51,16 @@ struct Finding {
     mend: String,
 }
 
-/// `findings`
-pub(super) fn findings(view: View<'_>) -> Value {
+impl Query for FindingsRequest {
+    type Response = FindingsResponse;
+    type State = ();
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<FindingsResponse> {
+        Ok(Some(findings(view)))
+    }
+}
+
+fn findings(view: View<'_>) -> FindingsResponse {
     let standing = Standing::of(view);
     let mut found = Vec::new();
     of_cluster(&standing, view, &mut found);
@@ -66,13 +75,12 @@ pub(super) fn findings(view: View<'_>) -> Value {
             Level::Warn => "warn",
             Level::Advice => "note",
         };
-        json!({
-            "id": id, "level": level, "what": what, "evidence": evidence, "follows": follows,
-            "mend": mend, "about": about,
-        })
+        let (id, level) = (id.into(), level.into());
+        insight::Finding { id, level, about, what, evidence, follows, mend }
     });
     let (level, verdict, _) = verdict(&standing, view);
-    json!({ "level": level, "verdict": verdict, "findings": Value::from_iter(found) })
+    let member = view.replica.id().to_string();
+    FindingsResponse { member, level: level.into(), verdict, findings: found.collect() }
 }
 
 fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {

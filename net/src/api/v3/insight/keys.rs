@@ -1,176 +1,282 @@
 //! The calls about keys: one level of names, a text in them, a key's past, what has changed, and when.
 
 use bytes::Bytes;
-use quorra_core::store::v3::{Author, Authorship, Interval, Record, Row, Since, Version};
+use prost::Message;
+use quorra_core::replica::Need;
+use quorra_core::store::v2::Path;
+use quorra_core::store::v3::{self, Author, Authorship, Interval, Record, Since, Version};
 use quorra_core::time::WallTime;
 
-use super::Asked;
-use super::fields::Fields;
+use super::{MILLISECOND, Query, Right, Step, bounded, millis, rows};
 use crate::api::View;
 use crate::api::v3::errors;
-use crate::grpc::Status;
+use crate::grpc::{Code, Status};
+use crate::proto::insight::*;
 
-/// Keys and values of one answer, in bytes. What is longer is told whole, and alone.
+/// Keys that one call may visit: a few milliseconds.
+const VISITS: usize = 10_000;
+/// An answer ends with the row that makes it so long.
 const ANSWER_BYTES: usize = 256 << 10;
+/// The longest text or delimiter that is looked for.
+const TEXT_BYTES_MAX: usize = 1_024;
 const POINTS: i64 = 60;
-/// A revision is found by its time in so many steps.
-const VISITS_OF_A_TIME: usize = 20;
 const POINTS_MAX: i64 = 500;
-const MILLISECOND: i64 = 1_000_000;
+/// A revision is found by its time in so many steps.
+const VISITS_OF_A_TIME: u64 = 20;
 
-/// An answer that says of which revision it is, and which is the oldest.
-fn headed(view: View<'_>) -> Fields {
-    let store = view.replica.state().v3();
-    let header = Fields::default()
-        .number("revision", store.revision())
-        .number("compact_revision", store.compact_revision().max(0));
-    Fields::default().value("header", Some(header))
+impl Query for ChildrenRequest {
+    type Response = ChildrenResponse;
+    type State = ();
+
+    fn right(&self) -> Result<Right, Status> {
+        let wrong = |text| Err(Status::new(Code::InvalidArgument, text));
+        match self.tree.as_str() {
+            "" | "v3" => check_length(&self.delimiter).map(|()| to_read(&self.prefix)),
+            "v2" if self.revision > 0 => wrong("v2 keeps no past revisions"),
+            "v2" if !matches!(&self.delimiter[..], b"" | b"/") => wrong("v2's delimiter is /"),
+            "v2" => Ok(Right::V2Directory {
+                path: Path::clean(&self.prefix),
+                slash: self.prefix.ends_with(b"/"),
+            }),
+            _ => wrong("tree is v3 or v2"),
+        }
+    }
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<ChildrenResponse> {
+        if self.tree == "v2" { children_of_v2(self, view) } else { children_of_v3(self, view) }
+    }
 }
 
-pub(super) fn children(
-    asked: &Asked,
-    view: View<'_>,
-    visits: &mut usize,
-) -> Result<Fields, Status> {
-    let store = view.replica.state().v3();
-    let (prefix, after, rows) = (&asked.prefix.0, &asked.after.0, asked.rows());
-    let from: Bytes = [prefix, &after[..]].concat().into();
-    let revision = asked.revision.0.max(0);
-    let page = store.children(prefix, &from, revision, rows, visits);
+fn children_of_v3(asked: &ChildrenRequest, view: View<'_>) -> Step<ChildrenResponse> {
+    let prefix = &asked.prefix;
+    let from: Bytes = [prefix, &asked.after[..]].concat().into();
+    let delimiter = if asked.delimiter.is_empty() { b"/" } else { &asked.delimiter[..] };
+    let page = visit(VISITS, view, |store, visits| {
+        store.children((prefix, &from), delimiter, asked.revision.max(0), rows(asked.limit), visits)
+    });
     let page = page.map_err(errors::of_store)?;
+    let name = |key: &[u8]| Bytes::copy_from_slice(&key[prefix.len()..]);
     let rows = page.rows.iter().map(|row| match row {
-        Row::Folder(name) => {
-            Fields::default().bytes("name", &name[prefix.len()..]).flag("folder", true)
-        }
-        Row::Key(record, since) => {
+        v3::Row::Folder(folder) => Row { name: name(folder), folder: true, ..Row::default() },
+        v3::Row::Key(record, since) => {
             let since = match since {
                 Since::Nothing => "",
                 Since::Changed => "changed",
                 Since::Deleted => "deleted",
             };
-            let row = Fields::default().bytes("name", &record.key()[prefix.len()..]);
-            version(row, record, view).text("since", since)
+            Row { name: name(record.key()), since: since.into(), ..version(record, view) }
         }
     });
-    let after = page.next.as_ref().map(|next| next.get(prefix.len()..).unwrap_or_default());
-    let answer = headed(view).list("rows", rows).flag("more", after.is_some());
-    Ok(answer.bytes("after", after.unwrap_or_default()))
+    Ok(Some(ChildrenResponse {
+        member: view.replica.id().to_string(),
+        header: revisions(view),
+        rows: rows.collect(),
+        more: page.next.is_some(),
+        after: page.next.as_deref().map(name).unwrap_or_default(),
+    }))
 }
 
-pub(super) fn find(asked: &Asked, view: View<'_>, visits: &mut usize) -> Fields {
-    let store = view.replica.state().v3();
-    let place = (&asked.prefix.0, &asked.after.0);
-    let rows = asked.rows();
-    let page = store.find_text(place, &asked.text.0, asked.in_values, rows, visits);
-    let rows = page.rows.iter().map(|record| {
-        let row = Fields::default().bytes("key", record.key());
-        version(row, record, view)
-    });
-    headed(view).list("rows", rows).bytes("after", &page.next.unwrap_or_default())
-}
-
-pub(super) fn history(asked: &Asked, view: View<'_>) -> Fields {
-    let store = view.replica.state().v3();
-    let (past, mut more) = store.past(&asked.key.0, asked.before.0.max(0), asked.rows());
-    let (mut versions, mut bytes) = (Vec::new(), 0);
-    for found in &past {
-        let told = match found {
-            Version::Deletion(revision, authorship) => {
-                let told = Fields::default().number("mod_revision", *revision);
-                signed(told.flag("deleted", true), *authorship, view)
-            }
-            Version::Put(record) => {
-                bytes += if asked.values { record.value().len() } else { 0 };
-                if bytes > ANSWER_BYTES && !versions.is_empty() {
-                    more = true;
-                    break;
-                }
-                let value = if asked.values { record.value() } else { &[] };
-                version(Fields::default(), record, view).bytes("value", value)
-            }
-        };
-        versions.push(told);
+fn children_of_v2(asked: &ChildrenRequest, view: View<'_>) -> Step<ChildrenResponse> {
+    if !view.options.v2 {
+        return Err(Status::new(Code::FailedPrecondition, "the v2 API is switched off"));
     }
-    headed(view).list("versions", versions).flag("more", more)
+    let store = view.replica.state().v2();
+    let mut response = ChildrenResponse {
+        member: view.replica.id().to_string(),
+        header: Some(Revisions { revision: int64(store.index()), compact_revision: 0 }),
+        ..ChildrenResponse::default()
+    };
+    let mut bytes = 0;
+    for node in store.children(&Path::clean(&asked.prefix), &asked.after) {
+        if response.rows.len() == rows(asked.limit) || bytes >= ANSWER_BYTES {
+            (response.more, response.after) = (true, Bytes::copy_from_slice(node.path));
+            break;
+        }
+        bytes += node.path.len();
+        response.rows.push(Row {
+            name: [node.path, if node.directory { b"/" } else { b"" }].concat().into(),
+            folder: node.directory,
+            mod_revision: int64(node.modified_index),
+            size: int64(node.value.map_or(0, Bytes::len)),
+            expiration: node.expiration.map_or(0, millis),
+            ..Row::default()
+        });
+    }
+    Ok(Some(response))
 }
 
-pub(super) fn changes(asked: &Asked, view: View<'_>, visits: &mut usize) -> Fields {
-    let store = view.replica.state().v3();
-    let to = if asked.to.0 > 0 { asked.to.0 } else { i64::MAX };
-    let (mut changes, mut bytes, rows) = (Vec::new(), 0, asked.rows());
-    let interval = Interval::of_prefix(&asked.prefix.0);
-    let from = (asked.from.0, usize::try_from(asked.told.0).unwrap_or(0));
-    let next = store.tell_changes(&interval, (from, to), visits, |change, authorship| {
-        let record = change.record;
-        let kind = match (change.is_removal, record.version()) {
-            (true, _) => "deleted",
-            (false, 1) => "created",
-            _ => "changed",
+impl Query for FindRequest {
+    type Response = FindResponse;
+    type State = ();
+
+    fn right(&self) -> Result<Right, Status> {
+        check_length(&self.text).map(|()| to_read(&self.prefix))
+    }
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<FindResponse> {
+        let page = visit(bounded(self.max_visited, VISITS, VISITS), view, |store, visits| {
+            let place = (&self.prefix, &self.after);
+            store.find_text(place, &self.text, self.in_values, rows(self.limit), visits)
+        });
+        let row = |it: &Record| Row { key: Bytes::copy_from_slice(it.key()), ..version(it, view) };
+        Ok(Some(FindResponse {
+            member: view.replica.id().to_string(),
+            header: revisions(view),
+            rows: page.rows.iter().map(row).collect(),
+            after: page.next.unwrap_or_default(),
+        }))
+    }
+}
+
+impl Query for HistoryRequest {
+    type Response = HistoryResponse;
+    type State = ();
+
+    fn right(&self) -> Result<Right, Status> {
+        Ok(Right::V3(Need::Keys(Interval::Key(self.key.clone()))))
+    }
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<HistoryResponse> {
+        let store = view.replica.state().v3();
+        let (past, more) = store.past(&self.key, self.before.max(0), rows(self.limit));
+        let (mut versions, mut bytes) = (Vec::new(), 0);
+        for found in &past {
+            versions.push(match found {
+                Version::Deletion(revision, authorship) => {
+                    Row { mod_revision: *revision, deleted: true, ..signed(*authorship, view) }
+                }
+                Version::Put(record) => {
+                    let value = if self.values { record.value() } else { &[] };
+                    bytes += value.len();
+                    // A longer value is told whole, and alone.
+                    if bytes > ANSWER_BYTES && !versions.is_empty() {
+                        break;
+                    }
+                    Row { value: Bytes::copy_from_slice(value), ..version(record, view) }
+                }
+            });
+        }
+        Ok(Some(HistoryResponse {
+            member: view.replica.id().to_string(),
+            header: revisions(view),
+            more: more || versions.len() < past.len(),
+            versions,
+        }))
+    }
+}
+
+impl Query for ChangesRequest {
+    type Response = ChangesResponse;
+    type State = ();
+
+    fn right(&self) -> Result<Right, Status> {
+        Ok(to_read(&self.prefix))
+    }
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<ChangesResponse> {
+        let from = (self.from, usize::try_from(self.told).unwrap_or(0));
+        let to = if self.to > 0 { self.to } else { i64::MAX };
+        let (mut changes, mut bytes) = (Vec::new(), 0);
+        let tell = |v3::Change { revision, record, is_removal }: v3::Change<'_>, authorship| {
+            let (kind, Row { size, lease, time, by, by_cluster, .. }) = match record.version() {
+                _ if is_removal => ("deleted".into(), signed(authorship, view)),
+                1 => ("created".into(), version(record, view)),
+                _ => ("changed".into(), version(record, view)),
+            };
+            let key = Bytes::copy_from_slice(record.key());
+            let change = Change { revision, key, kind, size, lease, time, by, by_cluster };
+            bytes += change.encoded_len();
+            changes.push(change);
+            changes.len() < rows(self.limit) && bytes < ANSWER_BYTES
         };
-        let told = Fields::default()
-            .number("revision", change.revision)
-            .bytes("key", record.key())
-            .text("kind", kind);
-        let told = match change.is_removal {
-            true => told,
-            false => told.number("size", size(record)).number("lease", record.lease()),
-        };
-        changes.push(signed(told, authorship, view));
-        bytes += record.key().len();
-        changes.len() < rows && bytes < ANSWER_BYTES
-    });
-    let (next, told) = next.unwrap_or_default();
-    let told = i64::try_from(told).unwrap_or(i64::MAX);
-    headed(view).list("changes", changes).number("next", next).number("told", told)
+        let next = visit(VISITS, view, |store, visits| {
+            store.tell_changes(&Interval::of_prefix(&self.prefix), (from, to), visits, tell)
+        });
+        let (next, told) = next.unwrap_or_default();
+        let (member, header) = (view.replica.id().to_string(), revisions(view));
+        Ok(Some(ChangesResponse { member, header, changes, next, told: int64(told) }))
+    }
+}
+
+impl Query for TimesRequest {
+    type Response = TimesResponse;
+    type State = ();
+
+    fn step(&self, (): &mut (), view: View<'_>) -> Step<TimesResponse> {
+        let (member, header) = (view.replica.id().to_string(), revisions(view));
+        Ok(Some(TimesResponse { member, header, points: points(self, view) }))
+    }
 }
 
 /// What time it was at which revision, as far as the past can be read.
-pub(super) fn times(asked: &Asked, view: View<'_>, visits: &mut usize) -> Fields {
+fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
     let store = view.replica.state().v3();
     let now = view.now.wall.0;
-    let mut point = |time: i64| {
-        *visits = visits.saturating_sub(VISITS_OF_A_TIME);
-        let revision = store.revision_at(WallTime(time))?;
-        let point = Fields::default().number("time", time / MILLISECOND);
-        Some(point.number("revision", revision))
+    let point = |time: i64| {
+        view.statistics.requests.looked.add(VISITS_OF_A_TIME);
+        Some(Point { time: time / MILLISECOND, revision: store.revision_at(WallTime(time))? })
     };
-    if asked.at.0 > 0 {
+    if asked.at > 0 {
         // Times are told without their fractions: a version is there at the time that it shows.
-        let end = asked.at.0.saturating_mul(MILLISECOND).saturating_add(MILLISECOND - 1);
-        return headed(view).list("points", point(end));
+        let end = asked.at.saturating_mul(MILLISECOND).saturating_add(MILLISECOND - 1);
+        return Vec::from_iter(point(end));
     }
-    if asked.ago.0 > 0 {
-        let ago = asked.ago.0.saturating_mul(MILLISECOND);
-        return headed(view).list("points", point(now.saturating_sub(ago).max(0)));
+    if asked.ago > 0 {
+        let ago = asked.ago.saturating_mul(MILLISECOND);
+        return Vec::from_iter(point(now.saturating_sub(ago).max(0)));
     }
-    let count = if asked.count.0 <= 0 { POINTS } else { asked.count.0.clamp(2, POINTS_MAX) };
+    let count = if asked.count <= 0 { POINTS } else { asked.count.clamp(2, POINTS_MAX) };
     let made = |revision| store.authorship(revision).map(|made| made.time.0);
     let oldest = (store.compact_revision() + 1).max(2);
     let first = made(oldest).filter(|first| *first > 0).unwrap_or(now).min(now);
     let step = (now - first) / (count - 1);
     // The last one is now, whatever the clock says.
-    let points = (0..count - 1).filter_map(|place| point(first + step * place));
-    let last = Fields::default().number("time", now / MILLISECOND);
-    let last = last.number("revision", store.revision());
-    headed(view).list("points", points.chain([last]))
+    let last = Point { time: now / MILLISECOND, revision: store.revision() };
+    (0..count - 1).filter_map(|place| point(first + step * place)).chain([last]).collect()
 }
 
-fn size(record: &Record) -> i64 {
-    i64::try_from(record.value().len()).unwrap_or(i64::MAX)
+fn to_read(prefix: &Bytes) -> Right {
+    Right::V3(Need::Keys(Interval::of_prefix(prefix)))
 }
 
-fn version(fields: Fields, record: &Record, view: View<'_>) -> Fields {
-    let fields = fields
-        .number("mod_revision", record.mod_revision())
-        .number("version", record.version())
-        .number("lease", record.lease())
-        .number("size", size(record));
-    signed(fields, record.authorship(), view)
+fn check_length(text: &[u8]) -> Result<(), Status> {
+    if text.len() > TEXT_BYTES_MAX {
+        let text = format!("texts of up to {TEXT_BYTES_MAX} bytes are looked for");
+        return Err(Status::new(Code::InvalidArgument, text));
+    }
+    Ok(())
 }
 
-/// Adds when something was done, and by whom.
-fn signed(fields: Fields, Authorship { time, author }: Authorship, view: View<'_>) -> Fields {
-    let name = view.replica.state().authors().name(author).unwrap_or_default();
-    let fields = fields.number("time", time.0 / MILLISECOND);
-    fields.text("by", name).flag("by_cluster", author == Author::CLUSTER)
+/// Looks at so many keys at most, and counts them against the caller's connection.
+fn visit<T>(most: usize, view: View<'_>, look: impl FnOnce(&v3::Store, &mut usize) -> T) -> T {
+    let mut left = most;
+    let found = look(view.replica.state().v3(), &mut left);
+    view.statistics.requests.looked.add((most - left) as u64);
+    found
+}
+
+fn revisions(view: View<'_>) -> Option<Revisions> {
+    let store = view.replica.state().v3();
+    let compact_revision = store.compact_revision().max(0);
+    Some(Revisions { revision: store.revision(), compact_revision })
+}
+
+fn version(record: &Record, view: View<'_>) -> Row {
+    Row {
+        mod_revision: record.mod_revision(),
+        version: record.version(),
+        lease: record.lease(),
+        size: int64(record.value().len()),
+        ..signed(record.authorship(), view)
+    }
+}
+
+/// When something was done, and by whom.
+fn signed(Authorship { time, author }: Authorship, view: View<'_>) -> Row {
+    let by = view.replica.state().authors().name(author).unwrap_or_default().to_owned();
+    Row { time: millis(time), by, by_cluster: author == Author::CLUSTER, ..Row::default() }
+}
+
+fn int64(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
 }

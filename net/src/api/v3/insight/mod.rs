@@ -1,231 +1,250 @@
-//! What people ask who look into a cluster: `/v3/quorra/`, on which the page at `/ui/` and some commands
-//! of `quorractl` stand. `docs/insight.md` is the contract.
+//! `quorra.Insight`: what people ask who look into a cluster. The page at `/ui/` and some commands
+//! of `quorractl` stand on it; `docs/insight.md` is the contract.
 //!
 //! Every call reads what this member knows by itself, within bounds; the replica is asked for
 //! nothing but whether the caller may. So all of them work without a leader.
+//!
+//! A call goes in steps, most in one. **Its caller is judged anew before each step**, so a stream
+//! or a measurement ends with his rights. A stream's message is made when there is room for it:
+//! whoever reads slowly gets fewer, and nothing piles up.
 
 mod cluster;
-mod fields;
+#[cfg(test)]
+mod contract;
 mod findings;
+mod guard;
 mod keys;
 mod standing;
 mod top;
 
-use bytes::Bytes;
-use quorra_core::replica::{self, Credential, Need, Reply, Response as Content};
-use quorra_core::store::v3::Interval;
-use quorra_core::time::{Duration, Instant};
-use serde::Deserialize;
-use serde_json::Value;
+use std::fmt::Debug;
+use std::rc::Rc;
 
-use self::top::{By, Progress, Top};
+use bytes::BytesMut;
+use quorra_core::replica::{Failure, Need, Reply};
+use quorra_core::time::{Duration, Instant, WallTime};
+
+use self::guard::{Guard, Right};
 use super::errors;
-use super::format::Format;
-use super::rights;
-use crate::api::{Begun, Exchange, Outcome, View, respond};
-use crate::go::http::plain_error;
+use super::method::Flow::{self, ServerStream, Unary};
+use super::method::{Method, reads};
+use super::stream::{Lasting, Stream, lasting};
+use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
-use crate::http::{Request, Response};
-use crate::json::{self, Base64, Int64};
+use crate::http::{Body, Request};
+use crate::proto::Declared;
+use crate::proto::insight::*;
 
 /// Rows of one answer.
-const ROWS_MAX: i64 = 1_000;
-const ROWS: i64 = 200;
-/// Keys that one call may visit: a few milliseconds.
-const VISITS: usize = 10_000;
+const ROWS_MAX: usize = 1_000;
+const ROWS: usize = 200;
 /// So many bytes of an answer take as long to write as a key to visit.
-const BYTES_OF_A_VISIT: usize = 64;
-/// The longest text that is looked for.
-const TEXT_BYTES_MAX: usize = 1_024;
-/// How often `top` looks whether it has been permitted to begin.
+const BYTES_OF_A_VISIT: usize = 16;
+/// Streams of all clients: each costs something every second, though its client sends nothing.
+const STREAMS_MAX: usize = 256;
+const STREAM_INTERVAL: Duration = Duration::from_secs(1);
+/// The least pause behind a step whose caller is still being judged.
 const PERMISSION_POLL: Duration = Duration::from_millis(100);
+const MILLISECOND: i64 = 1_000_000;
 
-/// What is asked, with what it is asked about.
-#[derive(Debug)]
-struct Question {
-    call: Call,
-    asked: Asked,
-    /// Of `top`, the only call that takes time: its measurement, and when that goes on.
-    top: Option<Top>,
-    due: Option<Instant>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Call {
-    Children,
-    Find,
-    History,
-    Changes,
-    Times,
-    Overview,
-    Findings,
-    Timeline,
-    Series,
-    Top,
-}
-
-const CALLS: [(&str, Call); 10] = [
-    ("children", Call::Children),
-    ("find", Call::Find),
-    ("history", Call::History),
-    ("changes", Call::Changes),
-    ("times", Call::Times),
-    ("overview", Call::Overview),
-    ("findings", Call::Findings),
-    ("timeline", Call::Timeline),
-    ("series", Call::Series),
-    ("top", Call::Top),
+pub(super) const METHODS: &[Method] = &[
+    method("Children", &handler::<ChildrenRequest>(Unary), &["/quorra/children"]),
+    method("Find", &handler::<FindRequest>(Unary), &["/quorra/find"]),
+    method("History", &handler::<HistoryRequest>(Unary), &["/quorra/history"]),
+    method("Changes", &handler::<ChangesRequest>(Unary), &["/quorra/changes"]),
+    method("Times", &handler::<TimesRequest>(Unary), &["/quorra/times"]),
+    method("Overview", &handler::<OverviewRequest>(ServerStream), &["/quorra/overview"]),
+    method("Findings", &handler::<FindingsRequest>(Unary), &["/quorra/findings"]),
+    method("Timeline", &handler::<TimelineRequest>(ServerStream), &["/quorra/timeline"]),
+    method("Series", &handler::<SeriesRequest>(Unary), &["/quorra/series"]),
+    method("Top", &handler::<TopRequest>(Unary), &["/quorra/top"]),
 ];
 
-/// The fields of all calls; what a call does not know it passes over.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Asked {
-    prefix: Base64,
-    key: Base64,
-    after: Base64,
-    text: Base64,
-    in_values: bool,
-    values: bool,
-    revision: Int64,
-    before: Int64,
-    from: Int64,
-    told: Int64,
-    to: Int64,
-    limit: Int64,
-    count: Int64,
-    ago: Int64,
-    at: Int64,
-    since: Int64,
-    by: By,
-    depth: Int64,
-    seconds: Int64,
+const fn method(name: &'static str, handler: &'static Lasting, paths: &'static [&str]) -> Method {
+    reads(name, handler).at(paths).on_learners()
 }
 
-impl Asked {
-    /// How many rows are wanted.
-    fn rows(&self) -> usize {
-        let rows = if self.limit.0 <= 0 { ROWS } else { self.limit.0.min(ROWS_MAX) };
-        usize::try_from(rows).expect("it is between 1 and the most")
+const fn handler<Q: Query>(flow: Flow) -> Lasting {
+    lasting::<Q, Q::Response>(flow, begin::<Q>)
+}
+
+/// A request, and how it is answered.
+trait Query: Declared + Default + 'static {
+    type Response: Declared;
+    /// What is kept from one step to the next.
+    type State: Debug + Default;
+
+    /// What it takes to be told; or what is wrong with the request.
+    fn right(&self) -> Result<Right, Status> {
+        Ok(Right::V3(Need::Name))
+    }
+
+    fn step(&self, state: &mut Self::State, view: View<'_>) -> Step<Self::Response>;
+
+    /// Whether the call goes on behind its first response.
+    fn is_stream(&self) -> bool {
+        false
+    }
+
+    /// When the step is due behind the one that begins now; none for a call of one step.
+    fn next_step(&self, _state: &Self::State, now: Instant) -> Option<Instant> {
+        self.is_stream().then(|| now + STREAM_INTERVAL)
     }
 }
 
-/// Begins the call of that name.
-pub(in crate::api) fn begin(name: &[u8], request: &Request, view: View<'_>) -> Begun {
-    let Some((_, call)) = CALLS.iter().find(|(known, _)| known.as_bytes() == name) else {
-        return respond(plain_error(404, "Not Found"));
+/// A response, unless it takes further steps.
+type Step<R> = Result<Option<R>, Status>;
+
+#[derive(Debug)]
+struct Call<Q: Query> {
+    stream: Stream,
+    guard: Guard,
+    query: Q,
+    /// The query may keep all of its request alive.
+    request_bytes: usize,
+    state: Q::State,
+    stage: Stage,
+    next_step: Option<Instant>,
+    /// A stream's place among [`STREAMS_MAX`], once its caller was let in.
+    permit: Option<Rc<()>>,
+}
+
+/// What a call waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Time,
+    Permission,
+    Room,
+}
+
+fn begin<Q: Query>(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    let read = stream.format.read(&request.body).and_then(|query: Q| Ok((query.right()?, query)));
+    let (right, query) = match read {
+        Ok(read) => read,
+        Err(status) => return (stream.end(Err(status), view), None),
     };
-    let due = (*call == Call::Top).then(|| view.now.monotonic + top::PAUSE);
-    let mut question = match json::read_any(&request.body) {
-        Ok(asked) => Question { call: *call, asked, top: None, due },
-        Err(text) => {
-            return respond(Format::Json.failed(&Status::new(Code::InvalidArgument, text)));
+    let state = Q::State::default();
+    let mut call = Call {
+        guard: Guard::new(right, stream.format, &request.headers, view),
+        stream: if query.is_stream() { stream } else { stream.without_lookout() },
+        next_step: query.next_step(&state, view.now.monotonic),
+        query,
+        request_bytes: request.body.len(),
+        state,
+        stage: Stage::Time,
+        permit: None,
+    };
+    let outcome = call.begin_step(view);
+    let is_over = matches!(outcome, Outcome::Respond(_)) && call.stage != Stage::Room;
+    (outcome, if is_over { None } else { Some(Box::new(call)) })
+}
+
+impl<Q: Query> Call<Q> {
+    fn begin_step(&mut self, view: View<'_>) -> Outcome {
+        let Some(question) = self.guard.question(view) else { return self.go_on(None, view) };
+        self.stage = Stage::Permission;
+        Outcome::Ask(Box::new(question))
+    }
+
+    /// `reply` is what the replica says of the caller, if it was asked.
+    fn go_on(&mut self, reply: Option<Reply>, view: View<'_>) -> Outcome {
+        self.stage = Stage::Time;
+        let outcome = self.guard.judge(reply, view).and_then(|()| match self.query.is_stream() {
+            true => self.wait_for_room(view),
+            false => self.respond(view),
+        });
+        outcome.unwrap_or_else(|status| self.stream.end(Err(status), view))
+    }
+
+    fn wait_for_room(&mut self, view: View<'_>) -> Result<Outcome, Status> {
+        let permits = &view.statistics.requests.insight_streams;
+        if self.permit.is_none() && Rc::strong_count(permits) > STREAMS_MAX {
+            let text = "too many streams are open: ask without one";
+            return Err(Status::new(Code::ResourceExhausted, text));
         }
-    };
-    if question.asked.text.0.len() > TEXT_BYTES_MAX {
-        let text = format!("texts of up to {TEXT_BYTES_MAX} bytes are looked for");
-        return respond(Format::Json.failed(&Status::new(Code::InvalidArgument, text)));
+        (self.permit, self.stage) = (Some(Rc::clone(permits)), Stage::Room);
+        Ok(self.stream.speak())
     }
-    if !view.replica.state().v3_auth().is_enabled() {
-        return match question.respond(view) {
-            Outcome::Wait => (Outcome::Wait, Some(Box::new(question))),
-            answer => (answer, None),
+
+    fn respond(&mut self, view: View<'_>) -> Result<Outcome, Status> {
+        let Some(response) = self.query.step(&mut self.state, view)? else {
+            return Ok(Outcome::Wait);
         };
-    }
-    let credential = match rights::credential(Format::Json, &request.headers, view) {
-        // The name in a certificate counts for the calls that the gateway lets pass with one.
-        Credential::None if question.need() == Need::Name => {
-            rights::credential(Format::Grpc, &request.headers, view)
+        let format = self.stream.format;
+        let body = format.write(&response);
+        if let Body::Full(bytes) = &body {
+            // A connection that asks much has to wait for its turn.
+            view.statistics.requests.looked.add((bytes.len() / BYTES_OF_A_VISIT) as u64);
         }
-        token => token,
-    };
-    let may = rights::by_client(&credential, replica::Request::Permission(question.need()));
-    (Outcome::Ask(Box::new(may)), Some(Box::new(question)))
-}
-
-impl Question {
-    /// What it takes to be told.
-    fn need(&self) -> Need {
-        match self.call {
-            Call::Children | Call::Find | Call::Changes => {
-                Need::Keys(Interval::of_prefix(&self.asked.prefix.0))
-            }
-            Call::Top => Need::Root,
-            Call::History => Need::Keys(Interval::Key(self.asked.key.0.clone())),
-            Call::Times | Call::Overview | Call::Findings | Call::Timeline | Call::Series => {
-                Need::Name
-            }
-        }
-    }
-
-    /// What it takes is counted: a connection that asks much has to wait for its turn.
-    fn respond(&mut self, view: View<'_>) -> Outcome {
-        let mut visits = VISITS;
-        let answer = self.answer(view, &mut visits);
-        view.statistics.requests.looked.add((VISITS - visits) as u64);
-        match answer {
-            Ok(Some(answer)) => succeeded(answer, view),
-            Ok(None) => Outcome::Wait,
-            Err(status) => Outcome::Respond(Format::Json.failed(&status)),
-        }
-    }
-
-    /// None if it comes later.
-    fn answer(&mut self, view: View<'_>, visits: &mut usize) -> Result<Option<Value>, Status> {
-        // It may not know yet who may see what; and what it has may be wrong.
-        if self.need() != Need::Name && !view.replica.has_caught_up() {
-            let text = "etcdserver: this member has yet to catch up with the others";
-            return Err(Status::new(Code::Unavailable, text));
-        }
-        let asked = &self.asked;
-        Ok(Some(match self.call {
-            Call::Children => keys::children(asked, view, visits)?.into(),
-            Call::Find => keys::find(asked, view, visits).into(),
-            Call::History => keys::history(asked, view).into(),
-            Call::Changes => keys::changes(asked, view, visits).into(),
-            Call::Times => keys::times(asked, view, visits).into(),
-            Call::Overview => cluster::overview(view),
-            Call::Findings => findings::findings(view),
-            Call::Timeline => cluster::timeline(asked.since.0, asked.before.0.unsigned_abs(), view),
-            Call::Series => cluster::series(view, asked.ago.0, asked.before.0),
-            Call::Top => {
-                self.top = Some(Top::begin(asked, view)?);
-                return Ok(None);
-            }
-        }))
+        Ok(self.stream.answer(format.succeeded(body), view))
     }
 }
 
-impl Exchange for Question {
+impl<Q: Query> Exchange for Call<Q> {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        Outcome::Respond(Format::Json.failed(&match reply.outcome {
-            Ok(Content::V3(Err(error))) => errors::of_store(error),
-            Ok(_) => return self.respond(view),
-            Err(failure) => errors::of_replica(failure),
-        }))
+        self.go_on(Some(reply), view)
+    }
+
+    fn on_pull(&mut self, _bytes: usize, view: View<'_>) -> Outcome {
+        if self.stage != Stage::Room {
+            return Outcome::Wait;
+        }
+        self.stage = Stage::Time;
+        match self.query.step(&mut self.state, view) {
+            Ok(Some(response)) => {
+                let mut out = BytesMut::new();
+                self.stream.format.put_streamed(&mut out, &response);
+                // Not `Said`, which the host takes to be cheap: it would make hundreds in a turn.
+                Outcome::Data(out.freeze())
+            }
+            Ok(None) => Outcome::Wait,
+            Err(status) => self.stream.end(Err(status), view),
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.request_bytes
+    }
+
+    fn on_left(&mut self, _reply: Option<Reply>, view: View<'_>) -> Left {
+        self.stream.left(view)
+    }
+
+    fn on_stop(&mut self, view: View<'_>) -> Outcome {
+        self.stream.end(Err(errors::of_replica(Failure::Stopped)), view)
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.stream.deadline().into_iter().chain(self.next_step).min()
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
-        self.due = Some(match self.top.as_mut().map(|top| top.advance(self.asked.rows(), view)) {
-            Some(Progress::Done(answer)) => return succeeded(answer.into(), view),
-            Some(Progress::Again(due)) => due,
-            None => view.now.monotonic + PERMISSION_POLL,
-        });
-        Outcome::Wait
+        let now = view.now.monotonic;
+        if let Err(status) = self.stream.look(view) {
+            return self.stream.end(Err(status), view);
+        }
+        if self.next_step.is_none_or(|due| now < due) {
+            return Outcome::Wait;
+        }
+        self.next_step = self.query.next_step(&self.state, now);
+        if self.stage == Stage::Permission {
+            self.next_step = self.next_step.max(Some(now + PERMISSION_POLL));
+            return Outcome::Wait;
+        }
+        self.begin_step(view)
     }
 }
 
-/// Every answer says whose it is: a URL may lead to another member than it seems to.
-fn succeeded(mut answer: Value, view: View<'_>) -> Outcome {
-    answer["member"] = view.replica.status().member.to_string().into();
-    let answer = answer.to_string();
-    view.statistics.requests.looked.add((answer.len() / BYTES_OF_A_VISIT) as u64);
-    let response = Response::new(200, Bytes::from(answer))
-        .with("Content-Type", &b"application/json"[..])
-        .with("Cache-Control", &b"no-store"[..]);
-    Outcome::Respond(response)
+/// A number that was asked for, within its bound; the default for zero or less.
+fn bounded(asked: i64, default: usize, most: usize) -> usize {
+    if asked <= 0 { default } else { usize::try_from(asked).map_or(most, |it| it.min(most)) }
+}
+
+/// How many rows are wanted.
+fn rows(limit: i64) -> usize {
+    bounded(limit, ROWS, ROWS_MAX)
+}
+
+fn millis(time: WallTime) -> i64 {
+    time.0 / MILLISECOND
 }

@@ -5,44 +5,61 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
+use quorra_core::replica::Need;
 use quorra_core::time::{Duration, Instant};
-use serde::Deserialize;
 
-use super::Asked;
-use super::fields::Fields;
+use super::{Query, Right, Step, bounded, rows};
 use crate::api::View;
 use crate::grpc::{Code, Status};
+use crate::proto::insight::{Load, TopRequest, TopResponse};
 use crate::statistics::{Grouping, Phase, Sizes, Traffic};
 
 const DEPTH: usize = 2;
-const DEPTH_MAX: i64 = 32;
+const DEPTH_MAX: usize = 32;
 const SECONDS_MAX: i64 = 60;
 /// Between two slices of a scan, for everybody else.
-pub(super) const PAUSE: Duration = Duration::from_millis(1);
+const PAUSE: Duration = Duration::from_millis(1);
 
-/// What is ranked.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(try_from = "String")]
-pub(super) enum By {
-    #[default]
-    Prefix,
-    Key,
-    Client,
-    Size,
+impl Query for TopRequest {
+    type Response = TopResponse;
+    type State = Option<Top>;
+
+    fn right(&self) -> Result<Right, Status> {
+        Ok(match grouping(self)? {
+            Some(Grouping::Prefix(_) | Grouping::Key) => Right::BothTrees,
+            Some(Grouping::Client) | None => Right::V3(Need::Root),
+        })
+    }
+
+    fn step(&self, top: &mut Option<Top>, view: View<'_>) -> Step<TopResponse> {
+        let Some(top) = top else {
+            *top = Some(Top::begin(self, view)?);
+            return Ok(None);
+        };
+        Ok(top.advance(rows(self.limit), view))
+    }
+
+    fn next_step(&self, top: &Option<Top>, now: Instant) -> Option<Instant> {
+        Some(match top {
+            Some(Top { subject: Subject::Traffic { to, .. }, .. }) if now < *to => *to,
+            _ => now + PAUSE,
+        })
+    }
 }
 
-impl TryFrom<String> for By {
-    type Error = &'static str;
-
-    fn try_from(name: String) -> Result<Self, Self::Error> {
-        match name.as_str() {
-            "" | "prefix" => Ok(Self::Prefix),
-            "key" => Ok(Self::Key),
-            "client" => Ok(Self::Client),
-            "size" => Ok(Self::Size),
-            _ => Err("by is one of prefix, key, client and size"),
-        }
+/// How requests are counted; none if sizes are asked for.
+fn grouping(asked: &TopRequest) -> Result<Option<Grouping>, Status> {
+    match asked.by.as_str() {
+        "" | "prefix" => Ok(Some(Grouping::Prefix(depth(asked)))),
+        "key" => Ok(Some(Grouping::Key)),
+        "client" => Ok(Some(Grouping::Client)),
+        "size" => Ok(None),
+        _ => Err(Status::new(Code::InvalidArgument, "by is one of prefix, key, client and size")),
     }
+}
+
+fn depth(asked: &TopRequest) -> usize {
+    bounded(asked.depth, DEPTH, DEPTH_MAX)
 }
 
 /// A measurement that is under way.
@@ -58,81 +75,67 @@ enum Subject {
     Sizes(Sizes),
 }
 
-/// What a step of it comes to.
-pub(super) enum Progress {
-    Again(Instant),
-    Done(Fields),
-}
-
 impl Top {
-    pub(super) fn begin(asked: &Asked, view: View<'_>) -> Result<Self, Status> {
+    fn begin(asked: &TopRequest, view: View<'_>) -> Result<Self, Status> {
         let busy = || Status::new(Code::ResourceExhausted, "too many are measuring: try again");
         let permit = view.statistics.top.permit().ok_or_else(busy)?;
-        let depth = usize::try_from(asked.depth.0.min(DEPTH_MAX)).ok();
-        let depth = depth.filter(|depth| *depth > 0).unwrap_or(DEPTH);
         let from = view.now.monotonic;
-        let to = from + Duration::from_secs(asked.seconds.0.clamp(1, SECONDS_MAX).unsigned_abs());
-        let count = |by| Subject::Traffic { traffic: view.statistics.top.begin(by), from, to };
-        let subject = match asked.by {
-            By::Prefix => count(Grouping::Prefix(depth)),
-            By::Key => count(Grouping::Key),
-            By::Client => count(Grouping::Client),
-            By::Size => Subject::Sizes(Sizes::new(depth)),
+        let to = from + Duration::from_secs(asked.seconds.clamp(1, SECONDS_MAX).unsigned_abs());
+        let subject = match grouping(asked)? {
+            Some(by) => Subject::Traffic { traffic: view.statistics.top.begin(by), from, to },
+            None => Subject::Sizes(Sizes::new(depth(asked))),
         };
         Ok(Self { subject, _permit: permit })
     }
 
-    pub(super) fn advance(&mut self, rows: usize, view: View<'_>) -> Progress {
+    fn advance(&mut self, rows: usize, view: View<'_>) -> Option<TopResponse> {
         let now = view.now.monotonic;
         match &mut self.subject {
             Subject::Sizes(sizes) => {
-                if sizes.advance(view.replica.state().v3()) {
-                    return Progress::Done(largest(sizes, rows));
-                }
+                sizes.advance(view.replica.state().v3()).then(|| largest(sizes, rows, view))
             }
             Subject::Traffic { traffic, from, to } => {
                 let mut traffic = traffic.borrow_mut();
-                match traffic.phase {
-                    Phase::Requests if now < *to => return Progress::Again(*to),
-                    Phase::Requests => (traffic.phase, *to) = (Phase::Watchers(None), now),
-                    Phase::Watchers(_) => {}
-                    Phase::Done => {
-                        return Progress::Done(heaviest(&traffic, to.since(*from), rows));
-                    }
+                if traffic.phase == Phase::Requests && now >= *to {
+                    (traffic.phase, *to) = (Phase::Watchers(None), now);
                 }
+                let is_done = traffic.phase == Phase::Done;
+                is_done.then(|| heaviest(&traffic, to.since(*from), rows, view))
             }
         }
-        Progress::Again(now + PAUSE)
     }
 }
 
-fn heaviest(traffic: &Traffic, took: Duration, rows: usize) -> Fields {
-    let rate = |count: u64| Some(count as f64 / took.as_secs_f64());
+fn heaviest(traffic: &Traffic, took: Duration, rows: usize, view: View<'_>) -> TopResponse {
+    let rate = |count: u64| count as f64 / took.as_secs_f64();
     let mut loads: Vec<_> = traffic.loads.iter().collect();
     loads.sort_by_key(|(_, load)| Reverse((load.operations(), load.watchers)));
-    let rows = loads.into_iter().take(rows).map(|(name, load)| {
-        Fields::default()
-            .bytes("name", name)
-            .value("writes", rate(load.writes))
-            .value("reads", rate(load.reads))
-            .value("bytes", rate(load.bytes))
-            .value("watchers", Some(load.watchers))
-            .value("share", Some(load.operations() as f64 / traffic.operations.max(1) as f64))
-            .value("error", rate(load.error()))
+    let rows = loads.into_iter().take(rows).map(|(name, load)| Load {
+        name: name.clone().into(),
+        share: load.operations() as f64 / traffic.operations.max(1) as f64,
+        bytes: rate(load.bytes),
+        writes: Some(rate(load.writes)),
+        reads: Some(rate(load.reads)),
+        error: Some(rate(load.error())),
+        watchers: Some(load.watchers),
+        keys: None,
     });
-    Fields::default()
-        .value("total", rate(traffic.operations))
-        .value("error", rate(traffic.floor))
-        .list("rows", rows)
+    TopResponse {
+        member: view.replica.id().to_string(),
+        total: rate(traffic.operations),
+        error: Some(rate(traffic.floor)),
+        rows: rows.collect(),
+    }
 }
 
-fn largest(sizes: &Sizes, rows: usize) -> Fields {
-    let rows = sizes.largest.iter().rev().take(rows).map(|size| {
-        Fields::default()
-            .bytes("name", &size.prefix)
-            .value("keys", Some(size.keys))
-            .value("bytes", Some(size.bytes))
-            .value("share", Some(size.bytes as f64 / sizes.bytes.max(1) as f64))
+fn largest(sizes: &Sizes, rows: usize, view: View<'_>) -> TopResponse {
+    let rows = sizes.largest.iter().rev().take(rows).map(|size| Load {
+        name: size.prefix.clone().into(),
+        share: size.bytes as f64 / sizes.bytes.max(1) as f64,
+        bytes: size.bytes as f64,
+        keys: Some(size.keys),
+        ..Load::default()
     });
-    Fields::default().value("total", Some(sizes.bytes)).list("rows", rows)
+    let member = view.replica.id().to_string();
+    TopResponse { member, total: sizes.bytes as f64, error: None, rows: rows.collect() }
 }

@@ -1,0 +1,78 @@
+//! `docs/quorra.proto` is made from the declarations: `QUORRA_PROTO=write cargo test` writes it anew.
+
+use std::collections::BTreeMap;
+
+use super::{Flow, METHODS};
+use crate::proto::schema::{Descriptor, Field, FieldKind};
+
+const HEAD: &str = "\
+// Looking into a cluster: see insight.md. Times are milliseconds since 1970, and every response
+// begins with the id of the member that made it.
+//
+// Made from net/src/proto/insight.rs by `QUORRA_PROTO=write cargo test`.
+
+syntax = \"proto3\";
+
+package quorra;
+
+service Insight {
+";
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "a test that writes its golden file")]
+fn the_proto_file_says_what_is_declared() {
+    if std::env::var_os("QUORRA_PROTO").is_some() {
+        return std::fs::write("../docs/quorra.proto", proto_file()).expect("it can be written");
+    }
+    assert_eq!(include_str!("../../../../../docs/quorra.proto"), proto_file());
+}
+
+fn proto_file() -> String {
+    let (mut file, mut messages) = (HEAD.to_owned(), BTreeMap::new());
+    for method in METHODS {
+        let signature = method.handler.signature();
+        let [request, response] =
+            [signature.request, signature.response].map(|it| gather(it(), &mut messages));
+        let stream = if signature.flow == Flow::Unary { "" } else { "stream " };
+        file += &format!("  rpc {}({request}) returns ({stream}{response});\n", method.name);
+    }
+    file += "}\n";
+    // Order and comments are the source's, all else is the descriptors'.
+    let source = include_str!("../../../proto/insight.rs").lines();
+    let source = source.skip_while(|line| !line.contains("package \"quorra\"")).skip(1);
+    let mut fields = [].iter();
+    for line in source.take_while(|line| *line != "}").map(str::trim) {
+        let indent = if fields.len() > 0 { "  " } else { "" };
+        file += &match line.split_once(' ') {
+            None => format!("{line}\n"),
+            Some(("///", comment)) => format!("{indent}// {comment}\n"),
+            Some((name, "{" | "{}")) => {
+                fields = messages[name].iter();
+                format!("message {line}\n")
+            }
+            Some(_) => declaration(fields.next().expect("each field has one line")),
+        };
+    }
+    file
+}
+
+/// Notes a message and all that it holds; returns its name.
+fn gather(message: &Descriptor, all: &mut BTreeMap<&str, &[Field]>) -> &'static str {
+    all.insert(message.name, message.fields);
+    for field in message.fields {
+        if let FieldKind::Message(within) = field.kind {
+            gather(within(), all);
+        }
+    }
+    message.name
+}
+
+fn declaration(field: &Field) -> String {
+    let repeated = if field.is_repeated { "repeated " } else { "" };
+    let optional = if field.is_optional { "optional " } else { "" };
+    let kind = match field.kind {
+        FieldKind::Message(within) => within().name.to_owned(),
+        scalar => format!("{scalar:?}").to_lowercase(),
+    };
+    format!("  {repeated}{optional}{kind} {} = {};\n", field.name, field.number)
+}

@@ -1,0 +1,105 @@
+//! Whether a caller may be told, as things are now. Each API's users guard its keys, as the table
+//! in module `rights` has it.
+
+use quorra_core::replica::{Credential, Need, Reply, Request as Question, Response as Content};
+use quorra_core::store::v2::Path;
+use quorra_core::store::v2::auth::{Access, Caller, Claim};
+
+use crate::api::View;
+use crate::api::v2::{self, Said};
+use crate::api::v3::errors::{self, Denial};
+use crate::api::v3::format::Format;
+use crate::api::v3::rights;
+use crate::grpc::{Code, Status};
+use crate::http::Headers;
+
+/// What it takes to be told.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Right {
+    V3(Need),
+    /// What a GET of it takes, with or without a slash behind it.
+    V2Directory {
+        path: Path,
+        slash: bool,
+    },
+    /// To see keys of both APIs: v3's `root`, or v2's where only its users count.
+    BothTrees,
+}
+
+/// A right, and what a caller has shown to either API.
+#[derive(Debug)]
+pub(super) struct Guard {
+    right: Right,
+    v3: Credential,
+    v2: Said,
+}
+
+impl Guard {
+    pub(super) fn new(right: Right, format: Format, headers: &Headers, view: View<'_>) -> Self {
+        let v3 = match rights::credential(format, headers, view) {
+            // The name in a certificate counts for the calls that the gateway lets pass with one.
+            Credential::None if right == Right::V3(Need::Name) => {
+                rights::credential(Format::Grpc, headers, view)
+            }
+            shown => shown,
+        };
+        let v2 = match right {
+            Right::V3(_) => Said::Known(Caller::Guest),
+            _ => v2::said(headers, view),
+        };
+        Self { right, v3, v2 }
+    }
+
+    /// What the replica has to say before [`Self::judge`], if anything.
+    pub(super) fn question(&self, view: View<'_>) -> Option<Question> {
+        if let Some(need) = self.need_of_v3(view) {
+            return Some(rights::by_client(&self.v3, Question::Permission(need)));
+        }
+        let Said::Claimed(user, password) = &self.v2 else { return None };
+        view.replica.state().v2().auth().is_enabled().then(|| Question::Authenticate {
+            user: user.clone(),
+            password: password.clone(),
+            asker: view.asker,
+        })
+    }
+
+    pub(super) fn judge(&mut self, reply: Option<Reply>, view: View<'_>) -> Result<(), Status> {
+        let said = reply.map(|reply| reply.outcome).transpose().map_err(errors::of_replica)?;
+        let is_permitted_by_v3 = matches!(said, Some(Content::Done));
+        match (said, &self.v2) {
+            (Some(Content::V3(Err(error))), _) => return Err(errors::of_store(error)),
+            (Some(Content::Authenticated(true)), Said::Claimed(user, _)) => {
+                self.v2 = Said::Known(Caller::User(user.clone()));
+            }
+            _ => {}
+        }
+        // It may not know yet who may see what; and what it has may be wrong.
+        if self.right != Right::V3(Need::Name) && !view.replica.has_caught_up() {
+            let text = "etcdserver: this member has yet to catch up with the others";
+            return Err(Status::new(Code::Unavailable, text));
+        }
+        let auth = view.replica.state().v2().auth();
+        let is_permitted = match (&self.right, &self.v2) {
+            _ if self.need_of_v3(view).is_some() => is_permitted_by_v3,
+            (Right::V3(_), _) => true,
+            _ if !auth.is_enabled() => true,
+            (_, Said::Claimed(..) | Said::Nonsense) => return Err(Denial::WrongPassword.into()),
+            (Right::BothTrees, Said::Known(caller)) => auth.permits_administration(caller),
+            (Right::V2Directory { path, slash }, Said::Known(caller)) => {
+                let claim = Claim { caller: caller.clone(), slash: *slash, recursive: false };
+                auth.permits(Some(&claim), path, Access::Read)
+            }
+        };
+        if is_permitted { Ok(()) } else { Err(Denial::NotPermitted.into()) }
+    }
+
+    /// None where v3's users have no say.
+    fn need_of_v3(&self, view: View<'_>) -> Option<Need> {
+        rights::rules(view)?;
+        match &self.right {
+            Right::V3(need) => Some(need.clone()),
+            Right::BothTrees => Some(Need::Root),
+            Right::V2Directory { .. } => None,
+        }
+    }
+}
