@@ -230,5 +230,38 @@ fn the_doctor_finds_a_certificate_with_five_days_on_a_member_that_was_not_named(
         let is_found = text.contains("A certificate of infra2 ends in 5 days (cert-expiry)");
         (is_found && code == Some(1) && text.matches("SOON").count() == 1).then_some(())
     });
-    assert_eq!(say("history key").1, Some(2), "by the gateway a certificate opens no key");
+}
+
+/// These verbs asked the gateway, which takes no certificate for a login.
+#[test]
+fn a_certificate_is_the_login_for_history_undo_ls_and_top() {
+    let fortress = Fortress::start("tls_insight");
+    let (ca, url) = (&fortress.ca, &fortress.cluster.members[0].client);
+    let [root, ann] = ["root", "ann"].map(|common_name| {
+        let pair = Pair::at(&fortress.directory, common_name);
+        fortress.authority.issue(&Subject { common_name, ..LOCAL }, &pair);
+        [pair.flags(""), vec![format!("--cacert={}", ca.display())]].concat()
+    });
+    let rows = [
+        (&root, "user add root --no-password", 0, ""),
+        (&root, "user add ann --no-password", 0, ""),
+        (&root, "role add a", 0, ""),
+        (&root, "role grant-permission a --prefix readwrite a:", 0, ""),
+        (&root, "user grant-role ann a", 0, ""),
+        (&root, "auth enable", 0, ""),
+        (&ann, "put a:b:c one", 0, ""),
+        (&ann, "put a:b:c two", 0, ""),
+        (&ann, "history a:b:c", 0, " ann "),
+        (&ann, "undo a:b:c", 0, ""),
+        (&ann, "get a:b:c", 0, "one"),
+        (&ann, "ls a: --delimiter :", 0, "a:b:\n"),
+        (&ann, "history other", 2, "permission denied"),
+        (&ann, "top --by size", 2, "permission denied"),
+        (&root, "top --by size", 0, "100.0 %"),
+    ];
+    for (flags, line, code, part) in rows {
+        let words: Vec<_> = flags.iter().map(String::as_str).chain(line.split(' ')).collect();
+        let (text, ended) = crate::insight::quorractl(&url.to_string(), &words);
+        assert!(ended == Some(code) && text.contains(part), "{line}: {ended:?} {text}");
+    }
 }

@@ -52,7 +52,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 
 fn line(version: &Value) -> String {
     let by = match version["by"].as_str() {
-        Some(name) => name,
+        // Whoever makes a certificate chooses its name: it must not steer the terminal.
+        Some(name) => &name.escape_debug().to_string(),
         None if version["by_cluster"] == true => "(its lease)",
         None => "-",
     };
@@ -107,6 +108,7 @@ mod tests {
         let version = json!({ "mod_revision": "7", "time": "1700000000000", "by": "ann", "size": "2", "value": "aGk=" });
         let expected = "           7  2023-11-14 22:13:20   ann                       2  \"hi\"";
         assert_eq!(line(&version), expected);
+        assert!(!line(&json!({ "by": "\x1b[2J" })).contains('\x1b'));
         let gone = json!({ "mod_revision": "8", "deleted": true, "by_cluster": true });
         assert!(line(&gone).contains("(its lease)         deleted"), "{}", line(&gone));
     }

@@ -8,13 +8,14 @@ use serde_json::json;
 use super::source::{Source, decoded, encoded};
 use super::wants_json;
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, number, verb};
+use crate::flags::{Flags, number, valued, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
     verb("ls", "List what lies directly below a prefix.", "[PREFIX]")
         .arg(number("rev", "As it was at this revision."))
-        .after_help("A name that ends with a slash stands for all keys below it.")
+        .arg(valued("delimiter", "What ends a folder's name [default: /]."))
+        .after_help("A name that ends with the delimiter stands for all keys below it.")
 }
 
 /// Performs it.
@@ -27,6 +28,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
     let mut asked = json!({
         "prefix": encoded(prefix.as_bytes()), "limit": 1000, "revision": flags.number("rev"),
+        "delimiter": encoded(flags.text("delimiter").unwrap_or_default().as_bytes()),
     });
     loop {
         let told = source.call("quorra/children", &asked)?;

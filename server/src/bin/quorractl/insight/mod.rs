@@ -1,11 +1,12 @@
 //! Verbs that etcdctl does not have: how the cluster is, what a key was, and how it becomes that again.
 //!
-//! They ask what the page at `/ui/` asks (`docs/insight.md`): JSON over HTTP, of the first endpoint that
+//! They ask what the page at `/ui/` asks (`docs/insight.md`), of the first endpoint that
 //! answers or, for `doctor` and `top`, of every member.
 
 mod doctor;
 mod history;
 mod ls;
+mod rpc;
 mod source;
 mod stopped;
 mod survey;

@@ -1,4 +1,5 @@
-//! Where the answers come from: the gateway of the first endpoint that answers.
+//! Where the answers come from: the first endpoint that answers. It is asked over gRPC, and by its
+//! gateway where that does not get through: behind a proxy, or on a member of an earlier build.
 
 use std::io::Write;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use quorra::client::{Client, ClientError, Limits, Request};
 use serde_json::{Value, json};
 
+use super::rpc::Rpc;
 use super::{ERROR, UNREACHABLE};
 use crate::endpoints::{self, Endpoint};
 use crate::failure::Failure;
@@ -15,15 +17,33 @@ use crate::flags::Flags;
 use crate::{connect, password};
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
-const CONNECT_TIME: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIME: Duration = Duration::from_secs(2);
 const ANSWER_TIME: Duration = Duration::from_secs(5);
+/// The only call that changes something.
+const WRITE: &str = "kv/txn";
 
 /// A cluster that is asked.
 pub(super) struct Source {
     client: Client,
+    /// None if only the gateway is asked.
+    rpc: Option<Rpc>,
     endpoints: Vec<Endpoint>,
     /// Who answered last.
     at: usize,
+}
+
+/// Why an endpoint gave no answer.
+pub(super) enum Miss {
+    /// Nothing was sent.
+    Unreached(String),
+    /// It was asked, and has not answered in time.
+    Silent(String),
+    /// It may have been asked, and the connection has failed.
+    Broken(String),
+    /// It does not know the call.
+    Unserved,
+    /// In its own words.
+    Refused(String),
 }
 
 impl Source {
@@ -32,6 +52,7 @@ impl Source {
         let usage = |reason: String| Failure::usage(reason);
         let insecure = flags.bool_or("insecure-discovery", "INSECURE_DISCOVERY").map_err(usage)?;
         let found = connect::discover(flags, insecure.unwrap_or(true)).map_err(usage)?;
+        let rpc = Some(Rpc::new(connect::tls(flags, found.server_name.clone()).map_err(usage)?));
         let client = connect::client(flags, CONNECT_TIME, found.server_name).map_err(usage)?;
         let scheme = if connect::wants_tls(flags).map_err(usage)? { "https" } else { "http" };
         let given = match endpoints::given(flags) {
@@ -41,9 +62,14 @@ impl Source {
         let given = given.iter().map(|text| Endpoint::parse(text, scheme).map_err(usage));
         let given = given.collect::<Result<Vec<_>, _>>()?;
         let endpoints = found.endpoints.into_iter().chain(given).collect();
-        let mut source = Self { client, endpoints, at: 0 };
+        let mut source = Self { client, rpc, endpoints, at: 0 };
         source.log_in(flags, out)?;
         Ok(source)
+    }
+
+    /// The same, which asks as a browser would.
+    pub(super) fn by_gateway(self) -> Self {
+        Self { rpc: None, ..self }
     }
 
     /// Who answered last, and the client that has asked it.
@@ -53,7 +79,7 @@ impl Source {
 
     fn log_in(&mut self, flags: &Flags<'_>, out: &mut dyn Write) -> Result<(), Failure> {
         if let Some(token) = flags.text_or("auth-jwt-token", &["AUTH_JWT_TOKEN"]) {
-            self.client.authorize(token.to_owned());
+            self.authorize(token.to_owned());
             return Ok(());
         }
         let Some(user) = flags.text_or("user", &["USER", "USERNAME"]) else { return Ok(()) };
@@ -64,13 +90,21 @@ impl Source {
         let login = json!({ "name": name, "password": password });
         match self.call("auth/authenticate", &login) {
             Ok(answer) => {
-                self.client.authorize(answer["token"].as_str().unwrap_or_default().to_owned());
+                self.authorize(answer["token"].as_str().unwrap_or_default().to_owned());
                 Ok(())
             }
-            // Where nobody must log in, nobody has to.
-            Err(failure) if failure.message.contains("authentication is not enabled") => Ok(()),
+            // Then he may be one of v2's users, who guard their keys in `top`.
+            Err(failure) if failure.message.contains("authentication is not enabled") => {
+                self.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
+                Ok(())
+            }
             Err(failure) => Err(failure),
         }
+    }
+
+    fn authorize(&mut self, authorization: String) {
+        self.rpc.iter_mut().for_each(|rpc| rpc.authorize(authorization.clone()));
+        self.client.authorize(authorization);
     }
 
     pub(super) fn endpoints(&self) -> &[Endpoint] {
@@ -79,7 +113,8 @@ impl Source {
 
     /// Other endpoints, with the same certificates and token.
     pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
-        Self { client: self.client.unconnected(), endpoints, at: 0 }
+        let rpc = self.rpc.as_ref().map(Rpc::unconnected);
+        Self { client: self.client.unconnected(), rpc, endpoints, at: 0 }
     }
 
     /// What `/v3/` answers there; its own words, if it refuses.
@@ -97,41 +132,75 @@ impl Source {
         let (mut reasons, body) = (String::new(), body.to_string());
         for turn in 0..self.endpoints.len() {
             let at = (self.at + turn) % self.endpoints.len();
-            let endpoint = &self.endpoints[at];
-            let path = format!("{}/v3/{path}", endpoint.base);
-            let content_type = "application/json";
-            let request =
-                Request { method: "POST", path: &path, content_type, body: body.as_bytes() };
-            let limits = Limits::within(time);
-            match self.client.exchange(&endpoint.url, &request, limits) {
-                Ok(answer) => {
+            let (outcome, endpoint) = (self.ask(at, path, &body, time), &self.endpoints[at]);
+            let text = match outcome {
+                Ok(told) => {
                     self.at = at;
-                    let told: Option<Value> = serde_json::from_slice(&answer.body).ok();
-                    return match (answer.status, told) {
-                        (200, Some(told)) => Ok(told),
-                        (404, _) if path.contains("/quorra/") => {
-                            let text = format!(
-                                "Error: {endpoint} is no Quorra, or lacks --enable-grpc-gateway"
-                            );
-                            Err(Failure::new(ERROR, text))
-                        }
-                        (_, told) => Err(refused(&told.unwrap_or_default(), &answer.text())),
-                    };
+                    return Ok(told);
                 }
+                Err(Miss::Unserved) => {
+                    format!("{endpoint} is no Quorra, or lacks --enable-grpc-gateway")
+                }
+                Err(Miss::Refused(reason)) if reason.ends_with("user name is empty") => {
+                    format!("{reason}: add --user NAME")
+                }
+                Err(Miss::Refused(reason)) => reason,
                 // Whoever writes twice may not know what he has done.
-                Err(error) if path.ends_with("/txn") && !matches!(error, ClientError::Dial(..)) => {
-                    let reason = connect::describe(&error);
-                    let text = format!(
-                        "Error: {endpoint} was asked and gave no answer ({reason}): it may be done"
-                    );
-                    return Err(Failure::new(ERROR, text));
+                Err(Miss::Silent(reason) | Miss::Broken(reason)) if path == WRITE => {
+                    format!("{endpoint} was asked and gave no answer ({reason}): it may be done")
                 }
-                Err(error) => {
-                    reasons += &format!("{endpoint}: {}\n", connect::describe(&error));
+                Err(Miss::Unreached(reason) | Miss::Silent(reason) | Miss::Broken(reason)) => {
+                    reasons += &format!("{endpoint}: {reason}\n");
+                    continue;
                 }
-            }
+            };
+            self.at = at;
+            return Err(Failure::new(ERROR, format!("Error: {text}")));
         }
         Err(nobody_answers(&reasons))
+    }
+
+    fn ask(&mut self, at: usize, path: &str, body: &str, time: Duration) -> Result<Value, Miss> {
+        let endpoint = &self.endpoints[at];
+        let Some(rpc) = self.rpc.as_mut().filter(|_| endpoint.base.is_empty()) else {
+            return self.ask_gateway(at, path, body, time);
+        };
+        match rpc.call(endpoint, path, body, time) {
+            Err(Miss::Unserved) => self.ask_gateway(at, path, body, time),
+            Err(Miss::Broken(_)) if path != WRITE => {
+                let again = rpc.call(endpoint, path, body, time);
+                if !matches!(again, Err(Miss::Broken(_))) {
+                    return again;
+                }
+                // A new connection breaks too: so it looks where only HTTP/1 is spoken.
+                self.ask_gateway(at, path, body, time).inspect(|_| self.rpc = None)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn ask_gateway(
+        &mut self,
+        at: usize,
+        path: &str,
+        body: &str,
+        time: Duration,
+    ) -> Result<Value, Miss> {
+        let Endpoint { url, base, .. } = &self.endpoints[at];
+        let (path, content_type) = (&format!("{base}/v3/{path}"), "application/json");
+        let request = Request { method: "POST", path, content_type, body: body.as_bytes() };
+        let answer = self.client.exchange(url, &request, Limits::within(time));
+        let answer = answer.map_err(|error| match error {
+            ClientError::Dial(..) => Miss::Unreached(connect::describe(&error)),
+            _ => Miss::Broken(connect::describe(&error)),
+        })?;
+        let told: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        match (answer.status, told["message"].as_str().or_else(|| told["error"].as_str())) {
+            (200, _) if told.is_object() => Ok(told),
+            (404, _) if path.contains("/quorra/") => Err(Miss::Unserved),
+            (_, Some(reason)) => Err(Miss::Refused(reason.to_owned())),
+            (_, None) => Err(Miss::Refused(answer.text().trim().to_owned())),
+        }
     }
 }
 
@@ -139,13 +208,6 @@ impl Source {
 pub(super) fn nobody_answers(reasons: &str) -> Failure {
     let next = "Name a running member by --endpoints URL, or read a stopped one: quorractl doctor --data-dir DIR";
     Failure::new(UNREACHABLE, format!("Error: nobody answers\n{reasons}{next}"))
-}
-
-fn refused(told: &Value, text: &str) -> Failure {
-    let reason =
-        told["message"].as_str().or_else(|| told["error"].as_str()).unwrap_or_else(|| text.trim());
-    let next = if reason.ends_with("user name is empty") { ": add --user NAME" } else { "" };
-    Failure::new(ERROR, format!("Error: {reason}{next}"))
 }
 
 /// A text of an answer; empty if it was left out.

@@ -41,7 +41,7 @@ pub(super) fn command() -> Command {
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let port = u16::try_from(flags.given_number("port").unwrap_or(0))
         .map_err(|_| Failure::usage("--port goes up to 65535"))?;
-    let mut source = Source::open(flags, out)?;
+    let mut source = Source::open(flags, out)?.by_gateway();
     source.call("quorra/overview", &json!({}))?;
     let (client, endpoint) = source.answering();
     let forwarder = Forwarder {

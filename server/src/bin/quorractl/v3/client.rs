@@ -37,7 +37,7 @@ const REQUEST_BYTES_MAX: usize = 2 << 20;
 const FOREVER: Duration = Duration::from_secs(1 << 32);
 
 /// Waits for something. What goes on beside it goes on only while somebody waits.
-pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
     let start = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -40,6 +40,7 @@ use std::io::Write;
 
 use clap::Command;
 
+pub(crate) use self::client::wait;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 
