@@ -22,6 +22,7 @@ pub mod grpc;
 pub mod host;
 pub mod http1;
 pub mod http2;
+pub mod insight;
 pub mod json;
 pub mod log;
 mod member;
@@ -37,7 +38,7 @@ pub mod v2;
 pub type Target = fn(&[u8]);
 
 /// The targets by the names of their corpora. The canary is not among them: it must fail.
-pub const TARGETS: [(&str, Target); 14] = [
+pub const TARGETS: [(&str, Target); 15] = [
     ("answer", answer::run),
     ("checkpoint", checkpoint::run),
     ("command", command::run),
@@ -46,6 +47,7 @@ pub const TARGETS: [(&str, Target); 14] = [
     ("host", host::run),
     ("http1", http1::run),
     ("http2", http2::run),
+    ("insight", insight::run),
     ("json", json::run),
     ("log", log::run),
     ("peer", peer::run),
