@@ -290,14 +290,12 @@ impl Replica {
                 self.reply(request, Err(failure), effects);
             }
         }
-        for read in self.reads.expire(now) {
+        for read in self.reads.expire(now).into_iter().chain(self.leases.expire(now)) {
             self.end_wait(&read);
-            let failure = self.timeout_failure(read.since);
-            self.answer_to(read.asked_by, Err(failure), effects);
-        }
-        for read in self.leases.expire(now) {
-            let is_led = self.raft.leader().is_some();
-            let failure = if is_led { self.timeout_failure(read.since) } else { Failure::NoLeader };
+            let failure = match read.purpose {
+                Purpose::LeaseTime { .. } if self.raft.leader().is_none() => Failure::NoLeader,
+                _ => self.timeout_failure(read.since),
+            };
             self.answer_to(read.asked_by, Err(failure), effects);
         }
         for request in self.credentials.expire(now) {

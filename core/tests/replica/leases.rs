@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{LeaseTime, Read, Reply, Request, Response};
+use quorra_core::replica::{Failure, LeaseTime, Read, Reply, Request, Response};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{self, LeaseId, Put, Write};
 use quorra_core::time::Duration;
@@ -203,4 +203,19 @@ fn the_names_that_members_choose_differ() {
     let Ok(Response::Leases(mut listed)) = listed.outcome else { panic!("not a list: {listed:?}") };
     listed.sort_unstable();
     assert_eq!(listed, names);
+}
+
+/// A leader that lost its quorum while it confirmed a renewal said "timed out", a follower "no leader".
+#[test]
+fn whoever_is_left_alone_tells_a_renewal_that_there_is_no_leader() {
+    for has_led in [false, true] {
+        let mut cluster = Cluster::started(2);
+        let leader = leader(&cluster);
+        let follower = MemberId(3 - leader.0);
+        grant(&mut cluster, leader, Some(LEASE), 30);
+        let (left, gone) = if has_led { (leader, follower) } else { (follower, leader) };
+        cluster.kill(gone);
+        let reply = cluster.call(left, Request::LeaseTime { lease: LEASE, renews: true });
+        assert_eq!(reply.outcome.err(), Some(Failure::NoLeader), "has led: {has_led}");
+    }
 }
