@@ -84,7 +84,7 @@ pub struct Operation {
 }
 
 impl Machine {
-    /// `recovered` is the last entry that was found on disk, and the newest term.
+    /// `recovered` is the last entry on disk that may have changed the state, and the newest term.
     pub(super) fn new(state: State, applied: Position, recovered: Position) -> Self {
         let caught_up = applied.index >= recovered.index;
         Self {

@@ -136,7 +136,10 @@ impl Replica {
         state.v2_mut().keep_events(options.v2_history_events);
         let mut raft_options = options.raft.clone();
         raft_options.id = identity.member;
-        let recovered = Position { term: restored.hard_state.term, index: restored.last.index };
+        // Whether an empty entry was applied before the restart, no read can tell.
+        let last_change = restored.tail.iter().rfind(|entry| entry.kind != raft::EntryKind::Empty);
+        let index = last_change.map_or(applied.index, |entry| entry.index);
+        let recovered = Position { term: restored.hard_state.term, index };
         let random = Random::new(options.seed);
         let mut clock = ClusterClock::new(now.monotonic, state.stamp());
         clock.on_entries(now.monotonic, &restored.tail, recovered.term);

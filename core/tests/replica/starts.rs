@@ -6,8 +6,11 @@ use quorra_core::disk::{DiskOp, File};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::{Bootstrap, Effect, Effects, Input, RecoveryError};
 use quorra_core::store::membership::Member;
+use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::members::pass;
+use crate::{put, range, value_of};
 
 const ME: MemberId = MemberId(1);
 
@@ -137,4 +140,34 @@ fn a_record_that_is_damaged_or_anothers_is_named() {
             Err(error) => assert_eq!(error.to_string(), reason),
         }
     }
+}
+
+/// A member that was stopped just after a write had not noted that it was committed. Started again without
+/// a quorum, it held all serializable reads back.
+#[test]
+fn a_member_that_was_stopped_serves_local_reads_without_a_quorum() {
+    let mut cluster = Cluster::started(2);
+    cluster.call(ME, put("k", b"v"));
+    cluster.kill(MemberId(2));
+    [Input::Stop, Input::Tick, Input::Flush].into_iter().for_each(|input| cluster.input(ME, input));
+    cluster.start(ME);
+    assert!(value_of(&cluster.call(ME, range("k", true))).is_some());
+}
+
+/// So did one whose log ended with the empty entry of a leader that nobody had followed.
+#[test]
+fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
+    let mut cluster = Cluster::started(2);
+    let first = cluster.leader().expect("somebody leads");
+    let second = MemberId(3 - first.0);
+    cluster.call(first, put("k", b"v"));
+    pass(&mut cluster, Duration::from_secs(1));
+    [Input::Stop, Input::Flush].into_iter().for_each(|input| cluster.input(first, input));
+    cluster.wait(|cluster| cluster.leader() == Some(second));
+    cluster.kill(first);
+    cluster.kill(second);
+    cluster.start(second);
+    let replica = cluster.nodes[&second].replica.as_ref().expect("it runs");
+    assert_eq!(replica.status().applied_index.next(), replica.raft().last().index);
+    assert!(value_of(&cluster.call(second, range("k", true))).is_some());
 }

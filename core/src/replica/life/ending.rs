@@ -100,13 +100,14 @@ impl Replica {
     }
 
     pub(crate) fn advance_stop(&mut self, effects: &mut Effects) {
-        let Some(since) = self.stopping_since else { return };
+        let Some(since) = self.stopping_since.filter(|_| !self.stopped) else { return };
         let leads = self.raft.role() == RoleName::Leader;
         let patient = self.now.monotonic.since(since) < HANDOVER_TIME;
         // Where all are asked to go at once, the last ones have nobody to hand over to.
         let mut others = self.machine.state().configuration().voters.into_iter();
         let is_followed = others.any(|id| id != self.member && self.peers.is_connected(id));
         if !(leads && patient && is_followed) {
+            self.storage.close_gap(&self.raft, effects);
             self.stop(StopReason::Asked, effects);
         }
     }

@@ -94,7 +94,8 @@ impl LogLane {
         }
     }
 
-    fn is_idle(&self) -> bool {
+    /// Whether all that was submitted is durable.
+    pub(crate) fn is_idle(&self) -> bool {
         self.flight.is_empty() && self.held.is_empty()
     }
 

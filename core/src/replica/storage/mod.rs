@@ -142,6 +142,16 @@ impl Storage {
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
 
+    /// Writes down how far the log is committed, without waiting for it to be quiet. The next start
+    /// then needs no leader to serve local reads. Nothing is lost if the write is.
+    pub(super) fn close_gap(&mut self, raft: &Raft, effects: &mut Effects) {
+        if self.log.is_idle()
+            && let Some(gap) = self.log.wal.close_gap(raft.applicable_index())
+        {
+            self.log.submit(gap, effects);
+        }
+    }
+
     /// The member goes: what its log holds is noted.
     pub(super) fn leave(&mut self, effects: &mut Effects) {
         self.notes.write(self.log.wal.mark(), &mut self.bulk, effects);
