@@ -105,6 +105,9 @@ pub const V2_WHOLE_ANSWER_BYTES_MAX: usize = 32 << 10;
 /// What is kept of changed v2 nodes for readers of large answers. Beyond it the one that began first
 /// is given up.
 pub const V2_PREIMAGES_BYTES_MAX: usize = 64 << 20;
+/// What is kept of v2 nodes that have changed since a snapshot began; beyond it that is given up. With
+/// its copies of users and roles and its buffers, a snapshot stays within 32 MB.
+pub const V2_SNAPSHOT_PREIMAGES_BYTES_MAX: usize = 16 << 20;
 /// Passwords that are hashed at once: enough to keep up with people, and the other processors are
 /// the reactor's and the disk's.
 pub const PASSWORD_JOBS_MAX: usize = 2;
@@ -127,6 +130,8 @@ const _: () = assert!(REQUEST_BYTES_DEFAULT <= REQUEST_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES < ENTRY_BYTES_MAX);
 const _: () = assert!(V2_BODY_BYTES_MAX < ENTRY_BYTES_MAX);
 const _: () = assert!(V2_BODY_BYTES_MAX < CONNECTIONS_BYTES_MAX);
+const _: () = assert!(V2_BODY_BYTES_MAX < V2_SNAPSHOT_PREIMAGES_BYTES_MAX);
+const _: () = assert!(V2_SNAPSHOT_PREIMAGES_BYTES_MAX <= V2_PREIMAGES_BYTES_MAX);
 const _: () = assert!(LONG_READS_MAX < REQUESTS_PENDING_MAX);
 const _: () = assert!(TERM_STEP_MAX < TERM_LEAP_MAX);
 const _: () = assert!(ENTRY_BYTES_MAX < APPEND_BYTES_MAX);

@@ -200,7 +200,7 @@ fn the_v2_store_is_that_of_one_moment_however_many_slices_it_takes() {
 #[test]
 fn a_file_is_given_up_when_too_much_of_v2_has_to_be_kept_for_it() {
     let mut state = State::new(50);
-    let large = Bytes::from(alloc::vec![7; crate::limits::V2_PREIMAGES_BYTES_MAX / 8]);
+    let large = Bytes::from(alloc::vec![7; crate::limits::V2_SNAPSHOT_PREIMAGES_BYTES_MAX / 8]);
     let paths = ["/a", "/b", "/c", "/d", "/e", "/f", "/g", "/h"];
     paths.iter().for_each(|path| apply(&mut state, v2_set(path, &large)));
     let export = Export::of(&state, AT, Scope::Both, 1, Instant(0)).expect("nothing is moving");

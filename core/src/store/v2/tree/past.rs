@@ -15,7 +15,7 @@
 //! oldest listing loses its pin, and finds out when it is to go on.
 //!
 //! A snapshot does the same by a [`Hold`], which is taken of a store that is only read, and ends by
-//! being dropped.
+//! being dropped. What is kept since it began has a tighter bound of its own.
 
 use alloc::collections::btree_map::{self, BTreeMap};
 use alloc::collections::vec_deque::VecDeque;
@@ -27,7 +27,7 @@ use core::ops::Bound;
 use bytes::Bytes;
 
 use super::node::{Key, Node, split};
-use crate::limits::{LONG_READS_MAX, V2_PREIMAGES_BYTES_MAX};
+use crate::limits::{LONG_READS_MAX, V2_PREIMAGES_BYTES_MAX, V2_SNAPSHOT_PREIMAGES_BYTES_MAX};
 
 /// What a preimage costs in memory beside its place and value, roughly.
 const PREIMAGE_BYTES: usize = 320;
@@ -43,6 +43,15 @@ pub(in crate::store::v2) struct Moment(u64);
 /// Keeps a moment until it is dropped, or until too much has changed.
 #[derive(Debug)]
 pub(in crate::store::v2) struct Hold(Rc<Moment>);
+
+/// The tree's side of a [`Hold`].
+#[derive(Debug)]
+struct Held {
+    moment: Moment,
+    hold: Weak<Moment>,
+    /// It is given up when `Past::total_bytes` passes this.
+    total_bytes_max: u64,
+}
 
 #[derive(Debug)]
 struct Preimage {
@@ -68,13 +77,15 @@ struct Entry {
 pub(in crate::store::v2) struct Past {
     present: Cell<Moment>,
     /// Oldest first.
-    holds: RefCell<VecDeque<(Moment, Weak<Moment>)>>,
+    holds: RefCell<VecDeque<Held>>,
     pins: BTreeMap<ListingId, Moment>,
     pinned: BTreeMap<Moment, ListingId>,
     preimages: BTreeMap<Rc<[u8]>, VecDeque<Preimage>>,
     entries: VecDeque<Entry>,
     unwanted: usize,
     bytes: usize,
+    /// The size of all preimages that were ever made.
+    total_bytes: u64,
 }
 
 impl Past {
@@ -102,19 +113,20 @@ impl Past {
     /// Holds the present moment for a snapshot.
     pub(super) fn hold(&self) -> Hold {
         let (moment, mut holds) = (Rc::new(self.end_moment()), self.holds.borrow_mut());
-        holds.retain(|(_, hold)| hold.strong_count() > 0);
-        holds.push_back((*moment, Rc::downgrade(&moment)));
+        holds.retain(|held| held.hold.strong_count() > 0);
+        let total_bytes_max = self.total_bytes + V2_SNAPSHOT_PREIMAGES_BYTES_MAX as u64;
+        holds.push_back(Held { moment: *moment, hold: Rc::downgrade(&moment), total_bytes_max });
         Hold(moment)
     }
 
     /// Whether a hold is of this tree, and was not given up.
     pub(in crate::store::v2) fn is_held_by(&self, hold: &Hold) -> bool {
-        self.holds.borrow().iter().any(|(_, known)| known.as_ptr() == Rc::as_ptr(&hold.0))
+        self.holds.borrow().iter().any(|held| held.hold.as_ptr() == Rc::as_ptr(&hold.0))
     }
 
     /// Whether the oldest hold was dropped.
     fn has_dropped_hold(&self) -> bool {
-        self.holds.borrow().front().is_some_and(|(_, hold)| hold.strong_count() == 0)
+        self.holds.borrow().front().is_some_and(|held| held.hold.strong_count() == 0)
     }
 
     fn release_dropped_holds(&mut self) {
@@ -126,7 +138,7 @@ impl Past {
 
     /// The earliest moment that a listing or a snapshot shows.
     fn oldest(&self) -> Option<Moment> {
-        let held = self.holds.borrow().front().map(|(moment, _)| *moment);
+        let held = self.holds.borrow().front().map(|held| held.moment);
         self.pinned.keys().next().copied().into_iter().chain(held).min()
     }
 
@@ -173,21 +185,17 @@ impl Past {
         all.or_insert_with(|| VecDeque::with_capacity(1)).push_back(preimage);
         self.entries.push_back(Entry { until, place, bytes });
         self.bytes += bytes;
+        self.total_bytes += bytes as u64;
+        let total_bytes = self.total_bytes;
+        while self.holds.get_mut().pop_front_if(|it| total_bytes > it.total_bytes_max).is_some() {
+            self.find_unwanted();
+        }
+        // No hold wants so much: a listing is older than all of them.
         while self.bytes > V2_PREIMAGES_BYTES_MAX {
-            self.give_up_oldest();
+            self.give_up_oldest_listing();
         }
         // Two for one: whatever is asked of it, the unwanted rest gets smaller.
         self.sweep(2);
-    }
-
-    fn give_up_oldest(&mut self) {
-        let oldest = self.oldest();
-        if self.holds.get_mut().front().is_some_and(|(moment, _)| Some(*moment) == oldest) {
-            self.holds.get_mut().pop_front();
-            self.find_unwanted();
-        } else {
-            self.give_up_oldest_listing();
-        }
     }
 
     fn give_up_oldest_listing(&mut self) {
