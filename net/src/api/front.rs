@@ -8,8 +8,8 @@
 //!
 //! | path | 3.4 | 3.5 | here |
 //! | --- | --- | --- | --- |
-//! | `/health`, healthy | `{"health":"true"}` | also `"reason":""` | 3.4, as the v2 corpus has it, but of learners and with alarms |
-//! | `/health`, not | `{"health":"false"}` | also `reason` | 3.4: the same |
+//! | `/health`, healthy | `{"health":"true"}` | also `"reason":""` | 3.4, as the v2 corpus has it; 3.5 of learners, with alarms, and on a listener for metrics |
+//! | `/health`, not | `{"health":"false"}` | also `reason` | 3.4; 3.5 of an alarm, and on a listener for metrics |
 //! | `/version` | `3.4.x` | also `storage` (3.7) | 3.4, as the v2 corpus has it; see [`VERSION`](super::VERSION) |
 //! | `/v3beta/...` | served | rewritten to `/v3/...` | 3.5 |
 
@@ -21,7 +21,7 @@ use quorra_core::time::Instant;
 
 use super::origins::{self, Origins};
 use super::{
-    Begun, Exchange, Left, Outcome, View, discovery, gateway, page, plain, respond, v2, v3,
+    Begun, Exchange, Left, Outcome, View, discovery, gateway, health, page, plain, respond, v2, v3,
 };
 use crate::go::http::{bad_request, cleaned, decoded, moved, not_found, plain_error, without_port};
 use crate::grpc::{Code, Status};
@@ -108,6 +108,9 @@ impl Service {
     #[must_use]
     pub fn begin_metrics(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         let begun = match decoded(&request.path).as_deref() {
+            Some(b"/health") if request.method == Method::Get => {
+                health::begin(request, health::Reasons::Always, view)
+            }
             Some(path) if is_for_operators(path) => plain::begin(request, path, view),
             Some(_) => respond(not_found()),
             None => respond(bad_request()),

@@ -24,9 +24,18 @@ fn values<'a>(request: &'a Request, name: &'a str) -> impl Iterator<Item = &'a [
     })
 }
 
+/// Whether `/health` tells a `reason` (see the table in `front`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reasons {
+    /// As etcd does since 3.5.
+    Always,
+    /// Only of alarms and learners: the recorded answers of 3.4 have none.
+    Rarely,
+}
+
 /// `/health`: healthy is who has a leader that can still confirm itself, and no alarm that counts.
 /// A new member also has to be in the member list by name: etcd serves nothing before that.
-pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
+pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begun {
     let counts = |name: &str| values(request, "exclude").all(|other| other != name.as_bytes());
     let alarms = view.replica.state().alarms();
     let alarm = ALARMS.into_iter().find(|(kind, name)| alarms.has(*kind) && counts(name));
@@ -37,41 +46,52 @@ pub(super) fn begin(request: &Request, view: View<'_>) -> Begun {
     }
     // Whoever restarts members asks this: all of them would go when there is no majority.
     if values(request, "serializable").any(|value| value == b"true") {
-        return respond(healthy(view));
+        return respond(healthy(reasons, view));
     }
     if view.replica.raft().leader().is_none() {
-        return respond(unhealthy(view));
+        return respond(unhealthy("RAFT NO LEADER", reasons, view));
     }
-    let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT };
+    let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT, reasons };
     (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(exchange)))
 }
 
-/// Of a voter without alarms it is said as 3.4 says it (see the table in `front`).
-fn healthy(view: View<'_>) -> Response {
+fn healthy(reasons: Reasons, view: View<'_>) -> Response {
     view.statistics.requests.healthy.count();
     let has_alarm = view.replica.state().alarms().iter().next().is_some();
-    let text = match has_alarm || view.replica.is_learner() {
+    let text = match reasons == Reasons::Always || has_alarm || view.replica.is_learner() {
         true => &br#"{"health":"true","reason":""}"#[..],
         false => &br#"{"health":"true"}"#[..],
     };
     Response::new(200, text).with("Content-Type", &b"text/plain; charset=utf-8"[..])
 }
 
-fn unhealthy(view: View<'_>) -> Response {
+fn unhealthy(reason: &str, reasons: Reasons, view: View<'_>) -> Response {
     view.statistics.requests.unhealthy.count();
-    plain_error(503, r#"{"health":"false"}"#)
+    match reasons {
+        Reasons::Always => {
+            plain_error(503, &format!(r#"{{"health":"false","reason":"{reason}"}}"#))
+        }
+        Reasons::Rarely => plain_error(503, r#"{"health":"false"}"#),
+    }
 }
 
 #[derive(Debug)]
 struct HealthCheck {
     deadline: Instant,
+    reasons: Reasons,
 }
 
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         let is_published = view.replica.member().is_some_and(|member| !member.name.is_empty());
-        let is_well = reply.outcome.is_ok() && is_published;
-        Outcome::Respond(if is_well { healthy(view) } else { unhealthy(view) })
+        Outcome::Respond(match reply.outcome {
+            Ok(_) if is_published => healthy(self.reasons, view),
+            Ok(_) => unhealthy("MEMBER NOT PUBLISHED", self.reasons, view),
+            Err(failure) => {
+                let reason = format!("RANGE ERROR:{}", v3::text_of(failure));
+                unhealthy(&reason, self.reasons, view)
+            }
+        })
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -79,7 +99,7 @@ impl Exchange for HealthCheck {
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
-        Outcome::Respond(unhealthy(view))
+        Outcome::Respond(unhealthy("RANGE ERROR:context deadline exceeded", self.reasons, view))
     }
 }
 

@@ -17,7 +17,7 @@ const LEVEL_BYTES_MAX: usize = 4 << 10;
 /// Begins a request by a client listener; `path` is decoded and clean.
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let answer: fn(&Request, View<'_>) -> Begun = match path {
-        b"/health" => health::begin,
+        b"/health" => |request, view| health::begin(request, health::Reasons::Rarely, view),
         b"/version" => |_, view| respond(version(view)),
         b"/metrics" => return metrics::begin(),
         b"/debug/vars" => |_, _| (Outcome::Run(Errand::Measure), Some(Box::new(Variables))),

@@ -72,10 +72,10 @@ fn a_listener_for_metrics_serves_them_and_health_and_nothing_else() {
     member.start();
     member.wait_until_healthy();
     let get = |url, path| client::get(url, path, REQUEST_TIMEOUT).expect("somebody listens");
-    for url in [url, &member.client] {
+    for (url, reason) in [(url, r#","reason":"""#), (&member.client, "")] {
         let metrics = get(url, "/metrics").text();
         assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{url}: {metrics}");
-        assert_eq!(get(url, "/health").text(), "{\"health\":\"true\"}", "{url}");
+        assert_eq!(get(url, "/health").text(), format!(r#"{{"health":"true"{reason}}}"#), "{url}");
     }
     for path in ["/version", "/v2/keys/", "/v2/members", "/v3/kv/range", "/debug/vars", "/"] {
         assert_eq!(get(url, path).status, 404, "{path}");
