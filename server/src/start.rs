@@ -3,6 +3,7 @@
 //! Nothing is written before everything that flags can get wrong was checked: a start that fails
 //! leaves no half-made member behind.
 
+use std::os::unix::fs::MetadataExt;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -114,6 +115,13 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let mut entropy = Entropy::open().map_err(|error| format!("/dev/urandom: {error}"))?;
     etcd::take_over(&config.data_dir, config.force_new_cluster)?;
     let data_dir = DataDir::open(&config.data_dir).map_err(|error| error.to_string())?;
+    // What is made in it only its owner can read, but who may write to it can replace all that.
+    if data_dir.root().metadata().is_ok_and(|root| root.mode() & 0o022 != 0) {
+        log::warn!(
+            "others may write to the data directory: chmod 700 {}",
+            data_dir.root().display()
+        );
+    }
     let found = data_dir.found().map_err(|error| error.to_string())?;
     let tls = MemberTls::read(config, data_dir.root())?;
     // Nobody can register twice with a discovery service: what may fail here fails before.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ fn failed_start(directory: &Directory, flags: &[&str]) -> (Option<i32>, String) 
 #[test]
 fn flags_that_make_no_sense_stop_the_start_with_etcds_words() {
     let directory = Directory::new("flags");
-    let rows: [(&[&str], i32, &str); 10] = [
+    let rows: [(&[&str], i32, &str); 11] = [
         (&["--nonsense"], 2, "'--nonsense'"),
         (&["--heartbeat-interval", "abc"], 2, "parse error"),
         (
@@ -65,6 +66,8 @@ fn flags_that_make_no_sense_stop_the_start_with_etcds_words() {
             1,
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
         ),
+        // An advisory of etcd's: with this it compacted without end.
+        (&["--auto-compaction-retention=-1"], 1, "is neither a time nor a number"),
         (&["leftover"], 1, "'leftover' is not a valid flag"),
     ];
     for (flags, code, reason) in rows {
@@ -189,5 +192,22 @@ fn a_config_file_with_a_mistake_stops_the_start_and_leaves_nothing() {
         let told = stderr.contains(&file) && stderr.contains(reason) && stderr.contains("line 3");
         assert!(told, "{mistake}: {stderr}");
         assert!(!data_dir.exists() && !directory.path().join("default.quorra").exists());
+    }
+}
+
+/// CVE-2020-15113: etcd took a data directory that was there already without a look at its permissions.
+#[test]
+fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing() {
+    let mut cluster = Cluster::new("open-directory", 1);
+    let member = &mut cluster.members[0];
+    fs::create_dir(&member.data_dir).expect("it is new");
+    fs::set_permissions(&member.data_dir, fs::Permissions::from_mode(0o777)).expect("it is ours");
+    member.start();
+    member.wait_until_healthy();
+    member.terminate();
+    assert!(member.log().contains("others may write to the data directory"), "{}", member.log());
+    for entry in fs::read_dir(&member.data_dir).expect("it is there").flatten() {
+        let mode = entry.metadata().expect("it is there").permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{entry:?}");
     }
 }

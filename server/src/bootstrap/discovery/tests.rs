@@ -171,9 +171,11 @@ fn what_the_service_says_is_final() {
     let garbage = || DiscoveryError::BadEndpoint;
     let missing = "100: Key not found (/t) [7]".to_string();
     type Row = (Vec<(&'static str, &'static str, String)>, DiscoveryError);
-    let rows: [Row; 9] = [
+    let rows: [Row; 10] = [
         (vec![("GET", SIZE, answer(404, 7, MISSING))], DiscoveryError::Refused(missing)),
         (vec![("GET", SIZE, size("many")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
+        // An advisory of etcd's: it panicked.
+        (vec![("GET", SIZE, size("-1")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
         (vec![("GET", SIZE, size("0")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
         (vec![("GET", SIZE, size("1")), ("GET", LIST, list(4, &[other(4)]))], full()),
         (vec![("GET", SIZE, size("1")), ("GET", LIST, list(4, &[own(), other(4)]))], full()),
