@@ -64,6 +64,20 @@ fn check_cluster(members: &[Member]) {
 }
 
 #[test]
+fn two_members_form_by_a_token_in_v3() {
+    let directory = Directory::new("discovery-v3");
+    let service = service(&directory);
+    Api::V3.put(&service, "/_etcd/registry/t/_config/size", "2").expect("the service writes");
+    let flags = ["--discovery-token", "t", "--discovery-endpoints", &service.client.to_string()];
+    let urls = free_urls(4);
+    let mut all = [("a", 0), ("b", 2)].map(|(name, at)| {
+        Member::new(directory.path(), name, &urls[at], &urls[at + 1]).with(&flags)
+    });
+    all.iter_mut().for_each(Member::start);
+    check_cluster(&all);
+}
+
+#[test]
 fn three_members_form_by_a_url_of_ours_and_a_fourth_becomes_a_proxy_that_can_restart() {
     let directory = Directory::new("discovery");
     let service = service(&directory);
