@@ -387,7 +387,8 @@ fn roles(auth: &Auth) -> Pairs {
     auth.roles().map(role).collect()
 }
 
-/// How far log and compaction have come.
+/// How far log and compaction have come. There is no `storageVersion`: etcd 3.6 does not start on a file
+/// that says 3.7, and every release takes one that says nothing.
 fn marks(pin: &Pin, at: Position) -> Pairs {
     let mut pairs = Vec::from([(b"consistent_index".to_vec(), at.index.0.to_be_bytes().to_vec())]);
     let compactions = [
