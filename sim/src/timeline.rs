@@ -15,6 +15,8 @@ use quorra_core::identity::MemberId;
 use quorra_core::raft::Term;
 use quorra_core::replica::{Effect, Input, Replica};
 use quorra_core::time::WallTime;
+use quorra_net::json::{Dialect, Json};
+use quorra_net::proto::insight::{Event, Reign, TimelineResponse};
 use quorra_net::statistics::{Happening, Story};
 use serde_json::{Value, json};
 
@@ -23,8 +25,8 @@ use crate::disk::Crash;
 /// See above. Times are given in the world's nanoseconds.
 #[derive(Debug, Default)]
 pub struct Timeline {
-    terms: Vec<Value>,
-    events: Vec<Value>,
+    terms: Vec<Reign>,
+    events: Vec<Event>,
     seats: BTreeMap<usize, Seat>,
     /// Where each member has run.
     members: BTreeMap<MemberId, usize>,
@@ -85,7 +87,7 @@ impl Timeline {
         self.now = time;
         self.members.insert(me, seat);
         if let Some(place) = self.seats.entry(seat).or_default().down.take() {
-            self.events[place]["to"] = millis(time).into();
+            self.events[place].to = Some(millis(time));
         }
     }
 
@@ -97,13 +99,12 @@ impl Timeline {
         let reign = story.reigns.back().filter(|reign| reign.leader == me && reign.to.is_none());
         let term = reign.map(|reign| reign.term);
         if let Some((_, place)) = known.leads.take_if(|(led, _)| Some(*led) != term) {
-            self.terms[place]["to"] = millis(time).into();
+            self.terms[place].to = millis(time);
         }
         if let Some(reign) = reign.filter(|_| known.leads.is_none()) {
             known.leads = Some((reign.term, self.terms.len()));
-            self.terms.push(json!({
-                "term": reign.term.0, "leader": name(seat), "from": millis(time), "why": reign.why,
-            }));
+            let (from, why) = (millis(time), reign.why.into());
+            self.terms.push(Reign { term: reign.term.0, leader: name(seat), from, to: from, why });
         }
         let new = story.count - std::mem::replace(&mut known.copied, story.count);
         for event in story.events.iter().rev().take(new as usize).rev() {
@@ -124,7 +125,7 @@ impl Timeline {
         self.now = time;
         let Some(known) = self.seats.get_mut(&seat).filter(|it| it.down.is_none()) else { return };
         if let Some((_, place)) = known.leads {
-            self.terms[place]["to"] = millis(time).into();
+            self.terms[place].to = millis(time);
         }
         *known = Seat { down: Some(self.events.len()), ..Seat::default() };
         let what = if how == Crash::Power { "lost power" } else { "ended" };
@@ -132,8 +133,8 @@ impl Timeline {
     }
 
     fn push(&mut self, seat: usize, kind: &str, text: &str) {
-        let time = millis(self.now);
-        self.events.push(json!({ "time": time, "member": name(seat), "kind": kind, "text": text }));
+        let (time, member) = (millis(self.now), name(seat));
+        self.events.push(Event { time, to: None, member, kind: kind.into(), text: text.into() });
     }
 
     /// An answer of the call `timeline`, in milliseconds since the world began. `simulated` says which
@@ -143,17 +144,18 @@ impl Timeline {
         let end = millis(self.now);
         for seat in self.seats.values() {
             if let Some((_, place)) = seat.leads {
-                self.terms[place]["to"] = end.into();
+                self.terms[place].to = end;
             }
             if let Some(place) = seat.down {
-                self.events[place]["to"] = end.into();
+                self.events[place].to = Some(end);
             }
         }
         let members: Vec<String> = self.seats.into_keys().map(name).collect();
-        json!({
-            "simulated": simulated, "from": 0, "to": end, "members": members,
-            "terms": self.terms, "events": self.events,
-        })
+        let (terms, events) = (self.terms, self.events);
+        let response = TimelineResponse { to: end, members, terms, events, ..Default::default() };
+        let mut file = json!(Json(&response, Dialect::Figures));
+        file["simulated"] = simulated.into();
+        file
     }
 }
 
@@ -162,8 +164,8 @@ fn name(seat: usize) -> String {
     format!("m{seat}")
 }
 
-fn millis(time: u64) -> u64 {
-    time / 1_000_000
+fn millis(time: u64) -> i64 {
+    time.cast_signed() / 1_000_000
 }
 
 fn wall(time: u64) -> WallTime {
