@@ -11,7 +11,6 @@ use quorra_core::time::{Duration, WallTime};
 use super::*;
 
 mod access;
-mod batches;
 mod cluster;
 mod contests;
 mod findings;

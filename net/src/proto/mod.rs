@@ -25,4 +25,4 @@ pub use messages::*;
 pub use operations::operations;
 pub use pieces::{LAZY_BYTES_MIN, PieceWriter, Pieces, Place, WriteRecord};
 pub use schema::Declared;
-pub use watch::{WatchAnswer, event_bytes, put_event};
+pub use watch::{WatchAnswer, put_event};

@@ -32,15 +32,9 @@ pub struct WatchAnswer {
 impl WatchAnswer {
     /// Appends the answer behind a gRPC prefix; `events` are what [`put_event`] has written.
     pub fn put(&self, out: &mut BytesMut, events: &[u8]) {
-        out.reserve(grpc::PREFIX_BYTES + self.bytes() + events.len());
-        self.put_head(out, events.len());
-        out.put_slice(events);
-    }
-
-    /// The same without the events, of which so many bytes have to follow.
-    #[inline]
-    pub fn put_head(&self, out: &mut BytesMut, events_bytes: usize) {
-        grpc::put_prefix(out, self.bytes() + events_bytes);
+        let bytes = self.bytes() + events.len();
+        out.reserve(grpc::PREFIX_BYTES + bytes);
+        grpc::put_prefix(out, bytes);
         self.header.put(out);
         put_number(out, 2, self.watch_id as u64);
         put_number(out, 3, self.created.into());
@@ -48,6 +42,7 @@ impl WatchAnswer {
         put_number(out, 5, self.compact_revision as u64);
         put_text(out, 6, self.cancel_reason.as_bytes());
         put_number(out, 7, self.fragment.into());
+        out.put_slice(events);
     }
 
     /// How long the message is without events.
@@ -69,9 +64,12 @@ impl WatchAnswer {
 pub fn put_event(out: &mut BytesMut, change: Change<'_>, previous: Option<&Record>) {
     const EVENTS: u8 = 11;
     let (record, revision) = (change.record, change.revision as u64);
-    let (event, pair) = lengths(change, previous);
-    put_delimited(out, EVENTS, event);
-    put_number(out, 1, change.is_removal.into());
+    let removed = delimited_bytes(record.key().len()) + number_bytes(revision);
+    let pair = if change.is_removal { removed } else { record.message_bytes(Detail::Whole) };
+    let before = previous.map_or(0, |record| delimited_bytes(record.message_bytes(Detail::Whole)));
+    let kind = u64::from(change.is_removal);
+    put_delimited(out, EVENTS, number_bytes(kind) + delimited_bytes(pair) + before);
+    put_number(out, 1, kind);
     if change.is_removal {
         put_delimited(out, 2, pair);
         put_text(out, 1, record.key());
@@ -82,22 +80,6 @@ pub fn put_event(out: &mut BytesMut, change: Change<'_>, previous: Option<&Recor
     if let Some(record) = previous {
         put_record(out, record, Place { field: 3, detail: Detail::Whole, first: true });
     }
-}
-
-/// How many bytes [`put_event`] appends.
-#[must_use]
-pub fn event_bytes(change: Change<'_>, previous: Option<&Record>) -> usize {
-    delimited_bytes(lengths(change, previous).0)
-}
-
-/// The lengths of an event's message, and of the changed pair's within it.
-#[inline]
-fn lengths(change: Change<'_>, previous: Option<&Record>) -> (usize, usize) {
-    let Change { revision, record, is_removal } = change;
-    let removed = delimited_bytes(record.key().len()) + number_bytes(revision as u64);
-    let pair = if is_removal { removed } else { record.message_bytes(Detail::Whole) };
-    let before = previous.map_or(0, |record| delimited_bytes(record.message_bytes(Detail::Whole)));
-    (number_bytes(is_removal.into()) + delimited_bytes(pair) + before, pair)
 }
 
 #[cfg(test)]

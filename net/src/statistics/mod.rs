@@ -31,8 +31,7 @@ pub use histogram::Histogram;
 pub use peer::{Latency, Peer};
 pub use rate::Rate;
 pub use requests::{
-    Calls, Counted, Counter, Gauge, KeysCount, KeysMethod, METHODS_MAX, Probe, REFUSALS, Requests,
-    Versions,
+    Calls, Counter, KeysCount, KeysMethod, METHODS_MAX, Probe, REFUSALS, Requests, Versions,
 };
 pub use series::{Figure, PLOTS, Plot, Series, Window};
 pub(crate) use sizes::Sizes;

@@ -31,31 +31,6 @@ impl Counter {
     }
 }
 
-/// How many of something there are now.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Gauge(Rc<Cell<usize>>);
-
-/// Counts in its [`Gauge`] until it is dropped.
-#[derive(Debug)]
-pub struct Counted(Rc<Cell<usize>>);
-
-impl Gauge {
-    /// One more, if there are fewer than `bound`.
-    #[must_use]
-    pub fn count_below(&self, bound: usize) -> Option<Counted> {
-        (self.0.get() < bound).then(|| {
-            self.0.set(self.0.get() + 1);
-            Counted(Rc::clone(&self.0))
-        })
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
-    }
-}
-
 /// There are no more methods of v3 than that.
 pub const METHODS_MAX: usize = 72;
 
@@ -92,8 +67,6 @@ pub struct Requests {
     pub lease_times: Histogram,
     /// Events that v3's watches were told.
     pub events: Counter,
-    /// Answers of many revisions that are on their way to v3's watches.
-    pub watch_batches: Gauge,
     /// None unless calls are traced.
     pub tracer: Option<Tracer>,
 }
@@ -116,7 +89,6 @@ impl Default for Requests {
             snapshots: Histogram::of_snapshots(),
             lease_times: Histogram::of_leases(),
             events: Counter::default(),
-            watch_batches: Gauge::default(),
             tracer: None,
         }
     }

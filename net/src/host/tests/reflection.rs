@@ -16,9 +16,9 @@ pub(super) fn messages<M: Message + Default>(mut frames: &[u8]) -> Vec<M> {
         body.extend_from_slice(if *kind == 0 { payload } else { &[] });
     }
     let (mut rest, mut answers) = (&body[..], Vec::new());
-    while let Some(([_, length @ ..], behind)) = rest.split_first_chunk::<PREFIX_BYTES>() {
+    while let Some(([.., high, low], behind)) = rest.split_first_chunk::<PREFIX_BYTES>() {
         let message;
-        (message, rest) = behind.split_at(u32::from_be_bytes(*length) as usize);
+        (message, rest) = behind.split_at(u16::from_be_bytes([*high, *low]).into());
         answers.push(M::decode(message).expect("whole"));
     }
     answers

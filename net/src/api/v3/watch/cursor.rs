@@ -6,12 +6,10 @@ use quorra_core::limits;
 use quorra_core::plant::Bug;
 use quorra_core::store::v3::Interval;
 
-use super::batch::Batch;
 use super::options::Options;
 use super::page::Page;
 use super::reading::Wanted;
 use crate::api::View;
-use crate::api::v3::Format;
 use crate::proto::{Header, WatchAnswer};
 
 /// How a watch stands to the present.
@@ -114,18 +112,6 @@ impl Cursor {
         let wanted =
             Wanted { interval: &self.interval, options: self.options, from: (from, self.told) };
         let bytes_max = view.options.request_bytes_max + limits::REQUEST_OVERHEAD_BYTES;
-        if self.stage == Stage::Behind && page.format == Format::Grpc {
-            let answer =
-                WatchAnswer { header: page.header, watch_id: id, ..WatchAnswer::default() };
-            let bytes_max = self.options.fragment.then_some(bytes_max);
-            if let Some(batch) = Batch::gather(wanted, answer, bytes_max, &mut page.visits, view) {
-                self.had_event |= batch.len() > 0;
-                view.statistics.requests.events.add(batch.len() as u64);
-                self.read_up_to(batch.next, page.header.revision);
-                page.put_batch(batch);
-                return self.start.is_some();
-            }
-        }
         let Page { events, format, bytes, visits, .. } = page;
         // Who wants long answers in parts gets long ones.
         let bytes = if self.options.fragment { bytes_max } else { *bytes };

@@ -9,7 +9,6 @@
 //! come. So a watch hears nothing before it is created, and whoever is told a revision without events
 //! has heard everything up to it.
 
-mod batch;
 mod cursor;
 mod options;
 mod page;
@@ -26,7 +25,6 @@ use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{Hit, Interval};
 use quorra_core::time::{Duration, Instant};
 
-use self::batch::Batch;
 use self::cursor::Cursor;
 use self::options::Options;
 use self::page::Page;
@@ -84,8 +82,6 @@ struct Watches {
     requests_bytes: usize,
     /// The replica was asked for this watch, and has not answered.
     opening: Option<i64>,
-    /// The rest of an answer that has begun.
-    batch: Option<Box<Batch>>,
     /// Short answers, in order.
     answers: VecDeque<WatchAnswer>,
     awake: VecDeque<i64>,
@@ -126,7 +122,6 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         requests,
         requests_bytes: request.body.len(),
         opening: None,
-        batch: None,
         answers: VecDeque::new(),
         awake: VecDeque::new(),
         late: BTreeSet::new(),
@@ -196,9 +191,6 @@ impl Exchange for Watches {
         let shown = view.replica.state().v3().shown_revision();
         let header = Header { revision: shown, ..of_member(view) };
         let mut page = Page::new(self.stream.format, header, bytes);
-        if let Some(batch) = self.batch.take() {
-            page.put_batch(*batch);
-        }
         while page.has_room() {
             let first = self.awake.front().and_then(|id| self.cursors.get(id));
             let is_within = first.is_some_and(Cursor::is_within);
@@ -222,8 +214,7 @@ impl Exchange for Watches {
                 }
             }
         }
-        self.batch = page.rest.take().map(Box::new);
-        let has_said_all = self.batch.is_none() && self.answers.is_empty() && self.awake.is_empty();
+        let has_said_all = self.answers.is_empty() && self.awake.is_empty();
         let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
             page.put(&WatchAnswer { header, watch_id: NO_WATCH, ..WatchAnswer::default() }, &[]);
@@ -451,11 +442,7 @@ impl Watches {
                 self.awake.push_back(hit.watcher.number);
             }
         }
-        if self.awake.is_empty() && self.batch.is_none() {
-            Outcome::Wait
-        } else {
-            self.stream.speak()
-        }
+        if self.awake.is_empty() { Outcome::Wait } else { self.stream.speak() }
     }
 }
 

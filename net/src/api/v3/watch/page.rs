@@ -2,7 +2,6 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::batch::Batch;
 use super::reading::EncodedEvents;
 use crate::api::v3::Format;
 use crate::json;
@@ -21,15 +20,13 @@ pub(super) struct Page {
     pub(super) events: EncodedEvents,
     /// How many more changes may be looked at.
     pub(super) visits: usize,
-    /// What there was no room for, and has to begin the next page.
-    pub(super) rest: Option<Batch>,
     out: BytesMut,
 }
 
 impl Page {
     pub(super) fn new(format: Format, header: Header, bytes: usize) -> Self {
         let (events, out) = (EncodedEvents::default(), BytesMut::new());
-        Self { format, header, bytes, events, visits: VISITS_MAX, rest: None, out }
+        Self { format, header, bytes, events, visits: VISITS_MAX, out }
     }
 
     /// Whether more is wanted, and there is time for it.
@@ -50,12 +47,6 @@ impl Page {
         events.for_each_answer(is_behind, answer, bytes_max, |answer, events| {
             put(*format, out, answer, events);
         });
-    }
-
-    /// Appends all of a batch, or as much as fills the page.
-    pub(super) fn put_batch(&mut self, batch: Batch) {
-        assert!(self.rest.is_none(), "nothing comes between the parts of an answer");
-        self.rest = batch.put(&mut self.out, self.bytes);
     }
 
     pub(super) fn finish(self) -> Bytes {

@@ -10,7 +10,7 @@ use crate::json;
 use crate::proto::{self, WatchAnswer};
 
 /// Revisions in one answer at most (etcd).
-pub(super) const REVISIONS_MAX: usize = 1_000;
+const REVISIONS_MAX: usize = 1_000;
 /// What of one revision is told at once. The removal of a million keys goes in several answers,
 /// marked as fragments whether or not they were wanted: all at once would take the memory, and the
 /// time, that others need.
