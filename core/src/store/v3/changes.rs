@@ -22,6 +22,15 @@ pub struct Change<'a> {
     pub is_removal: bool,
 }
 
+/// Which changes a watcher does not want.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Filter {
+    /// etcd's `NOPUT`.
+    pub no_puts: bool,
+    /// etcd's `NODELETE`.
+    pub no_removals: bool,
+}
+
 /// How far a search for changes has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
@@ -91,8 +100,28 @@ impl Store {
         revision: i64,
         told: usize,
     ) -> impl Iterator<Item = Change<'a>> {
-        let mut told = told;
-        let slots = self.content.history.slots_of(revision);
+        self.filtered_changes(interval, Filter::default(), revision, told)
+    }
+
+    /// How many puts and removals a revision is made of. Whoever reads it looks at each.
+    #[must_use]
+    pub fn operations_of(&self, revision: i64) -> usize {
+        self.content.history.slots_of(revision).count()
+    }
+
+    /// [`Self::changes`] as if those that are not wanted had not happened. A removal is passed over at
+    /// once, however many keys it has ended.
+    pub fn filtered_changes<'a>(
+        &'a self,
+        interval: &'a Interval,
+        filter: Filter,
+        revision: i64,
+        mut told: usize,
+    ) -> impl Iterator<Item = Change<'a>> {
+        let slots = self.content.history.slots_of(revision).filter(move |slot| match slot {
+            Slot::Put(_) => !filter.no_puts,
+            Slot::Removal(_) => !filter.no_removals,
+        });
         slots.flat_map(move |slot| {
             let (put, ended) = match slot {
                 Slot::Put(record) => (Some(record), None),

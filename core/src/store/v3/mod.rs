@@ -77,7 +77,7 @@ pub use author::{Author, Authors, Authorship};
 pub use blocks::Blocks;
 pub use browsing::{Page, Row, Since, Version};
 pub(super) use census::Census;
-pub use changes::{Change, Reached};
+pub use changes::{Change, Filter, Reached};
 pub use hashed::Hashed;
 pub(super) use hashing::put_revision;
 pub use hits::Hit;

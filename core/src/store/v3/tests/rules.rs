@@ -317,6 +317,26 @@ fn the_pair_before_a_change_is_that_of_the_revision_before() {
     }
 }
 
+/// Watchers who wanted no removals were handed each removed key, only to drop it.
+#[test]
+fn what_is_filtered_out_is_neither_handed_over_nor_counted_as_told() {
+    use crate::store::v3::Filter;
+    let mut store = store_of(&[("x", "1"), ("y", "1")]);
+    let removal = Op::DeleteRange(delete(Interval::From(bytes("x"))));
+    let ops = vec![Op::Put(put("a", "1")), removal, Op::Put(put("b", "1"))];
+    apply(&mut store, Write::Txn(then(ops))).expect("no key is changed twice");
+    let all = Interval::From(bytes("a"));
+    let keys = |no_puts, no_removals, told| -> Vec<u8> {
+        let changes =
+            store.filtered_changes(&all, Filter { no_puts, no_removals }, store.revision(), told);
+        changes.map(|change| change.record.key()[0]).collect()
+    };
+    assert_eq!(keys(false, false, 1), b"xyb");
+    assert_eq!(keys(false, true, 1), b"b");
+    assert_eq!(keys(true, false, 1), b"y");
+    assert_eq!(keys(true, true, 0), b"");
+}
+
 /// A removal of a million keys in etcd became a million changes of one revision here, which every step
 /// that came to it looked at.
 #[test]

@@ -1,5 +1,7 @@
 //! What a client wants of a watch.
 
+use quorra_core::store::v3::Filter;
+
 use crate::proto::{FilterType, WatchCreateRequest};
 
 /// See the module.
@@ -11,8 +13,7 @@ pub(super) struct Options {
     pub(super) fragment: bool,
     /// To hear now and then how far it has come.
     pub(super) progress: bool,
-    pub(super) no_puts: bool,
-    pub(super) no_removals: bool,
+    pub(super) filter: Filter,
 }
 
 impl Options {
@@ -22,8 +23,10 @@ impl Options {
             previous: request.prev_kv,
             fragment: request.fragment,
             progress: request.progress_notify,
-            no_puts: request.filters.contains(&FilterType::NOPUT),
-            no_removals: request.filters.contains(&FilterType::NODELETE),
+            filter: Filter {
+                no_puts: request.filters.contains(&FilterType::NOPUT),
+                no_removals: request.filters.contains(&FilterType::NODELETE),
+            },
         }
     }
 }

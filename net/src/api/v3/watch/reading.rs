@@ -11,6 +11,8 @@ use crate::proto::{self, WatchAnswer};
 
 /// Revisions in one answer at most (etcd).
 const REVISIONS_MAX: usize = 1_000;
+/// So many operations of a revision that is read count as one visit: they may make no bytes at all.
+const OPERATIONS_PER_VISIT: usize = 4;
 /// What of one revision is told at once. The removal of a million keys goes in several answers,
 /// marked as fragments whether or not they were wanted: all at once would take the memory, and the
 /// time, that others need.
@@ -78,6 +80,8 @@ impl EncodedEvents {
             match store.next_change(interval, from, visits) {
                 Reached::Nothing(next) => self.next = (next, 0),
                 Reached::Change(revision) => {
+                    *visits =
+                        visits.saturating_sub(store.operations_of(revision) / OPERATIONS_PER_VISIT);
                     let told = if revision == from { told } else { 0 };
                     self.next = match self.encode(wanted, (revision, told), store, format) {
                         Some(told) => (revision, told),
@@ -105,15 +109,12 @@ impl EncodedEvents {
         store: &Store,
         format: Format,
     ) -> Option<usize> {
-        let Options { previous, no_puts, no_removals, .. } = wanted.options;
+        let Options { previous, filter, .. } = wanted.options;
         let (before, start) = (self.ends.len(), self.events.len());
-        let mut changes = store.changes(wanted.interval, revision, told);
+        let mut changes = store.filtered_changes(wanted.interval, filter, revision, told);
         let mut is_cut = false;
         while !is_cut && let Some(change) = changes.next() {
             told += 1;
-            if if change.is_removal { no_removals } else { no_puts } {
-                continue;
-            }
             let previous = previous.then(|| store.previous(change)).flatten();
             let put = match format {
                 Format::Grpc => proto::put_event,
@@ -127,8 +128,7 @@ impl EncodedEvents {
         if self.ends.len() > before {
             self.revisions.push((revision, self.ends.len()));
         }
-        let is_wanted = |is_removal| if is_removal { !no_removals } else { !no_puts };
-        (is_cut && changes.any(|change| is_wanted(change.is_removal))).then_some(told)
+        (is_cut && changes.next().is_some()).then_some(told)
     }
 
     /// Tells the answers that this makes, each with its events: all revisions in one for a watch that
