@@ -7,7 +7,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Command;
 use quorra::client::{Client, Request};
@@ -26,7 +26,11 @@ const THREADS: usize = 16;
 const HEAD_BYTES_MAX: u64 = 64 << 10;
 const FIELDS_MAX: usize = 64;
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// How long a browser may pause in a request, or leave an answer unread.
+/// The same for whoever shows no secret.
+const STRANGER_BODY_BYTES_MAX: usize = 4 << 10;
+/// How long a whole request may take to come, from this very machine.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a browser may leave an answer unread.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NO_SECRET: &str =
     "The address of quorractl ui opens one tab, once. Start it again for a new one.";
@@ -83,9 +87,9 @@ struct Forwarder<'a> {
 impl Forwarder<'_> {
     /// Answers one request.
     fn serve(&self, browser: &TcpStream) -> io::Result<()> {
-        browser.set_read_timeout(Some(PATIENCE))?;
+        let timed = Timed { browser, until: Instant::now() + REQUEST_TIME_MAX };
         browser.set_write_timeout(Some(PATIENCE))?;
-        let (mut reader, mut head) = (BufReader::new(browser).take(HEAD_BYTES_MAX), Vec::new());
+        let (mut reader, mut head) = (BufReader::new(timed).take(HEAD_BYTES_MAX), Vec::new());
         while !head.ends_with(b"\r\n\r\n") {
             if reader.read_until(b'\n', &mut head)? == 0 {
                 return Ok(());
@@ -99,20 +103,23 @@ impl Forwarder<'_> {
             let field = asked.headers.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
             std::str::from_utf8(field.value).ok()
         };
-        let Ok(length @ ..=BODY_BYTES_MAX) = field("content-length").unwrap_or("0").parse() else {
+        // The time that it takes to compare digests tells nothing of a secret.
+        let shown = Sha256::digest(field("x-quorra-secret").unwrap_or_default());
+        let shows = |secret: &str| shown == Sha256::digest(secret);
+        let is_tab = shows(&self.secret_of_tab);
+        let length_max = if is_tab { BODY_BYTES_MAX } else { STRANGER_BODY_BYTES_MAX };
+        let length = field("content-length").unwrap_or("0").parse().ok();
+        let Some(length) = length.filter(|length| *length <= length_max) else {
             return answer(browser, "413 Content Too Large", "The request is too long.");
         };
         let mut body = vec![0; length];
         reader.into_inner().read_exact(&mut body)?;
 
-        // The time that it takes to compare digests tells nothing of a secret.
-        let shown = Sha256::digest(field("x-quorra-secret").unwrap_or_default());
-        let shows = |secret: &str| shown == Sha256::digest(secret);
         let redeems = path == "/secret" && shows(&self.secret_of_address);
         if redeems && !self.is_redeemed.swap(true, Ordering::Relaxed) {
             return answer(browser, "200 OK", &json!({ "secret": self.secret_of_tab }).to_string());
         }
-        if !(shows(&self.secret_of_tab) || method == "GET" && is_file(path)) {
+        if !(is_tab || method == "GET" && is_file(path)) {
             return answer(browser, "403 Forbidden", NO_SECRET);
         }
         let path = format!("{}{path}", self.endpoint.base);
@@ -123,6 +130,20 @@ impl Forwarder<'_> {
         self.client
             .relay(&self.endpoint.url, &request, &fields, browser)
             .or_else(|error| answer(browser, "502 Bad Gateway", &connect::describe(&error)))
+    }
+}
+
+/// Reads until a deadline, which a byte now and then does not move.
+struct Timed<'a> {
+    browser: &'a TcpStream,
+    until: Instant,
+}
+
+impl Read for Timed<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let left = self.until.checked_duration_since(Instant::now());
+        self.browser.set_read_timeout(Some(left.ok_or(io::ErrorKind::TimedOut)?))?;
+        self.browser.read(buffer)
     }
 }
 
