@@ -164,7 +164,11 @@ impl Series {
         });
         // A sample's place is its time: a late reading stands for all the seconds that it covers.
         let second = |time: Instant| time.since(Instant(0)).as_secs();
-        for _ in (second(then)..second(now)).take(SECONDS_MAX) {
+        let covered = second(then)..second(now);
+        for _ in covered.clone().skip(SECONDS_MAX).step_by(DAY_INTERVAL).take(DAY_MAX) {
+            push(&mut self.day, DAY_MAX, sample);
+        }
+        for _ in covered.take(SECONDS_MAX) {
             push(&mut self.seconds, SECONDS_MAX, sample);
             self.unmerged = (self.unmerged + 1) % DAY_INTERVAL;
             if self.unmerged == 0 {
@@ -255,6 +259,14 @@ mod tests {
         let oldest = line(&series, Figure::Keys, 24 * HOUR, 24 * HOUR - 60_000);
         assert_eq!(oldest, (30, vec![3_630.0, 3_660.0]));
         assert_eq!(line(&series, Figure::Keys, 1, i64::MAX), (1, vec![]));
+    }
+
+    #[test]
+    fn a_pause_of_two_hours_is_two_hours_of_the_day() {
+        let mut series = Series::default();
+        series.record(at(0), [0.0; FIGURES]);
+        series.record(at(7_200), [0.0; FIGURES]);
+        assert_eq!(series.day.len() * DAY_INTERVAL, 7_200);
     }
 
     #[test]
