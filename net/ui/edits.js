@@ -2,7 +2,7 @@
 
 import { count, h, many, visible } from './dom.js';
 import { batches } from './rows.js';
-import { Refusal, call } from './server.js';
+import { Refusal, call, v2 } from './server.js';
 import { unsaved } from './states.js';
 import { base64, below, escaped, keyOf } from './values.js';
 
@@ -105,8 +105,13 @@ export function copying(rows) {
   const boxes = rows.map(() => h('input', { type: 'checkbox', checked: true }));
   const action = async () => {
     const chosen = rows.filter((_, i) => boxes[i].checked);
-    const made = await create(chosen.map(({ key, value = '' }) => ({ key: base64(key), value: base64(value) })));
-    return { title: `${many(made, 'key')} copied`, body: made < chosen.length && h('p.soft', `${count(chosen.length - made)} had been written in v3 meanwhile.`) };
+    const pairs = [];
+    for (const { key } of chosen) {
+      const node = await v2(key);
+      if (node && !node.dir && !node.expiration) pairs.push({ key: base64(key), value: base64(node.value ?? '') });
+    }
+    const made = await create(pairs);
+    return { title: `${many(made, 'key')} copied`, body: made < chosen.length && h('p.soft', `${count(chosen.length - made)} had been written in v3 meanwhile, or had left v2.`) };
   };
   return { title: 'Copy from v2 to v3?', yes: 'Copy the chosen', no: 'Leave as it is', action,
     body: [h('p.soft', 'v2 keeps its keys. Those with a TTL are left to their owners.'), h('ul.code.plain', rows.map((row, i) => h('li', h('label', boxes[i], ' ', visible(row.key)))))] };

@@ -6,7 +6,7 @@ import { address, folderOf, revisionAt, timeAt } from './places.js';
 import { difference, fromV2, fromV3, merge } from './rows.js';
 import { call, v2 } from './server.js';
 import { empty } from './states.js';
-import { base64, below, escaped, keyOf, quoted } from './values.js';
+import { base64, below, escaped, inV2, keyOf, quoted } from './values.js';
 
 const limit = 200;
 const first = (points) => points[0].time;
@@ -43,24 +43,18 @@ function slider(points, compacted, chosen, moved) {
 /** Whether v2 was found to be switched off: nobody asks twice. */
 let off = false;
 
-/**
- * What v2 has at this place, found from the top down: a folder that is not there is never asked for, so
- * that no error shows up. v2 may be switched off, or want a login of its own: then v3 stands alone.
- */
-async function side(prefix, signal) {
+/** What v2 has at this place. It may be switched off, or want a login of its own: then v3 stands alone. */
+async function side(prefix, after, signal) {
   if (off) return { on: false, rows: [] };
+  // v2 would tidy any other prefix, and answer for another directory.
+  if (!/^$|^\/([^/]+\/)*$/.test(prefix) || inV2(prefix) === null) return { on: true, rows: [] };
+  const ask = (name, most) => call('children', { tree: 'v2', prefix: base64(prefix || '/'), after: base64(name), limit: most }, signal);
   try {
-    let node = await v2('', signal);
-    const on = Boolean(node);
-    off = !on;
-    for (let end = prefix.indexOf('/', 1); node && end > 0; end = prefix.indexOf('/', end + 1)) {
-      const path = prefix.slice(0, end);
-      node = node.nodes?.some((one) => one.dir && one.key === path) ? await v2(path, signal) : null;
-    }
-    return { on, rows: /^$|^\/(.*\/)?$/s.test(prefix) ? fromV2(node, prefix) : [] };
+    return { on: true, ...await fromV2(ask, prefix, after, limit) };
   } catch (error) {
     if (!error.kind) throw error;
-    return { on: false, rows: [], locked: error.kind === 'login' };
+    off = /switched off/.test(error.message);
+    return { on: false, rows: [], locked: !off && error.kind !== 'silent' };
   }
 }
 
@@ -82,7 +76,7 @@ export async function keys(page) {
   let early = !find && !revision && !given.time && given.tree !== 'v2' ? ask() : null;
   early?.catch(() => {});
   const asked = call('times', { count: 53 }, signal);
-  const other = find ? { on: false, rows: [] } : side(prefix, signal);
+  const other = find ? { on: false, rows: [] } : side(prefix, after, signal);
   const { points: raw = [], header = {} } = await asked;
   const compacted = Number(header.compact_revision ?? 0);
   const points = raw.map((point) => ({ time: Number(point.time), revision: Number(point.revision ?? 0) }));
@@ -124,7 +118,7 @@ export async function keys(page) {
       later.set(node, async () => (size.textContent = many(Number((await read({ ...below(row.key), count_only: true })).count ?? 0), 'key')));
     } else if (known === null && row.size <= 16384) {
       later.set(node, async () => {
-        const same = keyOf((await read({ key: base64(row.key) })).kvs?.[0]?.value) === row.where.v2.value;
+        const same = keyOf((await read({ key: base64(row.key) })).kvs?.[0]?.value) === (await v2(row.key, signal))?.value;
         differs.textContent = same ? 'the same' : 'different';
         differs.className = same ? 'soft' : '';
       });
@@ -161,7 +155,7 @@ export async function keys(page) {
     try {
       const [v3, old] = await Promise.all([tree === 'v2' ? { rows: [] } : begun ?? ask(), tree === 'v3' ? { rows: [] } : other]);
       if (mine !== running) return null;
-      const found = merge(v3, old.rows, after, limit);
+      const found = merge(v3, old, after, limit);
       place(found.rows);
       more.replaceChildren(...[found.next && [next(found.next), ` ${count(found.rows.length)} rows are shown${after ? ', from the middle of the list' : ''}.`],
         !found.rows.length && (revision ? 'No keys here at that time.' : 'No keys here.'),
@@ -197,7 +191,7 @@ export async function keys(page) {
         const found = await call('find', { prefix: base64(prefix), text: base64(find), in_values: values, after: base64(from), limit: limit - rows.length }, running.signal);
         from = found.after ? keyOf(found.after) : null;
         if (found.rows?.length || !rows.length) {
-          rows.push(...merge({ rows: (found.rows ?? []).map((row) => fromV3(row)) }, []).rows);
+          rows.push(...merge({ rows: (found.rows ?? []).map((row) => fromV3(row)) }, { rows: [] }).rows);
           place(rows);
         }
         progress.replaceChildren(`${many(rows.length, 'key')} with ${said} so far, looked up to `, h('span.code', visible(from ?? '')));
