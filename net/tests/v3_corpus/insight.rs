@@ -125,7 +125,7 @@ fn the_page_is_for_its_own_origin() {
     assert!(get("/ui/00000000/app.js", "Host: localhost\r\n").0.starts_with("HTTP/1.1 404 "));
     assert!(get("/ui/", "Host: site.example\r\n").0.starts_with("HTTP/1.1 421 "), "DNS rebinding");
     let (head, _) = get("/", "Host: localhost\r\nAccept: text/html\r\n");
-    assert!(head.starts_with("HTTP/1.1 302 ") && head.contains("\r\nLocation: ui/"), "{head}");
+    assert!(head.starts_with("HTTP/1.1 302 Found") && head.contains("\r\nLocation: ui/"), "{head}");
     assert!(get("/", "Host: localhost\r\nAccept: */*\r\n").0.starts_with("HTTP/1.1 404 "));
     let by_page = "Host: localhost\r\nX-Quorra-UI: 1\r\n";
     let body = json!({ "key": encoded("k") }).to_string();
