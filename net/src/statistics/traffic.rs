@@ -47,6 +47,15 @@ impl Measurements {
         self.traffic.borrow_mut().retain(|traffic| Rc::strong_count(traffic) > 1);
     }
 
+    /// Lets the next request be served in a way that is not counted, unless it is part of a sample.
+    pub(crate) fn unless_sampled<T>(&self, serve: impl FnOnce() -> Option<T>) -> Option<T> {
+        let all = self.traffic.borrow();
+        let is_sampled = all.iter().any(|traffic| traffic.borrow().next_weight().is_some());
+        let served = if is_sampled { None } else { serve() }?;
+        all.iter().for_each(|traffic| traffic.borrow_mut().requests += 1);
+        Some(served)
+    }
+
     /// All that a request costs while nobody measures.
     pub(crate) fn is_counting(&self) -> bool {
         !self.traffic.borrow().is_empty()
@@ -130,10 +139,15 @@ pub(crate) struct Traffic {
 impl Traffic {
     /// For how many requests the next one counts; none if it is passed over.
     pub(crate) fn sample(&mut self) -> Option<u64> {
-        let weight = (1 + self.requests / REQUESTS_PER_WEIGHT).min(WEIGHT_MAX);
+        let weight = self.next_weight();
         self.requests += 1;
+        weight
+    }
+
+    fn next_weight(&self) -> Option<u64> {
+        let weight = (1 + self.requests / REQUESTS_PER_WEIGHT).min(WEIGHT_MAX);
         // Scrambled, because every n-th request of clients that take turns is the same client's.
-        let mixed = self.requests.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.requests + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
         (self.phase == Phase::Requests && (mixed * weight) >> 32 == 0).then_some(weight)
     }

@@ -217,6 +217,20 @@ fn top_ranks_three_heavy_prefixes_of_both_apis() {
     assert!(prefixes[1]["bytes"].as_f64().is_some_and(|read| (20e3..21e3).contains(&read)));
 }
 
+/// Reads of small files do not come by the replica's queue, where all else is counted.
+#[test]
+fn top_counts_short_reads_of_v2() {
+    let mut member = Member::started();
+    exchange(&mut member, "PUT /v2/keys/a?value=1", HOST, "");
+    let call = send(&mut member, "POST /v3/quorra/top", HOST, r#"{"seconds":2}"#);
+    for _ in 0..20 {
+        exchange(&mut member, "GET /v2/keys/a", HOST, "");
+    }
+    member.pass_for(2_000);
+    let answer: Value = serde_json::from_str(&receive(&mut member, call).1).expect("JSON");
+    assert_eq!(answer["rows"][0]["reads"], 10);
+}
+
 #[test]
 fn top_by_size_is_exact_over_slices_and_around_folders() {
     let mut member = Member::started();
