@@ -38,6 +38,9 @@ fn a_key_s_past_is_shown_and_taken_back() {
     say(&["put", "/app/new", "5"]);
     assert_eq!(say(&["ls", "/app/"]), "/app/a\n/app/new\n");
     assert_eq!(say(&["ls", "/app/", "--rev", "5"]), "/app/a\n/app/b/\n");
+    assert_eq!(say(&["find", "e"]), "/app/new\n/other\n");
+    assert_eq!(say(&["find", "e", "--prefix", "/app/"]), "/app/new\n");
+    assert_eq!(say(&["find", "--values", "4"]), "/other\n");
     let history = say(&["history", "/app/a", "--values"]);
     let revisions: Vec<_> = history.lines().map(|line| line.split_whitespace().next()).collect();
     assert_eq!(revisions, [Some("REVISION"), Some("4"), Some("2")], "{history}");

@@ -4,6 +4,7 @@
 //! answers or, for `doctor` and `top`, of every member.
 
 mod doctor;
+mod find;
 mod history;
 mod ls;
 mod rpc;
@@ -29,8 +30,9 @@ const UNREACHABLE: u8 = 3;
 /// How a verb's command line looks, and what performs it.
 type Verb = (fn() -> Command, fn(&Flags<'_>, &mut dyn Write) -> Outcome);
 
-const VERBS: [Verb; 6] = [
+const VERBS: [Verb; 7] = [
     (doctor::command, doctor::run),
+    (find::command, find::run),
     (history::command, history::run),
     (ls::command, ls::run),
     (top::command, top::run),

@@ -67,6 +67,7 @@ impl Rpc {
             "quorra/children" => {
                 call!("quorra.Insight/Children", ChildrenRequest, ChildrenResponse)
             }
+            "quorra/find" => call!("quorra.Insight/Find", FindRequest, FindResponse),
             "quorra/history" => call!("quorra.Insight/History", HistoryRequest, HistoryResponse),
             "quorra/changes" => call!("quorra.Insight/Changes", ChangesRequest, ChangesResponse),
             "quorra/times" => call!("quorra.Insight/Times", TimesRequest, TimesResponse),
