@@ -28,11 +28,16 @@ pub(super) fn of_request(request: &Request, remote: Option<&str>, authority: &st
         passed.push(b"Host", authority.as_bytes());
     }
     let before = request.headers.all("x-forwarded-for");
-    let chain: Vec<&[u8]> = before.chain(remote.map(str::as_bytes)).collect();
-    if !chain.is_empty() {
-        passed.push(b"X-Forwarded-For", &chain.join(&b", "[..]));
-    }
+    // A unix socket has no address, and is a hop all the same.
+    let chain: Vec<&[u8]> = before.chain([remote.unwrap_or("unknown").as_bytes()]).collect();
+    passed.push(b"X-Forwarded-For", &chain.join(&b", "[..]));
     passed
+}
+
+/// How many proxies have passed a request on.
+pub(super) fn hops(request: &Request) -> usize {
+    let chains = request.headers.all("x-forwarded-for");
+    chains.flat_map(|chain| chain.split(|byte| *byte == b',')).count()
 }
 
 /// The fields of an answer as the client gets them; length and date are the connection's.
@@ -121,6 +126,7 @@ mod tests {
         let remote = address("[::1]:4000");
         assert_eq!(of_request(&given, remote.as_deref(), "e:1"), headers(&expected));
         assert_eq!(address("/run/socket"), None);
+        assert_eq!(hops(&Request::new(Method::Get, "/", of_request(&given, None, "e:1"))), 4);
         assert_eq!(address("10.0.0.1:4000").as_deref(), Some("10.0.0.1"));
     }
 }

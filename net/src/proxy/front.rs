@@ -5,11 +5,15 @@ use bytes::Bytes;
 use quorra_core::time::Instant;
 
 use super::endpoints::Endpoints;
+use super::fields;
 use super::metrics::Metrics;
 use crate::api::origins::{self, Origins};
 use crate::go::http::{bad_request, cleaned, decoded, method_not_allowed, moved};
 use crate::grpc::{Code, Status};
 use crate::http::{Method, Request, Response};
+
+/// A request that has passed this many proxies goes in circles, and takes two sockets each time.
+const HOPS_MAX: usize = 16;
 
 /// The front door of a proxy.
 #[derive(Debug)]
@@ -62,6 +66,8 @@ impl Front {
             own_endpoints(request, endpoints, now)
         } else if request.oversized {
             error(500, "failed to read request body: http: request body too large")
+        } else if fields::hops(request) >= HOPS_MAX {
+            error(502, "forwarding loop: does a member advertise the URL of a proxy?")
         } else {
             return Begun::Forward(origin);
         };

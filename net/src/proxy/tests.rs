@@ -436,6 +436,22 @@ fn what_a_client_asked_for_goes_with_it() {
     }
 }
 
+/// A member advertised the proxy's own URL, and one request took thousands of sockets, as it did in
+/// etcd's gateway (CVE-2020-15114).
+#[test]
+fn a_request_that_goes_in_circles_is_refused() {
+    let mut world = World::with_endpoints(&[A]);
+    let mut client = world.ask(GET);
+    for _ in 0..16 {
+        let (endpoint, _) = world.open();
+        let passed = world.take(endpoint);
+        client = world.ask(&passed);
+    }
+    assert!(world.dials.is_empty());
+    let answer = world.take(client);
+    assert!(answer.starts_with("HTTP/1.1 502 ") && answer.contains("forwarding loop"), "{answer}");
+}
+
 #[test]
 fn one_that_only_reads_passes_nothing_but_get() {
     let mut world = World::new(|options| options.read_only = true);
