@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorra_core::disk::File;
 use quorra_core::identity::{ClusterId, Incarnation};
 use quorra_core::raft::{Index, LogBatch, Position};
-use quorra_core::wal::{Found, Identity, Recovery, RecoveryError, Wal};
+use quorra_core::wal::{Found, Identity, Recovery, RecoveryError, Wal, reseal};
 
 use crate::model::{Disk, IDENTITY, SEGMENT_BYTES, Writer, batch, hard_state, position};
 
@@ -223,6 +223,25 @@ fn a_voided_log_is_kept_until_the_reset_is_durable() {
     assert!(!next.disk.files.contains_key(&File::Segment(1)));
     let (_, recovered) = next.disk.recover(checkpoint).expect("the reset is there");
     assert_eq!(recovered.last, position(2, 21));
+}
+
+/// CVE-2020-15112: an index beyond the entries that its log had made etcd panic.
+#[test]
+fn a_forged_index_is_refused_although_its_checksum_is_right() {
+    // The previous index of the second record, behind the segment's header and an empty record.
+    const PLACE: usize = 64 + 112 + 88;
+    let mut writer = Writer::new();
+    for term in [1, 2] {
+        let hard_state = Some(hard_state(term, 1));
+        writer.append_synced(&LogBatch { hard_state, ..LogBatch::default() });
+    }
+    for index in [1, 1 << 40, u64::MAX / 2] {
+        let segment = content(&mut writer.disk, 1);
+        segment[PLACE..PLACE + 8].copy_from_slice(&index.to_le_bytes());
+        *segment = reseal(1, &[segment.clone().into()]).concat();
+        let reason = reason(&writer.disk, Position::default());
+        assert!(reason.ends_with("entries are missing before a record"), "{reason}");
+    }
 }
 
 #[test]

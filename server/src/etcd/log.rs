@@ -208,19 +208,8 @@ mod tests {
     fn only_what_was_never_written_ends_a_log() {
         let (mut content, mut file) = (vec![15 << 3 | 2], Vec::new());
         content.put_block(&[7; 3_000]);
-        for (kind, content) in [(kind::METADATA, &b"\x08\x01\x10\x02"[..]), (9, &content)] {
-            let log = Log::read_all(&file).expect("it is whole so far");
-            let checksum = crc32c_append(log.checksum, content);
-            let mut record = Vec::new();
-            for (field, number) in [(1, kind), (2, u64::from(checksum))] {
-                record.put_byte(field << 3);
-                record.put_varint(number);
-            }
-            record.put_byte(3 << 3 | 2);
-            record.put_block(content);
-            file.extend_from_slice(&(record.len() as u64).to_le_bytes());
-            file.extend_from_slice(&record);
-        }
+        append(&mut file, kind::METADATA, b"\x08\x01\x10\x02");
+        append(&mut file, 9, &content);
         assert!(Log::read_all(&file).is_ok_and(|log| log.member == MemberId(1)));
         assert!(Log::read_all(&file[..2_000]).is_ok(), "it was cut");
         let mut torn = file.clone();
@@ -229,6 +218,37 @@ mod tests {
         file[1_024] ^= 1;
         let refused = Log::read_all(&file).expect_err("it is damaged");
         assert!(refused.starts_with("a record whose checksum does not match"), "{refused}");
+    }
+
+    /// CVE-2020-15106 and CVE-2020-15112: etcd allocated what a frame said it needed, and took an
+    /// entry's index for a place in a list.
+    #[test]
+    fn forged_lengths_and_indices_cost_no_memory() {
+        for frame in [(1 << 56) - 1, u64::MAX] {
+            let file = Bytes::copy_from_slice(&frame.to_le_bytes());
+            assert_eq!(Log::default().take(file, false, true), Err(format!("{CUT} at offset 0")));
+        }
+        let (indices, mut file) = ([1, 1 << 40, u64::MAX], Vec::new());
+        for index in indices {
+            let mut entry = b"\x22\x05\x12\x03PUT\x18".to_vec();
+            entry.put_varint(index);
+            append(&mut file, kind::ENTRY, &entry);
+        }
+        assert!(Log::read_all(&file).expect("snapshots leave gaps").v2.into_keys().eq(indices));
+    }
+
+    fn append(file: &mut Vec<u8>, kind: u64, content: &[u8]) {
+        let log = Log::read_all(file).expect("it is whole so far");
+        let checksum = crc32c_append(log.checksum, content);
+        let mut record = Vec::new();
+        for (field, number) in [(1, kind), (2, u64::from(checksum))] {
+            record.put_byte(field << 3);
+            record.put_varint(number);
+        }
+        record.put_byte(3 << 3 | 2);
+        record.put_block(content);
+        file.extend_from_slice(&(record.len() as u64).to_le_bytes());
+        file.extend_from_slice(&record);
     }
 
     impl Log {

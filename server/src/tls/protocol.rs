@@ -173,6 +173,17 @@ mod tests {
         assert!(error.contains("quorra has TLS_AES_256_GCM_SHA384, "), "{error}");
     }
 
+    /// GHSA-5x4g-q5rc-36jp: etcd could be told to use RC4, 3DES and CBC.
+    #[test]
+    fn weak_suites_cannot_be_asked_for() {
+        for cipher in ["RC4_128_SHA", "3DES_EDE_CBC_SHA", "AES_128_CBC_SHA256"] {
+            for exchange in ["RSA", "ECDHE_RSA", "ECDHE_ECDSA"] {
+                let name = format!("TLS_{exchange}_WITH_{cipher}");
+                assert!(suites(&[&name]).is_err(), "{name}");
+            }
+        }
+    }
+
     #[test]
     fn versions_have_a_range() {
         let versions = |least: &str, most: &str| {

@@ -66,7 +66,7 @@ fn flags_that_make_no_sense_stop_the_start_with_etcds_words() {
             1,
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
         ),
-        // An advisory of etcd's: with this it compacted without end.
+        // GHSA-pm3m-32r3-7mfh: with this etcd compacted without end.
         (&["--auto-compaction-retention=-1"], 1, "is neither a time nor a number"),
         (&["leftover"], 1, "'leftover' is not a valid flag"),
     ];

@@ -1,5 +1,6 @@
 //! v3's users with real passwords and tokens: three members, one of them killed and started again.
 
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
@@ -148,6 +149,25 @@ fn debugging_shows_no_password_and_no_token() {
     for shown in pages.into_iter().chain([member.log()]) {
         assert!(!shown.contains("swordfish") && !shown.contains(&root), "{shown}");
     }
+}
+
+/// GHSA-528j-9r78-wffx: etcd wrote passwords to its write-ahead log as they were typed.
+#[test]
+fn no_password_reaches_the_write_ahead_log() {
+    let mut cluster = guarded("v3-auth-on-disk");
+    let member = &mut cluster.members[0];
+    let root = log_in(member, "root", "secret").expect("it is his password");
+    for (path, password) in [("auth/user/add", "swordfish1"), ("auth/user/changepw", "swordfish2")]
+    {
+        let user = json!({"name": "baravelli", "password": password});
+        assert_eq!(call(member, &root, path, &user).0, 200);
+        assert!(log_in(member, "baravelli", password).is_ok());
+    }
+    member.kill();
+    let files = fs::read_dir(member.data_dir.join("wal")).expect("it is there").flatten();
+    let bytes: Vec<_> = files.map(|file| fs::read(file.path()).expect("it is a file")).collect();
+    let has = |word| bytes.iter().any(|file| String::from_utf8_lossy(file).contains(word));
+    assert!(has("baravelli") && !has("swordfish"));
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn what_the_service_says_is_final() {
     let rows: [Row; 10] = [
         (vec![("GET", SIZE, answer(404, 7, MISSING))], DiscoveryError::Refused(missing)),
         (vec![("GET", SIZE, size("many")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
-        // An advisory of etcd's: it panicked.
+        // GHSA-9gp7-6833-wv89: etcd panicked.
         (vec![("GET", SIZE, size("-1")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
         (vec![("GET", SIZE, size("0")), ("GET", LIST, list(4, &[]))], DiscoveryError::BadSize),
         (vec![("GET", SIZE, size("1")), ("GET", LIST, list(4, &[other(4)]))], full()),
