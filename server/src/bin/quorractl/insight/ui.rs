@@ -56,9 +56,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         is_redeemed: AtomicBool::new(false),
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    // First: whoever has read the address goes on, and would write into the midst of this line.
+    eprintln!("Open this in a browser, once: it shows {endpoint} until Ctrl-C.");
     writeln!(out, "http://{}/ui/#secret={}", listener.local_addr()?, forwarder.secret_of_address)?;
     out.flush()?;
-    eprintln!("Open this in a browser, once: it shows {endpoint} until Ctrl-C.");
     std::thread::scope(|threads| {
         for _ in 0..THREADS {
             threads.spawn(|| {
