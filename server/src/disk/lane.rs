@@ -1,133 +1,86 @@
 //! The two loops that perform operations.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, File, Lane};
 
 use super::files::{Files, ZEROS, failure_of};
-use super::{Completion, Completions, LogTook, Took, Work};
+use super::tray::Tray;
+use super::{Completion, Completions, Tally, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
 const BULK_SYNC_BYTES: u64 = 1 << 20;
 /// How fast the bulk lane writes at most.
 const BULK_BYTES_PER_SECOND: u64 = 256 << 20;
-/// Bytes of queued batches that share one sync of the log lane.
-const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 /// Performs the log's batches until there are no more or one fails.
-pub(super) fn run_log(
-    files: Files,
-    queue: &Receiver<Work>,
-    completions: &Completions,
-    took: &LogTook,
-) {
-    let mut lane = LogLane { files, run: Run::default() };
-    while let Ok(first) = queue.recv() {
-        let begun = Instant::now();
-        let mut ticket = first.ticket;
-        let mut gathered = lane.perform(first.operations);
-        while let Ok(bytes) = gathered {
-            let next = if bytes < GATHERED_BYTES_MAX { queue.try_recv().ok() } else { None };
-            let Some(next) = next else { break };
-            ticket = next.ticket;
-            gathered = lane.perform(next.operations).map(|more| bytes + more);
+pub(super) fn run_log(mut files: Files, tray: &Tray, completions: &Completions, tally: &Tally) {
+    let mut gathered = Vec::new();
+    while let Some(ticket) = tray.gather(&mut gathered) {
+        if let Err(failure) = make_durable(&mut files, &gathered, tally) {
+            return completions.give(Completion::Failed(Lane::Log, ticket, failure));
         }
-        let written = gathered.and_then(|bytes| {
-            lane.flush()?;
-            took.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-            took.writes.count(begun.elapsed());
-            Ok(())
-        });
-        let written = written.map_err(|error| failure_of(&error));
-        // After a failed sync nothing is known, whatever the reason.
-        let synced = written.and_then(|()| lane.files.sync().map_err(|_| DiskFailure::Io));
-        match synced {
-            Ok(()) => {
-                took.syncs.count(begun.elapsed());
-                completions.give(Completion::Durable(Lane::Log, ticket));
-            }
-            Err(failure) => {
-                return completions.give(Completion::Failed(Lane::Log, ticket, failure));
-            }
-        }
+        tray.give_back(&mut gathered);
+        (completions.wake)();
     }
 }
 
-/// Writes that follow each other in one file, on their way to being one.
-#[derive(Default)]
-struct Run {
-    start: Option<(File, u64)>,
-    parts: Vec<Bytes>,
-    length: u64,
+fn make_durable(files: &mut Files, batches: &[Work], tally: &Tally) -> Result<(), DiskFailure> {
+    let begun = Instant::now();
+    let operations = batches.iter().flat_map(|work| &work.operations);
+    perform_joined(files, operations).map_err(|error| failure_of(&error))?;
+    let written = begun.elapsed();
+    // After a failed sync nothing is known, whatever the reason.
+    files.sync().map_err(|_| DiskFailure::Io)?;
+    let mut done = tally.lock();
+    done.log_bytes += batches.iter().map(Work::bytes).sum::<usize>() as u64;
+    done.log_writes.count(written);
+    done.log_syncs.count(begun.elapsed());
+    Ok(())
 }
 
-struct LogLane {
-    files: Files,
-    run: Run,
-}
-
-impl LogLane {
-    /// Returns how many bytes were taken.
-    fn perform(&mut self, operations: Vec<DiskOp>) -> io::Result<usize> {
-        let mut taken = 0;
-        for operation in operations {
-            match operation {
-                DiskOp::Write { file, offset, bytes } => {
-                    taken += bytes.len();
-                    self.write(file, offset, bytes)?;
-                }
-                other => {
-                    self.flush()?;
-                    perform(&mut self.files, other)?;
-                }
-            }
+/// Performs operations in order; writes that follow each other in one file become one.
+fn perform_joined<'a>(
+    files: &mut Files,
+    operations: impl Iterator<Item = &'a DiskOp>,
+) -> io::Result<()> {
+    let mut operations = operations.peekable();
+    while let Some(operation) = operations.next() {
+        let DiskOp::Write { file, offset, bytes } = operation else {
+            perform(files, operation)?;
+            continue;
+        };
+        let mut joined = Cow::Borrowed(&bytes[..]);
+        while let Some(DiskOp::Write { file: next, offset: at, bytes }) = operations.peek()
+            && (next, *at) == (file, offset + joined.len() as u64)
+        {
+            joined.to_mut().extend_from_slice(bytes);
+            operations.next();
         }
-        Ok(taken)
+        files.write(*file, *offset, &joined)?;
     }
-
-    fn write(&mut self, file: File, offset: u64, bytes: Bytes) -> io::Result<()> {
-        let end = self.run.start.map(|(file, start)| (file, start + self.run.length));
-        if end != Some((file, offset)) {
-            self.flush()?;
-            self.run.start = Some((file, offset));
-        }
-        self.run.length += bytes.len() as u64;
-        self.run.parts.push(bytes);
-        Ok(())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        let Some((file, offset)) = self.run.start.take() else { return Ok(()) };
-        self.run.length = 0;
-        match &self.run.parts[..] {
-            [one] => self.files.write(file, offset, one)?,
-            parts => self.files.write(file, offset, &parts.concat())?,
-        }
-        self.run.parts.clear();
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Performs operations in order, and waits until they are on stable storage.
 pub(crate) fn write(root: &Path, operations: impl Iterator<Item = DiskOp>) -> io::Result<()> {
     let mut files = Files::open(root, 2)?;
     for operation in operations {
-        perform(&mut files, operation)?;
+        perform(&mut files, &operation)?;
     }
     files.sync()
 }
 
-fn perform(files: &mut Files, operation: DiskOp) -> io::Result<()> {
-    match operation {
+fn perform(files: &mut Files, operation: &DiskOp) -> io::Result<()> {
+    match *operation {
         DiskOp::Create(file) => files.create(file),
-        DiskOp::Write { file, offset, bytes } => files.write(file, offset, &bytes),
+        DiskOp::Write { file, offset, ref bytes } => files.write(file, offset, bytes),
         DiskOp::Zero { .. } => unreachable!("zeros are written piece by piece"),
         DiskOp::Publish(file) => files.publish(file),
         DiskOp::Remove(file) => files.remove(file),
@@ -140,10 +93,10 @@ pub(super) fn run_bulk(
     files: Files,
     queue: &Receiver<Work>,
     completions: &Completions,
-    took: Took,
+    tally: Tally,
 ) {
     let wanting = BTreeSet::new();
-    let mut lane = BulkLane { files, took, wanting, unsynced: 0, paced: Instant::now() };
+    let mut lane = BulkLane { files, tally, wanting, unsynced: 0, paced: Instant::now() };
     let mut is_full = false;
     for work in queue {
         let asks = work.operations.iter().any(|operation| matches!(operation, DiskOp::Room(_)));
@@ -173,7 +126,7 @@ pub(super) fn run_bulk(
 
 struct BulkLane {
     files: Files,
-    took: Took,
+    tally: Tally,
     /// Files that a full disk did not let be created. What was queued for them meanwhile fails
     /// for the same reason, and not because they are not there.
     wanting: BTreeSet<File>,
@@ -239,7 +192,7 @@ impl BulkLane {
     fn sync(&mut self) -> Result<(), DiskFailure> {
         let begun = Instant::now();
         self.files.sync().map_err(|_| DiskFailure::Io)?;
-        self.took.count(begun.elapsed());
+        self.tally.lock().bulk_syncs.count(begun.elapsed());
         let nanoseconds = self.unsynced.saturating_mul(1_000_000_000) / BULK_BYTES_PER_SECOND;
         self.unsynced = 0;
         let now = Instant::now();
@@ -257,6 +210,7 @@ const IDLE_CREDIT_MAX: Duration = Duration::from_millis(20);
 mod tests {
     use super::*;
     use crate::data_dir::{DataDir, tests::Scratch};
+    use bytes::Bytes;
     use quorra_core::time::WallTime;
 
     /// A checkpoint's chunks were queued behind its creation, which met a full disk: they must not
@@ -271,7 +225,7 @@ mod tests {
         let files = Files::open(&scratch.0, 4).expect("the directory is there");
         let wanting = BTreeSet::from([file]);
         let mut lane =
-            BulkLane { files, took: Took::new(), wanting, unsynced: 0, paced: Instant::now() };
+            BulkLane { files, tally: Tally::new(), wanting, unsynced: 0, paced: Instant::now() };
         let write = || DiskOp::Write { file, offset: 0, bytes: Bytes::from_static(b"x") };
         assert_eq!(lane.perform_all(vec![write()]), Err(DiskFailure::Full));
         assert_eq!(lane.perform_all(vec![DiskOp::Publish(file)]), Err(DiskFailure::Full));

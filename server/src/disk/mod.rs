@@ -12,14 +12,13 @@
 
 mod files;
 mod lane;
+mod tray;
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
@@ -30,6 +29,7 @@ use files::Files;
 pub(crate) use files::failure_of;
 pub use files::{Syncing, read, write_again};
 pub(crate) use lane::write;
+use tray::Tray;
 
 /// What came of work on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +46,17 @@ pub enum Completion {
 struct Work {
     ticket: Ticket,
     operations: Vec<DiskOp>,
+}
+
+impl Work {
+    /// How many it writes.
+    fn bytes(&self) -> usize {
+        let lengths = self.operations.iter().map(|operation| match operation {
+            DiskOp::Write { bytes, .. } => bytes.len(),
+            _ => 0,
+        });
+        lengths.sum()
+    }
 }
 
 /// Where completions go: a channel, and a call that makes its owner look into it.
@@ -66,16 +77,16 @@ impl Completions {
 
 /// The threads. Dropping it finishes what was submitted.
 pub struct Disk {
-    log: Option<Sender<Work>>,
+    log: Arc<Tray>,
     bulk: Option<Sender<Work>>,
     reads: Option<Sender<(ReadId, DiskRead)>>,
     completions: Receiver<Completion>,
-    log_took: LogTook,
-    bulk_syncs: Took,
+    tally: Tally,
     threads: Vec<JoinHandle<()>>,
 }
 
 /// What the disk has done so far.
+#[derive(Clone)]
 pub struct Done {
     /// Bytes that were written to the log.
     pub log_bytes: u64,
@@ -87,29 +98,18 @@ pub struct Done {
     pub bulk_syncs: Histogram,
 }
 
-/// What the log's lane counts.
+/// Where the lanes count what they have done.
 #[derive(Clone)]
-struct LogTook {
-    bytes: Arc<AtomicU64>,
-    writes: Took,
-    syncs: Took,
-}
+struct Tally(Arc<Mutex<Done>>);
 
-/// How long a lane's writes took.
-#[derive(Clone)]
-struct Took(Arc<Mutex<Histogram>>);
-
-impl Took {
+impl Tally {
     fn new() -> Self {
-        Self(Arc::new(Mutex::new(Histogram::of_disk())))
+        let [log_writes, log_syncs, bulk_syncs] = std::array::from_fn(|_| Histogram::of_disk());
+        Self(Arc::new(Mutex::new(Done { log_bytes: 0, log_writes, log_syncs, bulk_syncs })))
     }
 
-    fn count(&self, took: Duration) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).count(took);
-    }
-
-    fn so_far(&self) -> Histogram {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn lock(&self) -> MutexGuard<'_, Done> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -126,45 +126,33 @@ impl Disk {
     ) -> io::Result<Self> {
         let (channel_in, completions) = channel();
         let give = Completions { channel: channel_in, wake: Arc::new(wake) };
-        let (log, log_work) = channel();
         let (bulk, bulk_work) = channel();
         let (reads, reads_wanted) = channel();
         let (log_files, bulk_files) = (Files::open(root, 1)?, Files::open(root, 8)?);
         let (log_files, bulk_files) = (log_files.syncing(syncing), bulk_files.syncing(syncing));
         let (log_completions, bulk_completions) = (give.clone(), give.clone());
         let read_root = root.to_path_buf();
-        let (writes, syncs, bulk_syncs) = (Took::new(), Took::new(), Took::new());
-        let log_took = LogTook { bytes: Arc::default(), writes, syncs };
-        let (counted, bulk_took) = (log_took.clone(), bulk_syncs.clone());
+        let (log, tally) = (Arc::new(Tray::default()), Tally::new());
+        let (log_work, log_tally, bulk_tally) = (Arc::clone(&log), tally.clone(), tally.clone());
         let threads = vec![
             thread("disk-log", move || {
-                lane::run_log(log_files, &log_work, &log_completions, &counted);
+                lane::run_log(log_files, &log_work, &log_completions, &log_tally);
             })?,
             thread("disk-bulk", move || {
-                lane::run_bulk(bulk_files, &bulk_work, &bulk_completions, bulk_took);
+                lane::run_bulk(bulk_files, &bulk_work, &bulk_completions, bulk_tally);
             })?,
             thread("disk-read", move || run_reads(&read_root, &reads_wanted, &give))?,
         ];
-        Ok(Self {
-            log: Some(log),
-            bulk: Some(bulk),
-            reads: Some(reads),
-            completions,
-            log_took,
-            bulk_syncs,
-            threads,
-        })
+        Ok(Self { log, bulk: Some(bulk), reads: Some(reads), completions, tally, threads })
     }
 
     /// Hands a batch of operations to a lane. Tickets of a lane only grow.
     pub fn submit(&self, lane: Lane, ticket: Ticket, operations: Vec<DiskOp>) {
-        let queue = match lane {
-            Lane::Log => &self.log,
-            Lane::Bulk => &self.bulk,
-        };
+        let work = Work { ticket, operations };
         // A lane that has failed is gone; its failure was answered, and the member is going.
-        if let Some(queue) = queue {
-            let _gone = queue.send(Work { ticket, operations });
+        match lane {
+            Lane::Log => self.log.submit(work),
+            Lane::Bulk => drop(self.bulk.as_ref().map(|queue| queue.send(work))),
         }
     }
 
@@ -178,24 +166,22 @@ impl Disk {
     /// What was done so far, and how long it took.
     #[must_use]
     pub fn done(&self) -> Done {
-        let LogTook { bytes, writes, syncs } = &self.log_took;
-        Done {
-            log_bytes: bytes.load(Ordering::Relaxed),
-            log_writes: writes.so_far(),
-            log_syncs: syncs.so_far(),
-            bulk_syncs: self.bulk_syncs.so_far(),
-        }
+        self.tally.lock().clone()
     }
 
-    /// What has come back since the last call, in the order in which it did. Never waits.
-    pub fn completions(&self) -> impl Iterator<Item = Completion> + '_ {
-        self.completions.try_iter()
+    /// What has come back since the last call; of each lane in the order in which it did. Never waits.
+    pub fn completions(&self) -> impl Iterator<Item = Completion> + use<> {
+        // Taken first: if the log's failure is among them, all that was durable before is in the tray.
+        let others = Vec::from_iter(self.completions.try_iter());
+        let durable = self.log.collect().map(|ticket| Completion::Durable(Lane::Log, ticket));
+        durable.into_iter().chain(others)
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        (self.log, self.bulk, self.reads) = (None, None, None);
+        self.log.close();
+        (self.bulk, self.reads) = (None, None);
         for thread in self.threads.drain(..) {
             let _panicked = thread.join();
         }
@@ -244,9 +230,13 @@ mod tests {
     /// Waits, with a bound, until `count` completions are there.
     fn completions(disk: &Disk, count: usize) -> Vec<Completion> {
         let end = Instant::now() + Duration::from_secs(20);
-        let next =
-            || disk.completions.recv_timeout(end - Instant::now()).expect("a completion is due");
-        std::iter::repeat_with(next).take(count).collect()
+        let mut come = Vec::from_iter(disk.completions());
+        while come.len() < count {
+            assert!(Instant::now() < end, "a completion is due");
+            std::thread::yield_now();
+            come.extend(disk.completions());
+        }
+        come
     }
 
     #[test]
@@ -274,15 +264,16 @@ mod tests {
         for ticket in 1..=500 {
             disk.submit(Lane::Log, Ticket(ticket), vec![write(4 * ticket, b"data")]);
         }
-        let (mut newest, mut count) = (Ticket(0), 0);
+        let mut newest = Ticket(0);
         while newest < Ticket(500) {
             let [Completion::Durable(Lane::Log, ticket)] = completions(&disk, 1)[..] else {
                 panic!("the log lane answers durable")
             };
             assert!(ticket > newest, "tickets grow");
-            (newest, count) = (ticket, count + 1);
+            newest = ticket;
         }
-        assert!(count < 500, "500 batches took {count} syncs");
+        let syncs = disk.done().log_syncs.total();
+        assert!(syncs < 500, "500 batches took {syncs} syncs");
         let whole = read(&scratch.0, DiskRead { file: FILE, offset: 4, length: 2_000 });
         assert_eq!(whole.expect("it is there"), b"data".repeat(500));
     }
@@ -335,7 +326,8 @@ mod tests {
         let disk = Disk::start(&scratch.0, Syncing::Always, wake).expect("it starts");
         disk.submit(Lane::Bulk, Ticket(1), segment());
         completions(&disk, 1);
+        disk.submit(Lane::Log, Ticket(1), vec![write(4, b"data")]);
         drop(disk);
-        assert_eq!(woken.load(Ordering::SeqCst), 1);
+        assert_eq!(woken.load(Ordering::SeqCst), 2);
     }
 }

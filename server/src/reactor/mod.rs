@@ -264,7 +264,7 @@ impl<M: Machine> Reactor<M> {
 
     /// Tells the host what the disk, the workers and the dialer have done.
     fn hear_threads(&mut self, now: Now) {
-        while let Some(answer) = self.disk.as_ref().and_then(|disk| disk.completions().next()) {
+        for answer in self.disk.iter().flat_map(Disk::completions) {
             self.host.input(
                 now,
                 match answer {

@@ -1,0 +1,130 @@
+//! Where the loop and the log's lane hand each other work: one lock for both ways.
+//!
+//! Every write crosses here twice, from core to core, and pays for each line of cache that both
+//! touch; two channels have twice as many. Work that is done goes back whole, so that its memory is
+//! freed by the thread that needs as much for the next write.
+//!
+//! The invariant: work comes back in the order in which it was submitted.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+use quorra_core::disk::Ticket;
+
+use super::Work;
+
+/// Batches share one sync until they have so many bytes.
+const GATHERED_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Default)]
+#[repr(align(128))]
+pub(super) struct Tray {
+    content: Mutex<Content>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Content {
+    waiting: VecDeque<Work>,
+    durable: Vec<Work>,
+    /// The lane sleeps. Waking it is a system call even if it does not.
+    is_idle: bool,
+    is_closed: bool,
+}
+
+/// The loop's side.
+impl Tray {
+    pub(super) fn submit(&self, work: Work) {
+        let mut content = self.content();
+        content.waiting.push_back(work);
+        self.tell_lane(content);
+    }
+
+    /// The newest ticket that has become durable since the last call.
+    pub(super) fn collect(&self) -> Option<Ticket> {
+        self.content().durable.drain(..).next_back().map(|work| work.ticket)
+    }
+
+    /// Has the lane end once it has done what was submitted.
+    pub(super) fn close(&self) {
+        let mut content = self.content();
+        content.is_closed = true;
+        self.tell_lane(content);
+    }
+
+    fn tell_lane(&self, mut content: MutexGuard<'_, Content>) {
+        if mem::take(&mut content.is_idle) {
+            drop(content);
+            self.changed.notify_one();
+        }
+    }
+
+    fn content(&self) -> MutexGuard<'_, Content> {
+        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The lane's side.
+impl Tray {
+    /// Waits for work, and moves what is to share a sync into `gathered`. Gives its last ticket; none
+    /// if no more will come.
+    pub(super) fn gather(&self, gathered: &mut Vec<Work>) -> Option<Ticket> {
+        assert!(gathered.is_empty(), "what was gathered before was given back");
+        let woken = self.changed.wait_while(self.content(), |content| {
+            content.is_idle = content.waiting.is_empty() && !content.is_closed;
+            content.is_idle
+        });
+        let mut content = woken.unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = 0;
+        while bytes < GATHERED_BYTES_MAX
+            && let Some(work) = content.waiting.pop_front()
+        {
+            bytes += work.bytes();
+            gathered.push(work);
+        }
+        gathered.last().map(|work| work.ticket)
+    }
+
+    /// What was gathered is on stable storage.
+    pub(super) fn give_back(&self, gathered: &mut Vec<Work>) {
+        self.content().durable.append(gathered);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorra_core::disk::{DiskOp, File};
+
+    use super::*;
+
+    fn work(ticket: u64, bytes: usize) -> Work {
+        let write =
+            DiskOp::Write { file: File::Segment(1), offset: 0, bytes: vec![0; bytes].into() };
+        Work { ticket: Ticket(ticket), operations: vec![write] }
+    }
+
+    #[test]
+    fn what_came_during_a_sync_is_not_made_durable_by_it() {
+        let (tray, mut gathered) = (Tray::default(), Vec::new());
+        tray.submit(work(1, 1));
+        tray.submit(work(2, 1));
+        assert_eq!(tray.gather(&mut gathered), Some(Ticket(2)));
+        tray.submit(work(3, 1));
+        assert_eq!(tray.collect(), None);
+        tray.give_back(&mut gathered);
+        assert_eq!((tray.collect(), tray.collect()), (Some(Ticket(2)), None));
+    }
+
+    #[test]
+    fn a_closed_tray_is_emptied_in_bounded_parts() {
+        let (tray, mut gathered) = (Tray::default(), Vec::new());
+        (1..=3).for_each(|ticket| tray.submit(work(ticket, GATHERED_BYTES_MAX / 2)));
+        tray.close();
+        for last in [Some(Ticket(2)), Some(Ticket(3)), None] {
+            assert_eq!(tray.gather(&mut gathered), last);
+            tray.give_back(&mut gathered);
+        }
+        assert_eq!(tray.collect(), Some(Ticket(3)));
+    }
+}
