@@ -9,12 +9,12 @@ use quorra_net::host::Security;
 use super::guest::Newcomer;
 use super::handshakes::Handshakes;
 use super::listeners::{ACCEPTED_MAX, Listening};
-use super::waiter::Waiter;
+use super::waiter::{TIMER, Waiter};
 
 /// How long accepting rests when descriptors or memory run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Listeners have this token and those below it; connections count up from zero.
-const FIRST_LISTENER: usize = usize::MAX - 2;
+const FIRST_LISTENER: usize = TIMER.0 - 1;
 
 /// All listeners of a reactor.
 #[derive(Debug)]

@@ -51,7 +51,7 @@ use listeners::ACCEPTED_MAX;
 pub use listeners::{Listening, Network, Secure};
 use meter::Meter;
 pub use waiter::Waiter;
-use waiter::{SIGNALS, WAKER};
+use waiter::{SIGNALS, TIMER, WAKER};
 
 /// Events that are taken from the system at once; the rest wait there.
 const EVENTS_MAX: usize = 1024;
@@ -186,11 +186,7 @@ impl<M: Machine> Reactor<M> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         self.meter.begin(self.clock.monotonic());
         loop {
-            let timeout = self.timeout();
-            match self.waiter.poll.poll(&mut events, Some(timeout)) {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-                _ => {}
-            }
+            self.waiter.wait(&mut events, self.meter.ended(), self.deadline())?;
             let now = self.clock.now();
             events.iter().for_each(|event| self.on_event(event));
             // The waker's event may still wait in the system. What the disk has done must not come
@@ -205,16 +201,15 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// How long there will be nothing to do unless the system says otherwise.
-    fn timeout(&self) -> Duration {
+    /// Until when there will be nothing to do unless the system says otherwise.
+    fn deadline(&self) -> Instant {
         if !self.ready.is_empty() || !self.pending.is_empty() {
-            return Duration::ZERO;
+            return Instant(0);
         }
         let accept = self.doors.resume_at();
         let [closing, linger] =
             [&self.closing, &self.lingering].map(|queue| queue.front().map(|(until, _)| *until));
-        let until = self.host.deadline().or_earlier(&[accept, closing, linger, self.stop_before]);
-        until.since(self.meter.ended())
+        self.host.deadline().or_earlier(&[accept, closing, linger, self.stop_before])
     }
 
     /// Remembers what the system named.
@@ -222,6 +217,7 @@ impl<M: Machine> Reactor<M> {
         match event.token() {
             WAKER => self.woken = true,
             SIGNALS => self.signalled = true,
+            TIMER => {}
             token if self.doors.on_event(token) => {}
             Token(connection) => {
                 let id = ConnectionId(connection as u64);

@@ -1,20 +1,35 @@
-//! What ends a reactor's wait, sockets aside.
+//! What ends a reactor's wait, sockets aside: other threads, signals, and the time.
+//!
+//! A wait with a timeout has the kernel start a timer and cancel it again, twice for every write. So one
+//! timer stays set, and is moved only to an earlier time: a wait may end before its deadline, and ends
+//! at most [`GRAIN`] after it.
 
 use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 
-use mio::{Interest, Poll, Token, Waker};
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token, Waker};
+use quorra_core::time::{Duration, Instant};
+use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook_mio::v1_0::Signals;
 
 pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);
+pub(super) const TIMER: Token = Token(usize::MAX - 2);
+
+/// The shortest wait: deadlines that are so close to each other share a turn.
+const GRAIN: Duration = Duration::from_millis(1);
 
 /// What a reactor waits with; made before what it drives, because the disk wakes it.
 pub struct Waiter {
     pub(super) poll: Poll,
     pub(super) waker: Arc<Waker>,
     pub(super) signals: Signals,
+    timer: OwnedFd,
+    /// The deadline that the timer is set for; none once it has ended a wait.
+    timer_set: Option<Instant>,
 }
 
 impl Waiter {
@@ -24,7 +39,32 @@ impl Waiter {
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
         poll.registry().register(&mut signals, SIGNALS, Interest::READABLE)?;
-        Ok(Self { poll, waker, signals })
+        let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
+        poll.registry().register(&mut SourceFd(&timer.as_raw_fd()), TIMER, Interest::READABLE)?;
+        Ok(Self { poll, waker, signals, timer, timer_set: None })
+    }
+
+    /// Waits for events, but not beyond the deadline.
+    pub(super) fn wait(
+        &mut self,
+        events: &mut Events,
+        now: Instant,
+        deadline: Instant,
+    ) -> io::Result<()> {
+        let is_due = deadline <= now;
+        if !is_due && self.timer_set.is_none_or(|set| deadline < set) {
+            let it_value = deadline.since(now).max(GRAIN).try_into().map_err(io::Error::other)?;
+            let once = Itimerspec { it_value, it_interval: Timespec::default() };
+            time::timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
+            self.timer_set = Some(deadline);
+        }
+        match self.poll.poll(events, is_due.then_some(Duration::ZERO)) {
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+        // It need not be read: setting it again forgets that it has expired.
+        self.timer_set.take_if(|_| events.iter().any(|event| event.token() == TIMER));
+        Ok(())
     }
 
     /// Ends a wait from another thread.
@@ -35,5 +75,28 @@ impl Waiter {
                 log::error!(error:% = error; "cannot wake the reactor");
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether it was the timer that ended a wait; times are in milliseconds.
+    fn is_timed(waiter: &mut Waiter, now: u64, deadline: u64) -> bool {
+        let mut events = Events::with_capacity(4);
+        let [now, deadline] = [now, deadline].map(|time| Instant(time * 1_000_000));
+        waiter.wait(&mut events, now, deadline).expect("it waits");
+        events.iter().any(|event| event.token() == TIMER)
+    }
+
+    #[test]
+    fn the_timer_moves_to_an_earlier_deadline_and_is_set_again_after_it() {
+        let mut waiter = Waiter::new().expect("there are descriptors");
+        waiter.wake()();
+        assert!(!is_timed(&mut waiter, 0, 86_400_000));
+        assert!(!is_timed(&mut waiter, 1, 1), "what is due does not wait");
+        assert!(is_timed(&mut waiter, 1, 2));
+        assert!(is_timed(&mut waiter, 2, 3));
     }
 }
