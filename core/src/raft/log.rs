@@ -19,7 +19,7 @@ use super::{Entry, EntryKind, Index, Position, Term};
 
 /// What an entry takes in memory beside its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
-/// Entries before the base that leave memory at a time: more than come.
+/// Entries that nobody wants which leave memory at a time: more than come.
 const SURPLUS_ENTRIES: usize = 4;
 
 /// What an entry counts for in every bound on bytes.
@@ -217,12 +217,13 @@ impl Log {
     }
 
     /// Lets the oldest entries go, none behind `keep_behind`, until the tail fits; and some of those
-    /// before the base.
-    pub(super) fn evict(&mut self, bytes_max: usize, keep_behind: Index) {
+    /// that will be sent to nobody: before the base, or anywhere if this member is alone.
+    pub(super) fn evict(&mut self, bytes_max: usize, keep_behind: Index, is_alone: bool) {
+        let wanted_behind = if is_alone { keep_behind } else { self.base.index };
         let mut surplus = SURPLUS_ENTRIES;
         while self.before < keep_behind {
             if self.tail_bytes <= bytes_max {
-                if self.before >= self.base.index || surplus == 0 {
+                if self.before >= wanted_behind || surplus == 0 {
                     return;
                 }
                 surplus -= 1;
@@ -296,13 +297,17 @@ mod tests {
         let mut steps = 0;
         while log.before() < Index(90) {
             let before = log.before().0;
-            log.evict(usize::MAX, Index(95));
+            log.evict(usize::MAX, Index(95), false);
             assert!((1..=SURPLUS_ENTRIES as u64).contains(&(log.before().0 - before)));
             log.check();
             steps += 1;
         }
         assert!(steps > 20);
-        log.evict(usize::MAX, Index(95));
+        log.evict(usize::MAX, Index(95), false);
         assert_eq!((log.before(), log.last().index), (Index(90), Index(100)));
+        for before in [94, 95, 95] {
+            log.evict(usize::MAX, Index(95), true);
+            assert_eq!(log.before(), Index(before), "alone, it keeps only what is not applied");
+        }
     }
 }

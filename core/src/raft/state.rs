@@ -197,10 +197,13 @@ impl Common {
         self.applied_index < self.commit_index && self.log.tail_bytes() > bytes_max
     }
 
-    /// Lets applied entries leave memory once the tail is too large.
+    /// Lets applied entries leave memory once the tail is too large, or nobody is there to want
+    /// them: whoever joins then is served from the disk.
     pub(super) fn evict(&mut self) {
         let keep_behind = self.applied_index.min(self.writes.durable_index());
-        self.log.evict(self.options.tail_bytes_max, keep_behind);
+        let is_alone =
+            self.configuration.voters.len() == 1 && self.configuration.learners.is_empty();
+        self.log.evict(self.options.tail_bytes_max, keep_behind, is_alone);
     }
 
     /// The repair mark is passed when the log holds, durably and as its leader has it, an entry
