@@ -23,10 +23,11 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     if request.oversized {
         return refused(Code::ResourceExhausted, "grpc: received message larger than max");
     }
-    let is_named = view.identity.is_some_and(|identity| !identity.common_name.is_empty());
+    let may_be_lent =
+        view.identity.is_some_and(|it| !it.common_name.is_empty() && !it.is_first_hand);
     // A proxy lends its certificate to all its clients: so that is enough only where no key is told.
     let is_about_health = matches!(path, b"/v3/quorra/overview" | b"/v3/quorra/findings");
-    if is_named && !is_about_health && view.replica.state().v3_auth().is_enabled() {
+    if may_be_lent && !is_about_health && view.replica.state().v3_auth().is_enabled() {
         return respond(plain_error(400, IGNORED_NAME));
     }
     method.begin(request, view)

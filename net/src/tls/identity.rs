@@ -24,6 +24,8 @@ pub struct Identity {
     pub dns_names: Vec<String>,
     /// The subject's alternative names that are addresses.
     pub addresses: Vec<IpAddr>,
+    /// Its holder has said in the handshake that he asks for nobody else: [`super::FIRST_HAND`].
+    pub is_first_hand: bool,
 }
 
 /// The names in a certificate that was verified; none if it cannot be read.

@@ -28,6 +28,10 @@ use rustls::pki_types::CertificateDer;
 pub const RECEIVED_BYTES_MAX: usize = 32 << 10;
 /// The plaintext that is taken at once.
 pub const SENT_BYTES_MAX: usize = 64 << 10;
+/// An application protocol (ALPN, RFC 7301) of our own: HTTP/1.1, from a client who does not lend his
+/// certificate to others, as proxies do to their clients and browsers to other sites. Unlike a field of a
+/// request, neither can be brought to send it.
+pub const FIRST_HAND: &[u8] = b"quorra-first-hand";
 
 /// One connection's TLS.
 #[derive(Debug)]
@@ -65,6 +69,12 @@ impl Filter {
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.connection.peer_certificates().and_then(|chain| chain.first())
+    }
+
+    /// Whether both sides have agreed on [`FIRST_HAND`].
+    #[must_use]
+    pub fn is_first_hand(&self) -> bool {
+        self.connection.alpn_protocol() == Some(FIRST_HAND)
     }
 
     /// Takes in ciphertext and appends the plaintext that it makes. After an error the connection

@@ -123,6 +123,7 @@ fn the_names_of_a_certificate_are_its_identity() {
             common_name: "J\u{f6}rg".into(),
             dns_names: vec!["a.example".into(), "*.b.example".into()],
             addresses: vec![[10, 0, 0, 1].into()],
+            is_first_hand: false,
         }
     );
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quorra_net::tls::FIRST_HAND;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
@@ -41,6 +42,8 @@ pub struct ClientTlsOptions {
     pub allowed_host_names: Vec<String>,
     /// What may be agreed on.
     pub protocol: Protocol,
+    /// Whoever dials asks for nobody else, and says so: his certificate counts at the gateway too.
+    pub is_first_hand: bool,
 }
 
 /// The TLS of whoever dials. Its files are read again when they change.
@@ -88,6 +91,7 @@ impl ClientTls {
             allowed_common_names: settings.allowed_common_names.clone(),
             allowed_host_names: settings.allowed_host_names.clone(),
             protocol: settings.protocol.clone(),
+            is_first_hand: false,
         })
     }
 
@@ -146,6 +150,9 @@ fn configuration(options: &ClientTlsOptions) -> Result<ClientConfig, String> {
         }
         _ => builder.with_no_client_auth(),
     };
+    if options.is_first_hand {
+        config.alpn_protocols = vec![FIRST_HAND.to_vec(), b"http/1.1".to_vec()];
+    }
     // A resumed session would not be verified again.
     config.resumption = Resumption::disabled();
     Ok(config)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorra_net::host::{Identity, Listener, Security};
-use quorra_net::tls::{Filter, Signature, identity};
+use quorra_net::tls::{FIRST_HAND, Filter, Signature, identity};
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
@@ -58,7 +58,10 @@ impl ServerTls {
     /// What the host is told of a connection whose handshake is over.
     pub(crate) fn security(&self, filter: &Filter) -> Security {
         let certificate = filter.certificate().filter(|_| self.names_users);
-        Security::Tls(certificate.map(|found| identity(found).unwrap_or_default()))
+        Security::Tls(certificate.map(|found| Identity {
+            is_first_hand: filter.is_first_hand(),
+            ..identity(found).unwrap_or_default()
+        }))
     }
 
     /// The names that the address of a connection must be held against, if there are any.
@@ -95,7 +98,7 @@ fn configuration(
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     config.alpn_protocols = match kind {
         Listener::Client | Listener::Rpc | Listener::Http => {
-            vec![b"h2".to_vec(), b"http/1.1".to_vec()]
+            vec![b"h2".to_vec(), FIRST_HAND.to_vec(), b"http/1.1".to_vec()]
         }
         Listener::Peer | Listener::Metrics => vec![b"http/1.1".to_vec()],
     };

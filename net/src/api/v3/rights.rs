@@ -60,7 +60,7 @@ pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> C
     }
     match view.identity {
         // The gateway is a client of its own in etcd, with a certificate of its own (CVE-2018-16886).
-        Some(identity) if format == Format::Grpc => {
+        Some(identity) if format == Format::Grpc || identity.is_first_hand => {
             Credential::Certificate(Bytes::copy_from_slice(identity.common_name.as_bytes()))
         }
         _ => Credential::None,

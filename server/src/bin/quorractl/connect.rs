@@ -43,6 +43,7 @@ pub(crate) fn tls(
         key_file: file(flags, "key", "KEY_FILE"),
         insecure_skip_verify: skips.unwrap_or_default(),
         server_name,
+        is_first_hand: true,
         ..ClientTlsOptions::default()
     });
     tls.map(Some)
