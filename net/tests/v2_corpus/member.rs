@@ -280,7 +280,12 @@ fn begin(answer: &mut Received, response: Response) {
         }
         Body::Untold => answer.ended = true,
         Body::Stream | Body::Pulled => {}
-        Body::Lazy(_) | Body::Sized(_) => panic!("this API makes no such answers"),
+        Body::Lazy(mut lazy) => {
+            let mut body = bytes::BytesMut::new();
+            while lazy.fill(&mut body, 1_000) {}
+            (answer.body, answer.ended) = (body.to_vec(), true);
+        }
+        Body::Sized(_) => panic!("this API makes no such answers"),
     }
 }
 

@@ -6,6 +6,7 @@ use quorra_core::replica::Failure;
 use quorra_core::store::v2::{Error, ErrorKind};
 
 use super::json;
+use super::quotation::Quotation;
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Response;
 
@@ -103,19 +104,19 @@ impl KeysError {
 
     /// The answer. It tells nothing of Raft, unlike a success.
     pub(super) fn response(&self, cluster: ClusterId) -> Response {
-        let mut body = BytesMut::with_capacity(96 + self.cause.len());
+        let (mut body, mut quotation) = (BytesMut::with_capacity(160), Quotation::default());
         json::put_raw(&mut body, "{\"errorCode\":");
         json::put_number(&mut body, u64::from(self.code.0));
         json::put_raw(&mut body, ",\"message\":");
         json::put_string(&mut body, self.code.message().as_bytes());
         if !self.cause.is_empty() {
             json::put_raw(&mut body, ",\"cause\":");
-            json::put_string(&mut body, &self.cause);
+            quotation.put_string(&mut body, &self.cause);
         }
         json::put_raw(&mut body, ",\"index\":");
         json::put_number(&mut body, self.index);
         json::put_raw(&mut body, "}\n");
-        Response::new(self.code.status(), body)
+        Response { body: quotation.end(body), ..Response::new(self.code.status(), Bytes::new()) }
             .with("Content-Type", &b"application/json"[..])
             .with("X-Etcd-Cluster-Id", cluster.to_string())
             .with("X-Etcd-Index", json::number(self.index))

@@ -9,29 +9,45 @@ use quorra_core::time::WallTime;
 
 /// Longer than any node without its key and value.
 const NODE_BYTES: usize = 160;
+/// So many bytes of a text are looked at together.
+const BLOCK_BYTES: usize = 32;
 const HEXADECIMAL: &[u8; 16] = b"0123456789abcdef";
 const NANOS: i64 = 1_000_000_000;
 
+type PutValue<'a> = dyn FnMut(&mut BytesMut, &Bytes) + 'a;
+
 /// The body of an answer: one line. A read is of the present: `now`.
-pub(super) fn event(event: &Event, without_nodes: bool, now: WallTime) -> BytesMut {
-    let at = event.at.unwrap_or(now);
+pub(super) fn event(event: &Event, now: WallTime) -> BytesMut {
     let mut out = BytesMut::with_capacity(size_hint(event));
-    put_raw(&mut out, "{\"action\":\"");
-    put_raw(&mut out, action_name(event.action));
-    put_raw(&mut out, "\"");
-    if !without_nodes {
-        put_raw(&mut out, ",\"node\":");
-        put_node(&mut out, &event.node, at);
-        if let Some(previous) = &event.previous {
-            put_raw(&mut out, ",\"prevNode\":");
-            put_node(&mut out, previous, at);
-        }
-    }
-    put_raw(&mut out, "}\n");
+    put_event(&mut out, event, false, now, &mut |out, value| put_string(out, value));
     out
 }
 
-fn size_hint(event: &Event) -> usize {
+/// Writes the same, or only its action; `put_value` writes each value as a string.
+pub(super) fn put_event(
+    out: &mut BytesMut,
+    event: &Event,
+    without_nodes: bool,
+    now: WallTime,
+    put_value: &mut PutValue<'_>,
+) {
+    let at = event.at.unwrap_or(now);
+    put_raw(out, "{\"action\":\"");
+    put_raw(out, action_name(event.action));
+    put_raw(out, "\"");
+    if !without_nodes {
+        put_raw(out, ",\"node\":");
+        put_node(out, &event.node, at, put_value);
+        if let Some(previous) = &event.previous {
+            put_raw(out, ",\"prevNode\":");
+            put_node(out, previous, at, put_value);
+        }
+    }
+    put_raw(out, "}\n");
+}
+
+/// About what an event takes if nothing in it needs an escape.
+pub(super) fn size_hint(event: &Event) -> usize {
     let size = |node: &NodeView| {
         let value = node.value.as_ref().map_or(0, Bytes::len);
         NODE_BYTES + node.path.as_bytes().len() + value
@@ -57,9 +73,9 @@ fn action_name(action: Action) -> &'static str {
 /// Writes a node and all that it lists. Zero and empty fields are left out, as by `omitempty`;
 /// an empty value is not, for Go has a pointer there. The loop keeps its own stack: a listing may
 /// be as deep as paths are.
-fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime) {
+fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime, put_value: &mut PutValue<'_>) {
     let seen = node.seen();
-    put_head(out, &seen, at);
+    put_head(out, &seen, at, put_value);
     if node.nodes.is_empty() {
         put_tail(out, &seen);
         return;
@@ -74,7 +90,7 @@ fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime) {
                 (false, _) => ",",
             };
             put_raw(out, separator);
-            put_head(out, &child.seen(), at);
+            put_head(out, &child.seen(), at, put_value);
             levels.push((child, child.nodes.iter()));
             continue;
         }
@@ -87,11 +103,11 @@ fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime) {
 }
 
 /// A node's fields before its list.
-fn put_head(out: &mut BytesMut, node: &Seen<'_>, at: WallTime) {
+fn put_head(out: &mut BytesMut, node: &Seen<'_>, at: WallTime, put_value: &mut PutValue<'_>) {
     put_key(out, node);
     if let Some(value) = node.value {
         put_name(out, "value");
-        put_string(out, value);
+        put_value(out, value);
     }
     put_rest(out, node, at);
 }
@@ -241,8 +257,10 @@ fn put_ascii(out: &mut BytesMut, text: &[u8]) {
     while let Some(place) = first_escaped(rest) {
         let (plain, behind) = rest.split_at(place);
         out.extend_from_slice(plain);
-        put_escape(out, behind[0]);
-        rest = &behind[1..];
+        // Where there is one there are more, and a search for each costs more than this.
+        let (near, far) = behind.split_at(behind.len().min(BLOCK_BYTES));
+        put_escaped(out, near);
+        rest = far;
     }
     out.extend_from_slice(rest);
 }
@@ -250,9 +268,10 @@ fn put_ascii(out: &mut BytesMut, text: &[u8]) {
 /// Where the first byte is that needs an escape. Whole blocks are looked at without a branch for
 /// each byte, which compiles to vector instructions.
 fn first_escaped(text: &[u8]) -> Option<usize> {
-    let (blocks, _) = text.as_chunks::<32>();
-    let has_escape = |block: &&[u8; 32]| block.iter().fold(false, |any, byte| any | escaped(*byte));
-    let plain = 32 * blocks.iter().take_while(|block| !has_escape(block)).count();
+    let (blocks, _) = text.as_chunks::<BLOCK_BYTES>();
+    let has_escape =
+        |block: &&[u8; BLOCK_BYTES]| block.iter().fold(false, |any, byte| any | escaped(*byte));
+    let plain = BLOCK_BYTES * blocks.iter().take_while(|block| !has_escape(block)).count();
     text[plain..].iter().position(|byte| escaped(*byte)).map(|place| plain + place)
 }
 
@@ -265,19 +284,27 @@ fn escaped(byte: u8) -> bool {
         | (byte == b'&')
 }
 
-fn put_escape(out: &mut BytesMut, byte: u8) {
-    match byte {
-        b'"' => put_raw(out, "\\\""),
-        b'\\' => put_raw(out, "\\\\"),
-        b'\n' => put_raw(out, "\\n"),
-        b'\r' => put_raw(out, "\\r"),
-        b'\t' => put_raw(out, "\\t"),
-        other => {
-            put_raw(out, "\\u00");
-            out.put_u8(HEXADECIMAL[usize::from(other >> 4)]);
-            out.put_u8(HEXADECIMAL[usize::from(other & 15)]);
+/// Writes a block at most, byte by byte.
+fn put_escaped(out: &mut BytesMut, block: &[u8]) {
+    let (mut written, mut end) = ([0; 6 * BLOCK_BYTES], 0);
+    let mut put = |form: &[u8]| {
+        written[end..end + form.len()].copy_from_slice(form);
+        end += form.len();
+    };
+    let digit = |number: u8| HEXADECIMAL[usize::from(number)];
+    for &byte in block {
+        match byte {
+            b'"' | b'\\' => put(&[b'\\', byte]),
+            b'\n' => put(b"\\n"),
+            b'\r' => put(b"\\r"),
+            b'\t' => put(b"\\t"),
+            _ if escaped(byte) => {
+                put(&[b'\\', b'u', b'0', b'0', digit(byte >> 4), digit(byte & 15)]);
+            }
+            _ => put(&[byte]),
         }
     }
+    out.extend_from_slice(&written[..end]);
 }
 
 /// Writes RFC 3339 in UTC, the fraction without trailing zeros.

@@ -12,6 +12,7 @@ use super::errors::{Code, KeysError};
 use super::json;
 use super::listing::Printer;
 use super::parameters::Ask;
+use super::quotation::Quotation;
 use crate::api::respond;
 use crate::api::{Begun, Exchange, Outcome, View};
 use crate::go::http::method_not_allowed;
@@ -165,7 +166,7 @@ impl Kind {
                 Outcome::Respond(Response { body: Body::Stream, ..fields })
             }
             (Ok(Content::V2Event(event)), Self::Watch { .. }) => {
-                Outcome::Data(json::event(&event, false, view.replica.time(view.now)).freeze())
+                Outcome::Data(json::event(&event, view.replica.time(view.now)).freeze())
             }
             // A stream that hears no more stays open and silent, as in etcd.
             (Ok(Content::V2WatchEnd), Self::Watch { stream: true }) => Outcome::Wait,
@@ -206,7 +207,7 @@ fn answer(event: &Event, brief: bool, now: WallTime, fields: Response) -> Respon
         event.action,
         Action::Set | Action::Create | Action::Update | Action::CompareAndSwap
     );
-    let body = json::event(event, brief && shortened, now).freeze();
+    let body = Quotation::of_event(event, brief && shortened, now);
     let status = if event.created { 201 } else { 200 };
-    Response { status, body: Body::Full(body), ..fields }
+    Response { status, body, ..fields }
 }

@@ -180,7 +180,7 @@ mod tests {
                     other => panic!("{other:?} is no piece"),
                 }
             }
-            prop_assert_eq!(Bytes::from(text), json::event(&event, false, now));
+            prop_assert_eq!(Bytes::from(text), json::event(&event, now));
         }
     }
 }

@@ -15,6 +15,7 @@ mod media;
 mod member_body;
 mod members;
 mod parameters;
+mod quotation;
 mod stats;
 #[cfg(test)]
 mod tests;
