@@ -6,7 +6,7 @@
 use crate::go;
 
 /// URLs that one member may have.
-const URLS_MAX: usize = 64;
+pub(super) const URLS_MAX: usize = 64;
 /// The longest URL: names are at most 253 bytes long (RFC 1035), sockets' paths 108.
 const URL_BYTES_MAX: usize = 512;
 

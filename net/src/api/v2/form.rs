@@ -5,11 +5,14 @@
 
 use std::borrow::Cow;
 
-use memchr::{memchr, memchr2};
+use memchr::{memchr, memchr_iter, memchr2};
 
 use super::media;
 use crate::go;
 use crate::http::{Method, Request};
+
+/// Fields of a query, or of a body; empty and malformed ones count.
+const FIELDS_MAX: usize = 10_000;
 
 /// The fields, decoded, in the order in which they count.
 #[derive(Debug, Default)]
@@ -67,6 +70,9 @@ impl<'a> Form<'a> {
     /// Adds all fields that can be read, and tells what is wrong with the others: the first bad
     /// escape, unless a later field has a semicolon.
     fn parse_fields(&mut self, text: &'a [u8]) -> Option<String> {
+        if memchr_iter(b'&', text).nth(FIELDS_MAX - 1).is_some() {
+            return Some("number of URL query parameters exceeded limit".to_owned());
+        }
         let mut wrong = None;
         let mut rest = text;
         while !rest.is_empty() {
@@ -195,5 +201,16 @@ mod tests {
         let mut request = request("PUT", "/v2/keys/a", "", "application/x-www-form-urlencoded", "");
         request.oversized = true;
         assert_eq!(Form::parse(&request).err().as_deref(), Some("http: POST too large"));
+    }
+
+    /// Five million of them took 640 MB and a step of 1.5 s, before anybody was asked who he is.
+    #[test]
+    fn fields_have_a_bound() {
+        for (count, is_taken) in [(FIELDS_MAX, true), (FIELDS_MAX + 1, false)] {
+            let body = vec!["a"; count].join("&");
+            let request =
+                request("PUT", "/v2/keys/a", "", "application/x-www-form-urlencoded", &body);
+            assert_eq!(Form::parse(&request).is_ok(), is_taken);
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::marker::PhantomData;
 
 use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
+use crate::api::peer_urls::URLS_MAX;
 use crate::go;
 
 /// The URLs that a body names.
@@ -75,6 +76,9 @@ impl<'de> Shape<'de> for Urls {
     fn of_list<A: SeqAccess<'de>>(mut list: A) -> Result<Self, A::Error> {
         let mut urls = Vec::new();
         while let Some(Read(Url(url))) = list.next_element()? {
+            if urls.len() == URLS_MAX {
+                return Err(A::Error::custom(format_args!("more than {URLS_MAX} URLs given")));
+            }
             urls.push(url);
         }
         Ok(Self(urls))
@@ -179,5 +183,13 @@ mod tests {
         for (body, expected) in rows {
             assert_eq!(peer_urls(body.as_bytes()), Err(expected), "{body}");
         }
+    }
+
+    /// Three million empty ones were gathered before they were counted.
+    #[test]
+    fn urls_are_counted_while_they_are_read() {
+        let read = |count| peer_urls(format!(r#"{{"peerURLs":{:?}}}"#, vec![""; count]).as_bytes());
+        assert!(read(URLS_MAX).is_ok());
+        assert_eq!(read(URLS_MAX + 1), Err("more than 64 URLs given".to_owned()));
     }
 }
