@@ -104,7 +104,7 @@ impl Auth {
     /// # Errors
     /// Why nothing was changed.
     pub fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
-        if self.bytes > limits::V3_AUTH_BYTES_MAX - self.growth(change) {
+        if self.growth(change) > limits::V3_AUTH_BYTES_MAX.saturating_sub(self.bytes) {
             return Err(Refusal::TooLarge);
         }
         let changes = match change {
@@ -153,7 +153,7 @@ impl Auth {
             Change::Grant { permission, .. } => permission.key().len() + permission.end().len(),
             _ => return 0,
         };
-        given.saturating_add(RECORD_BYTES).min(limits::V3_AUTH_BYTES_MAX)
+        given.saturating_add(RECORD_BYTES)
     }
 
     fn add_user(&mut self, name: &str, hash: Option<&PasswordHash>) -> Result<bool, Refusal> {

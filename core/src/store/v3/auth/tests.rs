@@ -186,6 +186,9 @@ fn what_is_written_is_read() {
 #[test]
 fn users_and_roles_have_a_bound() {
     let mut auth = Auth::default();
+    // The first record once had none, and behind it nothing could be changed any more.
+    let huge = Change::AddRole("x".repeat(limits::V3_AUTH_BYTES_MAX));
+    assert_eq!(auth.apply(&huge), Err(Refusal::TooLarge));
     let name = |number: usize| format!("{number}{}", "x".repeat(60_000));
     let refusal = (0..).find_map(|number| auth.apply(&Change::AddRole(name(number))).err());
     assert_eq!(refusal, Some(Refusal::TooLarge));
