@@ -113,8 +113,10 @@ pub const V2_SNAPSHOT_PREIMAGES_BYTES_MAX: usize = 16 << 20;
 pub const PASSWORD_JOBS_MAX: usize = 2;
 /// Events that the v2 history keeps (etcd).
 pub const V2_HISTORY_EVENTS: usize = 1_000;
-/// What the values of those may take together: a watch can begin less far back where they are large.
+/// What their keys and values may take together: a watch can begin less far back where they are large.
 pub const V2_HISTORY_BYTES_MAX: usize = 256 << 20;
+/// The same while a member is short of memory: or deleting would free nothing.
+pub const V2_SHORT_HISTORY_BYTES_MAX: usize = 4 << 20;
 /// Events that wait for one v2 watcher (etcd).
 pub const V2_WATCHER_EVENTS: usize = 100;
 /// The most members that a discovery token is made for.

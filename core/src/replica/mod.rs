@@ -250,6 +250,9 @@ impl Replica {
         let now = self.now.monotonic;
         self.raft.tick(now, &mut self.out);
         self.expire(effects);
+        if self.memory_is_short {
+            self.machine.state_mut().v2_mut().forget_events(limits::V2_SHORT_HISTORY_BYTES_MAX);
+        }
         self.storage.tick(now, &mut self.raft, effects);
         let store = self.machine.state().v3();
         let newest_gone = self.compactor.due(now, store.revision());

@@ -7,6 +7,7 @@ mod disk;
 mod leases;
 mod losses;
 mod members;
+mod memory;
 mod starts;
 
 use bytes::Bytes;

@@ -21,7 +21,7 @@ use crate::limits::{V2_HISTORY_BYTES_MAX, V2_HISTORY_EVENTS};
 ///
 /// # Invariants
 /// - Slots are of consecutive indices, the first of them `oldest`.
-/// - There are at most `capacity`, and more than one only while their values take no more than
+/// - There are at most `capacity`, and more than one only while their keys and values take no more than
 ///   [`V2_HISTORY_BYTES_MAX`], which `bytes` counts.
 #[derive(Clone, Debug)]
 pub(super) struct History {
@@ -45,12 +45,12 @@ impl History {
         while self.slots.len() > capacity {
             self.forget();
         }
-        self.trim();
+        self.trim(V2_HISTORY_BYTES_MAX);
     }
 
-    /// Forgets what is too much to keep.
-    fn trim(&mut self) {
-        while self.bytes > V2_HISTORY_BYTES_MAX && self.slots.len() > 1 {
+    /// Forgets the oldest until the rest take so many bytes, or one is left.
+    pub(super) fn trim(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max && self.slots.len() > 1 {
             self.forget();
         }
     }
@@ -58,14 +58,14 @@ impl History {
     fn forget(&mut self) {
         if let Some(slot) = self.slots.pop_front() {
             self.oldest += 1;
-            self.bytes -= slot.as_deref().map_or(0, value_bytes);
+            self.bytes -= slot.as_deref().map_or(0, event_bytes);
         }
     }
 
     /// Adds what took the next index.
     pub(super) fn push(&mut self, index: u64, event: Option<Rc<Event>>) {
         self.load(index, event);
-        self.trim();
+        self.trim(V2_HISTORY_BYTES_MAX);
     }
 
     /// The same of a checkpoint: what follows may refer to any slot that it has. [`Self::keep`] comes
@@ -78,7 +78,7 @@ impl History {
         if self.slots.len() == self.capacity {
             self.forget();
         }
-        self.bytes += event.as_deref().map_or(0, value_bytes);
+        self.bytes += event.as_deref().map_or(0, event_bytes);
         self.slots.push_back(event);
         assert!(self.slots.len() <= self.capacity, "the window is bounded");
     }
@@ -111,13 +111,13 @@ impl History {
         self.slots.get(place)?.as_ref()?.node.value.clone()
     }
 
-    /// The newest slots whose values take so many bytes together, and one at least, each with its
+    /// The newest slots whose events take so many bytes together, and one at least, each with its
     /// index.
     pub(super) fn newest(&self, bytes_max: usize) -> VecDeque<(u64, Option<Rc<Event>>)> {
         let mut bytes = 0_usize;
         let fits = self.slots.iter().rev().take_while(|slot| {
             let had_room = bytes <= bytes_max;
-            bytes = bytes.saturating_add(slot.as_deref().map_or(0, value_bytes));
+            bytes = bytes.saturating_add(slot.as_deref().map_or(0, event_bytes));
             had_room && bytes <= bytes_max
         });
         let count = fits.count().max(1).min(self.slots.len());
@@ -131,10 +131,11 @@ impl History {
     }
 }
 
-/// The values that an event shows.
-fn value_bytes(event: &Event) -> usize {
+/// The key and the values that an event shows.
+fn event_bytes(event: &Event) -> usize {
     let views = [Some(&event.node), event.previous.as_deref()];
-    views.into_iter().flatten().filter_map(|view| view.value.as_ref()).map(Bytes::len).sum()
+    let values = views.into_iter().flatten().filter_map(|view| view.value.as_ref());
+    event.node.path.as_bytes().len() + values.map(Bytes::len).sum::<usize>()
 }
 
 fn concerns(event: &Event, watch: &Watch) -> bool {

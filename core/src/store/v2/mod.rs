@@ -69,7 +69,7 @@ use watchers::Watchers;
 /// # Invariants
 /// - The index only grows, by one for each slot of the history.
 /// - Nodes, history and index depend on the applied commands alone: not on reads, watchers, the
-///   size of slices, or checkpoints.
+///   size of slices, or checkpoints. Only where the history begins may differ.
 #[derive(Debug)]
 pub struct Store {
     index: u64,
@@ -190,6 +190,12 @@ impl Store {
     /// answer differently.
     pub fn keep_events(&mut self, events: usize) {
         self.history.keep(events);
+    }
+
+    /// Forgets past events until the rest take so many bytes. A watch that would begin with them hears
+    /// that they are too old.
+    pub fn forget_events(&mut self, bytes_max: usize) {
+        self.history.trim(bytes_max);
     }
 
     /// When the next node's time is up. The leader proposes an expiry while there is one; it may
