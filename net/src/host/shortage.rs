@@ -2,15 +2,18 @@
 //!
 //! What is freed stays with the process for some seconds, and parts of it for longer, and is used again
 //! before more is taken from the system. So a shortage is over when the system counts less, or when
-//! enough was deleted: then there is room again until the process grows beyond what it took.
+//! enough was deleted: then there is room again until the process grows beyond what it took. That has a
+//! ceiling, for it may be something else than the stores that grows.
 
-use quorra_core::replica;
 use quorra_core::time::Now;
+use quorra_core::{limits, replica};
 
 use super::{Host, Level};
 
 /// The part of the stores, or of the limit, that must be free again: a twentieth.
 const FREED_PART: u64 = 20;
+/// How far the process may grow beyond where it first ran short. The log's tail must fit: no deletion frees it.
+const EXCESS_BYTES_MAX: u64 = 2 * limits::LOG_TAIL_BYTES_MAX as u64;
 
 /// What the measurements amount to.
 #[derive(Debug, Default)]
@@ -19,6 +22,8 @@ pub(super) struct Shortage {
     full_bytes: Option<u64>,
     /// What the process may take though it is beyond its limit.
     granted_bytes: u64,
+    /// Beyond this nothing is granted.
+    ceiling_bytes: Option<u64>,
 }
 
 impl Shortage {
@@ -27,11 +32,14 @@ impl Shortage {
         let below = |bytes: u64| bytes - bytes / FREED_PART;
         if resident <= below(bytes_max) {
             *self = Self::default();
-        } else if self.full_bytes.is_some_and(|full| stored_bytes <= below(full)) {
+        } else if self.full_bytes.is_some_and(|full| stored_bytes <= below(full))
+            && self.ceiling_bytes.is_some_and(|ceiling| resident <= ceiling)
+        {
             self.full_bytes = None;
             self.granted_bytes = resident + bytes_max / 100;
         } else if self.full_bytes.is_none() && resident > bytes_max.max(self.granted_bytes) {
             self.full_bytes = Some(stored_bytes);
+            self.ceiling_bytes.get_or_insert(resident + EXCESS_BYTES_MAX);
         }
         self.full_bytes.is_some()
     }
@@ -83,5 +91,18 @@ mod tests {
             let found = shortage.is_there(resident, 1_000, stored);
             assert_eq!(found, expected, "{resident} in use, {stored} stored");
         }
+    }
+
+    /// Whoever put and deleted one key in turns was granted a little more each time.
+    #[test]
+    fn deletions_do_not_raise_the_limit_for_ever() {
+        let (mut shortage, limit) = (Shortage::default(), 100 << 20);
+        let mut growing = (limit + 1..10 * limit).step_by(2 << 20);
+        let stays_short = growing.find(|&resident| {
+            assert!(shortage.is_there(resident, limit, 100));
+            shortage.is_there(resident, limit, 0)
+        });
+        assert_eq!(stays_short, Some(limit + 1 + EXCESS_BYTES_MAX + (2 << 20)));
+        assert!(!shortage.is_there(limit + 1, limit, 0), "the system counts less again");
     }
 }
