@@ -68,6 +68,8 @@ pub const REMOVALS_PENDING_MAX: usize = 16;
 pub const LEASES_REVOKED_AT_ONCE: usize = 256;
 /// The commands of this member's clients that wait for their outcome, in bytes.
 pub const WAITING_BYTES_MAX: usize = 256 << 20;
+/// The values that those copy without carrying them (`ignore_value`). The largest one fits.
+pub const COPIED_BYTES_MAX: usize = REQUEST_BYTES_MAX;
 /// Requests that wait in the replica for their outcome.
 pub const REQUESTS_PENDING_MAX: usize = 65_536;
 /// Reads of many keys that wait for their turn, or are being worked off: others find room beside.

@@ -170,11 +170,14 @@ impl Machine {
         let mut membership_changed = false;
         let (mut bytes, mut directories) = (0, 0);
         let until = self.state.v3().visited() + limits::APPLY_KEYS_PER_TURN;
+        // A put that keeps its value copies more than it carries.
+        let grown = self.state.v3().bytes() + limits::APPLY_BYTES_PER_TURN as u64;
         for _ in 0..limits::APPLY_ENTRIES_PER_TURN {
             self.note_hash();
             let next = self.applied.index.next();
             let stop = next > raft.applicable_index()
                 || bytes >= limits::APPLY_BYTES_PER_TURN
+                || self.state.v3().bytes() >= grown
                 || directories >= limits::APPLY_DIRECTORIES_PER_TURN
                 || self.state.v3().visited() >= until
                 || self.state.is_blocked();

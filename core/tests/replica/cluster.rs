@@ -227,10 +227,16 @@ impl Cluster {
 
     /// Asks a member; its replies gather in `replies`.
     pub(crate) fn ask(&mut self, id: MemberId, request: Request) -> RequestId {
+        let request_id = self.queue(id, request);
+        self.input(id, Input::Flush);
+        request_id
+    }
+
+    /// The same within a turn that goes on.
+    pub(crate) fn queue(&mut self, id: MemberId, request: Request) -> RequestId {
         self.next_request += 1;
         let request_id = RequestId(self.next_request);
         self.input(id, Input::Request(request_id, request));
-        self.input(id, Input::Flush);
         request_id
     }
 

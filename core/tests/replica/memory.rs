@@ -1,6 +1,7 @@
 //! Small requests that stand for much memory.
 
 use quorra_core::limits;
+use quorra_core::store::v3::{Op, Txn};
 use quorra_core::time::Duration;
 
 use super::*;
@@ -30,5 +31,33 @@ fn past_events_count_with_their_keys_and_go_when_memory_is_short() {
         };
         let told = cluster.call(ONE, Request::Read(Read::V2Watch(watch))).outcome;
         assert_eq!(matches!(told, Ok(Response::V2(Err(_)))), was_short);
+    }
+}
+
+fn kept(key: &str) -> Put {
+    Put { key: key.to_owned().into(), value: None, lease: Some(None), previous: false }
+}
+
+/// Fifty transactions of 2.5 KB copied two gigabytes in one step, past the quota and the limit of memory.
+#[test]
+fn values_that_are_kept_count_while_their_puts_wait() {
+    let fitting = limits::COPIED_BYTES_MAX / MEBIBYTE;
+    for is_applied in [true, false] {
+        let mut cluster = Cluster::started(1);
+        let first = cluster.queue(ONE, put("k", &vec![7; MEBIBYTE - 1_000]));
+        cluster.wait(|cluster| !is_applied || cluster.replies.contains_key(&first));
+        let again = || Request::Write(Body::V3(Write::Put(kept("k"))));
+        let asked = Vec::from_iter((0..2 * fitting).map(|_| cluster.queue(ONE, again())));
+        let other = cluster.call(ONE, Request::Write(Body::V3(Write::Put(kept("other")))));
+        assert!(other.outcome.is_ok(), "each key counts for its own value");
+        cluster.wait(|cluster| asked.iter().all(|id| cluster.replies.contains_key(id)));
+        let done = asked.iter().filter(|id| cluster.replies[id][0].outcome.is_ok());
+        assert_eq!(done.count(), fitting);
+        assert!(cluster.call(ONE, again()).outcome.is_ok(), "there is room again");
+
+        let success = vec![Op::Put(kept("k")); fitting + 1];
+        let txn = Write::Txn(Txn { compares: Vec::new(), success, failure: Vec::new() });
+        let told = cluster.call(ONE, Request::Write(Body::V3(txn))).outcome;
+        assert!(matches!(told, Err(Failure::TooLarge)));
     }
 }

@@ -15,6 +15,7 @@ use crate::replica::life::peers::Peers;
 use crate::replica::{Effect, Effects, Failure, Message, Options, RequestId};
 use crate::store::command::{self, Body, Command};
 use crate::store::membership::{Membership, MembershipError};
+use crate::store::v3;
 use crate::time::{Duration, Instant, Now, WallTime};
 
 /// What a request may take beside two election timeouts (etcd).
@@ -35,6 +36,7 @@ pub(crate) struct Way<'a> {
     pub(crate) raft: &'a mut Raft,
     pub(crate) peers: &'a Peers,
     pub(crate) membership: &'a Membership,
+    pub(crate) store: &'a v3::Store,
     pub(crate) shortage: Shortage,
     /// What is proposed has waited since it was admitted.
     pub(crate) has_waited: bool,
@@ -120,6 +122,9 @@ impl Proposals {
         }
         if self.writes.bytes() + payload.len() > limits::WAITING_BYTES_MAX {
             return self.refuse(identity.counter, Failure::TooManyRequests);
+        }
+        if let Err(failure) = self.writes.weigh_copies(&command, way.store) {
+            return self.refuse(identity.counter, failure);
         }
         self.writes.weigh(identity.counter, payload.len());
         self.propose(identity.counter, kind, payload, way)

@@ -185,6 +185,7 @@ impl Replica {
             raft,
             peers,
             membership,
+            store: machine.state().v3(),
             shortage,
             has_waited,
             effects,

@@ -9,11 +9,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::copies::{Copies, Share};
 use crate::identity::{Incarnation, MemberId};
 use crate::raft::EntryKind;
 use crate::replica::{Failure, RequestId};
 use crate::store::command::{Body, Command, Identity};
 use crate::store::membership::Change;
+use crate::store::v3;
 use crate::time::Instant;
 
 /// # Invariants
@@ -30,11 +32,13 @@ pub(crate) struct Writes {
     parked: VecDeque<(u64, EntryKind, Bytes)>,
     count: usize,
     bytes: usize,
+    copies: Copies,
     has_applied: bool,
 }
 
 struct Waiting {
     bytes: usize,
+    copies: Share,
     /// None when the member itself asks.
     request: Option<RequestId>,
     since: Instant,
@@ -59,6 +63,7 @@ impl Writes {
             parked: VecDeque::new(),
             count: 0,
             bytes: 0,
+            copies: Copies::default(),
             has_applied: false,
         }
     }
@@ -91,9 +96,22 @@ impl Writes {
         }
     }
 
+    /// Counts what a command that was just opened will copy, or says why there is no room for that.
+    pub(crate) fn weigh_copies(
+        &mut self,
+        command: &Command,
+        store: &v3::Store,
+    ) -> Result<(), Failure> {
+        let counter = command.identity.counter;
+        let share = self.copies.add(counter, &command.body, store)?;
+        self.slot(counter).and_then(Option::as_mut).expect("it waits").copies = share;
+        Ok(())
+    }
+
     fn forget(&mut self, waiting: &Waiting) {
         self.count -= 1;
         self.bytes -= waiting.bytes;
+        self.copies.remove(&waiting.copies);
         self.trim();
     }
 
@@ -110,7 +128,14 @@ impl Writes {
         deadline: Instant,
     ) -> Identity {
         let counter = self.first + self.slots.len() as u64;
-        let waiting = Waiting { bytes: 0, request, since, deadline, passed_on: None };
+        let waiting = Waiting {
+            bytes: 0,
+            copies: Share::default(),
+            request,
+            since,
+            deadline,
+            passed_on: None,
+        };
         self.slots.push_back(Some(waiting));
         self.count += 1;
         Identity { member: self.member, incarnation: self.incarnation, counter }

@@ -12,6 +12,13 @@ use super::{Answer, Error, Finished, LeaseId, Queued, Range, Store, Txn};
 use crate::store::WorkId;
 
 impl Store {
+    /// The length of a key's present value; zero if it has none.
+    #[must_use]
+    pub fn value_bytes(&self, key: &[u8]) -> usize {
+        let present = self.content.find(key, evaluation::now(&self.content));
+        present.map_or(0, |record| record.value().len())
+    }
+
     /// Reads at the present revision, or at the range's own. Without an answer the read is long,
     /// and [`Self::work`] will answer it under this id.
     pub fn range(&mut self, range: &Range, work: WorkId) -> Option<Finished> {

@@ -1,0 +1,91 @@
+//! What waiting commands will copy without carrying it: a put that keeps its key's value (`ignore_value`)
+//! has a dozen bytes, and makes a version of megabytes.
+//!
+//! The invariant: those of one member copy no more than [`COPIED_BYTES_MAX`] together, by the values that it
+//! knows of: those in its store, and those that its own waiting commands bring.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crc32c::crc32c;
+
+use crate::limits::COPIED_BYTES_MAX;
+use crate::replica::Failure;
+use crate::store::command::Body;
+use crate::store::v3::{Op, Put, Store, Txn, Write};
+
+/// Values up to this length are not kept track of: every copy counts for as much at least.
+const SHORT_BYTES: usize = 2 << 10;
+
+/// A long value on its way: the checksum of its key, its length, and the counter of its command.
+type Coming = (u32, usize, u64);
+
+/// The sum of all shares.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    bytes: usize,
+    coming: BTreeSet<Coming>,
+}
+
+/// What one command copies, and brings. Both lists of a transaction count.
+#[derive(Debug, Default)]
+pub(super) struct Share {
+    bytes: usize,
+    coming: Vec<Coming>,
+}
+
+impl Copies {
+    /// Counts a command, if there is room for it.
+    pub(super) fn add(
+        &mut self,
+        counter: u64,
+        body: &Body,
+        store: &Store,
+    ) -> Result<Share, Failure> {
+        let mut share = Share::default();
+        let mut count = |put: &Put| match &put.value {
+            Some(value) if value.len() <= SHORT_BYTES => {}
+            Some(value) => share.coming.push((crc32c(&put.key), value.len(), counter)),
+            None => share.bytes += self.longest(&put.key).max(store.value_bytes(&put.key)),
+        };
+        match body {
+            Body::V3(Write::Put(put)) => count(put),
+            Body::V3(Write::Txn(txn)) => for_each_put(txn, &mut count),
+            _ => {}
+        }
+        if share.bytes > COPIED_BYTES_MAX {
+            return Err(Failure::TooLarge);
+        }
+        if self.bytes + share.bytes > COPIED_BYTES_MAX {
+            return Err(Failure::TooManyRequests);
+        }
+        self.bytes += share.bytes;
+        self.coming.extend(&share.coming);
+        Ok(share)
+    }
+
+    /// Its command waits no more.
+    pub(super) fn remove(&mut self, share: &Share) {
+        self.bytes -= share.bytes;
+        for coming in &share.coming {
+            self.coming.remove(coming);
+        }
+    }
+
+    /// No value on its way to this key is longer.
+    fn longest(&self, key: &[u8]) -> usize {
+        let key = crc32c(key);
+        let mut coming = self.coming.range((key, 0, 0)..=(key, usize::MAX, u64::MAX));
+        coming.next_back().map_or(SHORT_BYTES, |(_, bytes, _)| *bytes)
+    }
+}
+
+fn for_each_put(txn: &Txn, visit: &mut impl FnMut(&Put)) {
+    for op in txn.success.iter().chain(&txn.failure) {
+        match op {
+            Op::Put(put) => visit(put),
+            Op::Txn(within) => for_each_put(within, visit),
+            Op::Range(_) | Op::DeleteRange(_) => {}
+        }
+    }
+}
