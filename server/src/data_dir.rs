@@ -43,6 +43,8 @@ pub enum DataDirError {
     Both(PathBuf),
     /// The file that counts starts holds something else.
     Incarnation(PathBuf),
+    /// A member has run there, and none of its data is left.
+    Emptied(PathBuf),
     /// The operating system refused.
     Io(PathBuf, io::Error),
 }
@@ -69,6 +71,13 @@ impl fmt::Display for DataDirError {
                 path.display()
             ),
             Self::Incarnation(path) => write!(f, "{} does not hold a number", path.display()),
+            Self::Emptied(path) => write!(
+                f,
+                "a member has run in {}, but its log (wal/) is missing. Put the files back if there is \
+                 a copy. To begin without its data, remove the whole directory; if there are other \
+                 members, also remove this one from the cluster and add it again",
+                path.display()
+            ),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }
     }
@@ -212,6 +221,22 @@ impl DataDir {
     /// The operating system's.
     pub fn read(&self, wanted: DiskRead) -> Result<Bytes, DataDirError> {
         at(&self.root.join(wanted.file.to_string()), crate::disk::read(&self.root, wanted))
+    }
+
+    /// Prepares the first start in a directory that has none of the core's files.
+    ///
+    /// A start that was counted may have died before it wrote any. So the temporary file of the first
+    /// one is made before the count: it is there until it is published.
+    ///
+    /// # Errors
+    /// The operating system's; or that there were such files, unless the start is forced.
+    pub fn begin(&self, is_forced: bool) -> Result<(), DataDirError> {
+        let unpublished = self.root.join(format!("{}.tmp", File::Origin));
+        if self.root.join("incarnation").exists() && !unpublished.exists() && !is_forced {
+            return Err(DataDirError::Emptied(self.root.clone()));
+        }
+        self.write(std::iter::once(DiskOp::Create(File::Origin)))?;
+        sync_directory(&self.root)
     }
 
     /// Numbers this start: above every earlier one of this directory, durable before it is
@@ -457,5 +482,20 @@ pub(crate) mod tests {
         let directory = DataDir::open(&scratch.0).expect("it is free");
         let refused = directory.next_incarnation(WallTime(0)).expect_err("that is no number");
         assert!(refused.to_string().ends_with("incarnation does not hold a number"));
+    }
+
+    /// With its log and its mark deleted, a member began anew and said nothing.
+    #[test]
+    fn a_first_start_may_be_repeated_until_it_has_written_something() {
+        let scratch = Scratch::new("emptied");
+        let directory = DataDir::open(&scratch.0).expect("it is free");
+        for _ in 0..2 {
+            directory.begin(false).expect("nothing was there");
+            directory.next_incarnation(WallTime(0)).expect("it can be counted");
+        }
+        let life = [DiskOp::Create, DiskOp::Publish, DiskOp::Remove].map(|op| op(File::Origin));
+        directory.write(life.into_iter()).expect("it can be written");
+        assert!(matches!(directory.begin(false), Err(DataDirError::Emptied(_))));
+        directory.begin(true).expect("it is told to");
     }
 }

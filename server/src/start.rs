@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use quorra_core::disk::File;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{self, Bootstrap, Recovery, RecoveryStep, Replica};
 use quorra_core::wal::Found;
@@ -136,6 +137,12 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         None => None,
     };
     let listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
+    if found.is_empty() {
+        data_dir.begin(config.force_new_cluster).map_err(|error| error.to_string())?;
+    } else if !found.iter().any(|found| matches!(found.file, File::Mark | File::Origin)) {
+        // Directories of earlier builds have none.
+        log::warn!("{} is missing: if the log was cut, nothing tells", File::Mark);
+    }
     let clock = Clock::start();
     let incarnation =
         data_dir.next_incarnation(clock.now().wall).map_err(|error| error.to_string())?;

@@ -199,3 +199,14 @@ fn a_leader_without_room_takes_no_more_from_its_followers() {
     let removed = cluster.call(follower, Request::Write(Body::V2(delete))).outcome;
     assert!(matches!(removed, Ok(Response::V2(Ok(_)))), "{removed:?}");
 }
+
+/// With its note emptied, a member went on from a log that was cut, and said nothing.
+#[test]
+fn a_note_that_says_nothing_is_one_that_cannot_be_read() {
+    let mut cluster = Cluster::started(1);
+    write(&mut cluster, 0, 20);
+    cluster.kill(ONE);
+    cluster.nodes.get_mut(&ONE).expect("it is a member").files.insert(File::Mark, Vec::new());
+    let refused = cluster.try_start(ONE).expect_err("nobody knows what is lost").to_string();
+    assert!(refused.starts_with("mark cannot be read"), "{refused}");
+}

@@ -191,13 +191,12 @@ impl Recovery {
         if Bug::UnnoticedLoss.is_planted() {
             return self.choose(self.checkpoints());
         }
-        let bytes = match bytes {
-            Some(bytes) => bytes,
+        let remembered = match bytes.as_ref().and_then(Remembered::decode) {
+            Some(remembered) => remembered,
             // Whoever goes on with what is left goes on without it: another one takes its place.
             None if self.alone => return self.choose(self.checkpoints()),
             None => return Err(RecoveryError::Unreadable(File::Mark)),
         };
-        let remembered = Remembered::decode(&bytes);
         self.remembered = Some(remembered);
         // The segment with the newest durable record is only removed when a later one has some.
         let known = remembered.mark;

@@ -53,11 +53,11 @@ impl Remembered {
     pub(crate) const READ: DiskRead =
         DiskRead { file: File::Mark, offset: 0, length: 2 * SLOT_BYTES as u64 };
 
-    /// The newer of the two notes. When neither can be read, it is only known that there was a log.
-    pub(crate) fn decode(bytes: &Bytes) -> Self {
+    /// The newer of the two notes; none if neither is whole, which no power cut explains.
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let (first, second) = bytes.split_at(bytes.len().min(SLOT_BYTES));
         let notes = [first, second].map(|slot| decode_slot(Bytes::copy_from_slice(slot)));
-        notes.into_iter().flatten().max_by_key(|note| note.number).unwrap_or_default()
+        notes.into_iter().flatten().max_by_key(|note| note.number)
     }
 
     fn encode(self) -> Bytes {
@@ -172,15 +172,15 @@ mod tests {
     #[test]
     fn one_of_two_notes_is_enough() {
         let whole = [note(4).encode(), note(3).encode()].concat();
-        assert_eq!(Remembered::decode(&whole.clone().into()), note(4));
+        assert_eq!(Remembered::decode(&whole.clone().into()), Some(note(4)));
         for (torn, expected) in [(20, note(3)), (SLOT_BYTES + 51, note(4))] {
             let mut bytes = whole.clone();
             bytes[torn] ^= 1;
-            assert_eq!(Remembered::decode(&bytes.into()), expected);
+            assert_eq!(Remembered::decode(&bytes.into()), Some(expected));
         }
         for length in [0, 8, 51, SLOT_BYTES - 1] {
             let cut = Bytes::copy_from_slice(&whole[..length]);
-            assert!([Remembered::default(), note(4)].contains(&Remembered::decode(&cut)));
+            assert_eq!(Remembered::decode(&cut), (length > 51).then(|| note(4)));
         }
     }
 }
