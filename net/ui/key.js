@@ -6,7 +6,7 @@ import { address, folderOf } from './places.js';
 import { version } from './rows.js';
 import { call, v2 } from './server.js';
 import { unsaved } from './states.js';
-import { base64, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
+import { base64, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, indented, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
 
 /** Above this size a value is shown only on request: large ones can stop a browser. */
 const large = 256 * 1024;
@@ -27,7 +27,7 @@ function forms(value) {
   const parsed = json(value);
   const string = text(value);
   const object = kubernetes(value);
-  if (parsed) found.set('JSON', () => h('pre', JSON.stringify(parsed, null, 2).split(/("(?:[^"\\]|\\.)*":)/).map((part, i) => (i % 2 ? h('span.soft', visible(part)) : visible(part)))));
+  if (parsed) found.set('JSON', () => h('pre', indented(parsed).split(/("(?:[^"\\]|\\.)*":)/).map((part, i) => (i % 2 ? h('span.soft', visible(part)) : visible(part)))));
   else if (object) found.set('Kubernetes', () => outline(object));
   const message = !object && !writable(value) && protobuf(value);
   if (string !== null && !object) found.set('Text', () => h('pre', string ? visible(string) : h('span.soft', 'Empty')));

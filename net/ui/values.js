@@ -104,23 +104,23 @@ export function fields(bytes) {
   const found = [];
   let at = 0;
   const varint = () => {
-    let value = 0;
+    let value = 0n;
     for (let shift = 0; shift < 64; shift += 7) {
       if (at >= bytes.length) throw new RangeError('cut');
       const byte = bytes[at++];
-      value += (byte & 127) * 2 ** shift;
+      value += BigInt(byte & 127) << BigInt(shift);
       if (byte < 128) return value;
     }
     throw new RangeError('too long');
   };
   try {
     while (at < bytes.length) {
-      const tag = varint();
+      const tag = Number(varint());
       const size = { 0: 0, 1: 8, 2: -1, 5: 4 }[tag % 8];
       if (size === undefined || tag < 8) return null;
       if (size === 0) found.push([tag >>> 3, varint()]);
       else {
-        const length = size < 0 ? varint() : size;
+        const length = size < 0 ? Number(varint()) : size;
         if (at + length > bytes.length) return null;
         found.push([tag >>> 3, bytes.subarray(at, (at += length))]);
       }
@@ -139,7 +139,7 @@ const deepest = 24;
 
 /** A field without a schema, as lines of [depth, name, value]. */
 function numbered([number, value], depth, name = `field ${number}`) {
-  const string = typeof value === 'number' ? String(value) : text(value);
+  const string = typeof value === 'bigint' ? String(value) : text(value);
   if (string !== null && !/[\0-\x08\x0e-\x1f]/.test(string)) return [[depth, name, string]];
   const inner = depth < deepest ? inside(value) : [];
   return inner.length ? [[depth, name], ...inner.flatMap((one) => numbered(one, depth + 1))] : [[depth, name, Array.from(value, digits).join(' ')]];
@@ -176,24 +176,31 @@ export function hex(bytes, limit = 4096) {
   return lines.join('\n');
 }
 
+/** Changes each string and number of a JSON text, but for the names of fields. */
+const leaves = (string, change) => string.replace(/"[^"\\]*(?:\\.[^"\\]*)*"(\s*:)?|-?\d[\w.+-]*/g, (one, named) => (named ? one : change(one)));
+
+/** An object or a list, or null. Its strings and numbers stay JSON texts: JavaScript would round beyond 2^53. */
 export function json(bytes) {
   const string = text(bytes);
   if (string === null || !/^\s*[[{]/.test(string)) return null;
   try {
-    return JSON.parse(string);
+    JSON.parse(string); // What is no JSON must not become any.
+    return JSON.parse(leaves(string, (one) => JSON.stringify(one[0] === '"' ? JSON.stringify(JSON.parse(one)) : one)));
   } catch {
     return null;
   }
 }
 
+export const indented = (parsed) => leaves(JSON.stringify(parsed, null, 2), JSON.parse);
+
 const flat = (value, path = '', into = new Map()) => {
   if (value && typeof value === 'object' && Object.keys(value).length) {
     for (const name in value) flat(value[name], path ? `${path}.${name}` : name, into);
-  } else into.set(path, JSON.stringify(value));
+  } else into.set(path, typeof value === 'string' ? value : JSON.stringify(value));
   return into;
 };
 
-/** What changed between two JSON values: [field, before, after]; undefined where there was none. */
+/** What changed between two values of `json`: [field, before, after]; undefined where there was none. */
 export function differentFields(before, after) {
   const [old, now] = [flat(before), flat(after)];
   return [...new Set([...old.keys(), ...now.keys()])]

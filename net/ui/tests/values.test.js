@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { base64, below, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
+import { base64, below, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, indented, json, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
 
 const nasty = ['', '/app/价格/€', '\0\x1b\udc8f\udcfe', 'a\u202eb', '<img src=x onerror=alert(1)>', "it's", 'a%2fb?c&d=e#f'];
 
@@ -79,4 +79,15 @@ test('a Kubernetes object has its metadata by name', () => {
   const label = (name) => field(11, field(1, name), field(2, 'x'));
   assert.deepEqual(object(field(1, field(1, 'v1'), field(2, 'Pod')), field(2, field(1, field(1, 'web'), label('a'), label('b')), [16, 7])),
     [[0, 'apiVersion', 'v1'], [0, 'kind', 'Pod'], [0, 'metadata'], [1, 'name', 'web'], [1, 'labels'], [2, 'a', 'x'], [2, 'b', 'x'], [0, 'field 2', '7']]);
+});
+
+test('no number is rounded', () => {
+  const read = (string) => json(toBytes(string));
+  assert.deepEqual(differentFields(read('{"id":9007199254740992,"n":1}'), read('{"id" : 9007199254740993,"n":"1"}')),
+    [['id', '9007199254740992', '9007199254740993'], ['n', '1', '"1"']]);
+  assert.equal(indented(read('[-1E+999,0.10000000000000000001,"\\u20ac"]')), '[\n  -1E+999,\n  0.10000000000000000001,\n  "€"\n]');
+  const usual = { 'a": 1': ['\\', '": 2', ':', true, null, {}, [], ...nasty] };
+  assert.equal(indented(read(JSON.stringify(usual))), JSON.stringify(usual, null, 2));
+  for (const none of ['[01]', '{1:2}', '[1x]']) assert.equal(read(none), null);
+  assert.deepEqual(protobuf(Uint8Array.of(8, ...Array(9).fill(255), 1)), [[0, 'field 1', '18446744073709551615']]);
 });
