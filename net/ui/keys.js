@@ -58,10 +58,23 @@ async function side(prefix, after, signal) {
   }
 }
 
+/** Where a typed path leads: to a key of v3, to one of v2, or to those that begin so. Else to a key that was, or is to be. */
+async function meant(key, tree, signal) {
+  const [up, folder] = [folderOf(key), `${key}/`];
+  const [{ rows = [] }, old] = await Promise.all([call('children', { prefix: base64(key), limit: 1 }, signal).catch(() => ({})), side(up, key.slice(up.length), signal)]);
+  const [found] = rows.map((row) => fromV3(row, key).key);
+  const isOld = (one) => old.rows.some((row) => row.key === one);
+  if (isOld(key) && (tree === 'v2' || found !== key)) return address('key', { tree: 'v2', key });
+  if (found === key || !(found || isOld(folder))) return address('key', { key });
+  return address('keys', { tree, prefix: isOld(folder) || found.startsWith(folder) ? folder : key });
+}
+
 export async function keys(page) {
   const { given, signal } = page;
   const { find, after = '' } = given;
   const prefix = given.prefix ?? '';
+  /** Of a prefix that is no folder, what all names begin with. v2 lists only folders. */
+  const stem = prefix.slice(prefix.lastIndexOf('/') + 1);
   let revision = Number(given.revision) || null;
   let running = new AbortController();
   signal.addEventListener('abort', () => running.abort());
@@ -76,7 +89,7 @@ export async function keys(page) {
   let early = !find && !revision && !given.time && given.tree !== 'v2' ? ask() : null;
   early?.catch(() => {});
   const asked = call('times', { count: 53 }, signal);
-  const other = find ? { on: false, rows: [] } : side(prefix, after, signal);
+  const other = find || stem ? { on: false, rows: [] } : side(prefix, after, signal);
   const { points: raw = [], header = {} } = await asked;
   const compacted = Number(header.compact_revision ?? 0);
   const points = raw.map((point) => ({ time: Number(point.time), revision: Number(point.revision ?? 0) }));
@@ -111,7 +124,7 @@ export async function keys(page) {
     const size = h('td.number', !row.folder && bytes(row.size));
     const href = to(row);
     const node = h(row.folder ? 'tr.folder' : 'tr', { tabindex: -1, 'data-to': href, 'aria-level': 1, 'aria-expanded': row.folder ? 'false' : null },
-      h('td.entry', h('a', { href, tabindex: -1 }, name(row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
+      h('td.entry', h('a', { href, tabindex: -1 }, name(find ? row.name : stem + row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
       differs, size, h('td.number', !row.folder && count(row.revision)), h('td', !row.folder && row.time > 0 && when(row.time)),
       row.by ? h('td', visible(row.by)) : h('td.soft', !row.folder && !row.old && 'unknown'));
     if (row.folder && row.where.v3) {
@@ -160,6 +173,7 @@ export async function keys(page) {
       more.replaceChildren(...[found.next && [next(found.next), ` ${count(found.rows.length)} rows are shown${after ? ', from the middle of the list' : ''}.`],
         !found.rows.length && (revision ? 'No keys here at that time.' : 'No keys here.'),
         revision && tree !== 'v3' && ' v2 keeps no past: its side is as it is now.',
+        stem && [' Only v3 is listed. ', h('a.link', { href: address('key', { key: prefix }) }, 'The key of just this name')],
         locked && ' v2 wants a login of its own and is left out.'].flat().filter(Boolean));
       return found.rows.length;
     } catch (error) {
@@ -239,11 +253,14 @@ export async function keys(page) {
     options.replaceChildren(...rows.map((row) => h('option', { value: fromV3(row, typed).key })));
   };
   const field = h('input.path', { type: 'text', value: find ?? prefix, list: 'paths', placeholder: 'Path, such as /app/, or a text to find', 'aria-label': 'Path or text', autocomplete: 'off', spellcheck: 'false', onfocus: complete, oninput: complete });
+  async function goal(value) {
+    if (/\/$|^$/.test(value)) return address('keys', { tree: given.tree, prefix: value });
+    if (value.startsWith('/')) return meant(value, given.tree, signal);
+    return address('keys', { tree: given.tree, find: value });
+  }
   const go = (event) => {
     event.preventDefault();
-    const { value } = field;
-    if (/\/$|^$/.test(value)) location.hash = address('keys', { tree: given.tree, prefix: value });
-    else location.hash = value.startsWith('/') ? address('key', { key: value }) : address('keys', { tree: given.tree, find: value });
+    goal(field.value).then((hash) => signal.aborted || (location.hash = hash), (error) => signal.aborted || reportError(error));
   };
   Object.assign(page.keys, { Backspace: () => prefix && (location.hash = here({ prefix: up })),
     '[': () => past && past.step(-1), ']': () => past && past.step(1), w: () => (location.hash = address('watch', { prefix })),
