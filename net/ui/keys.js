@@ -194,7 +194,7 @@ export async function keys(page) {
     const stop = h('button', { type: 'button', onclick: () => running.abort() }, 'Stop');
     let from = after;
     const values = Boolean(given.values);
-    const said = [`“${escaped(find)}” in the ${values ? 'value' : 'name'}`];
+    const said = [`“${escaped(find)}” in the ${values ? 'value' : 'name'}${prefix && ` below ${escaped(prefix)}`}`];
     const wider = [' ', h('a.link', { href: here({ values: values ? null : 'yes', after: null }) }, values ? 'Look in the names' : 'Look in the values')];
     const progress = h('span', { 'aria-live': 'off' });
     place([]);
@@ -213,7 +213,7 @@ export async function keys(page) {
       more.replaceChildren(...(from === null ? [`${many(rows.length, 'key')} with ${said}${after ? ' in this last part' : ''}.`] : [next(from), ` ${many(rows.length, 'key')} with ${said} so far.`]), ...wider);
     } catch (error) {
       if (signal.aborted) return;
-      more.replaceChildren(error.kind ? escaped(error.message) : 'Stopped. ', next(from), ...wider);
+      more.replaceChildren(error.kind ? escaped(error.message) : 'Stopped.', ...(error.kind === 'denied' ? [] : [' ', next(from), ...wider]));
     }
   }
 
@@ -256,7 +256,9 @@ export async function keys(page) {
   async function goal(value) {
     if (/\/$|^$/.test(value)) return address('keys', { tree: given.tree, prefix: value });
     if (value.startsWith('/')) return meant(value, given.tree, signal);
-    return address('keys', { tree: given.tree, find: value });
+    // Who may not look everywhere looks here.
+    const confined = prefix && await call('children', { limit: 1 }, signal).then(() => false, (error) => error.kind === 'denied');
+    return address('keys', { tree: given.tree, prefix: confined && prefix, find: value });
   }
   const go = (event) => {
     event.preventDefault();

@@ -12,11 +12,11 @@ export const everything = [{ may: 'read and write', from: '', to: '\0' }];
 /** `\0` as an end means "up to the last key", none "this key alone". */
 export const covers = ({ from, to }, key) => (to === '' ? key === from : order(key, from) >= 0 && (to === '\0' || order(key, to) < 0));
 
-/** A range in words, and the folder to begin with. */
+/** A range in words, and the folder or prefix to begin with. */
 export function range({ from, to }) {
   if (to === '') return { key: from };
   if (to === '\0') return from === '' || from === '\0' ? { words: 'every key', folder: '' } : { key: from, words: ' and all after it' };
-  if (to === endOf(from)) return from.endsWith('/') ? { key: from, folder: from } : { key: from, words: '…' };
+  if (to === endOf(from)) return from.endsWith('/') ? { key: from, folder: from } : { key: from, words: '…', folder: from };
   return { key: from, words: ' up to ', end: to };
 }
 

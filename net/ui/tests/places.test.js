@@ -27,5 +27,6 @@ test('what a role may read', () => {
   assert.deepEqual([shop.may, one.may, all.may], ['read', 'write', 'read and write']);
   assert.deepEqual([covers(shop, '/app/x'), covers(shop, '/app'), covers(one, '/motd'), covers(one, '/motd/'), covers(all, '/x')], [true, false, true, false, true]);
   assert.deepEqual([range(shop).folder, range(all).folder, range(one).folder], ['/app/', '', undefined]);
+  assert.equal(range({ from: '/app', to: '/apq' }).folder, '/app');
   assert.deepEqual(ways(['shop', 'gone'], new Map([['shop', [shop, one]]]), '/motd'), [['shop', one]]);
 });
