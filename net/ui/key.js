@@ -237,6 +237,7 @@ export async function key(page) {
 
   const folders = name.slice(0, name.lastIndexOf('/') + 1).split('/').slice(0, -1).map((part, i, all) =>
     h('a', { href: address('keys', { prefix: all.slice(0, i + 1).join('/') + '/' }) }, visible(part), '/'));
+  const then = () => (chosen === last ? undefined : Math.max(chosen.revision, found.compacted));
   const fact = (what, is) => h('div', h('dt', what), h('dd', is));
   const ago = h('span');
   every(10000, signal, () => (ago.textContent = `${span(Date.now() - last.time)} ago`));
@@ -253,7 +254,8 @@ export async function key(page) {
   }
   return [
     h('div.top', h('h1.key-name', folders, visible(name.slice(name.lastIndexOf('/') + 1))),
-      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`)) : copies(() => `etcdctl get ${quoted(name)}`, 'kv/range', () => ({ key: base64(name) }))),
+      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`))
+        : copies(() => `etcdctl get ${quoted(name)}${then() ? ` --rev=${then()}` : ''}`, 'kv/range', () => ({ key: base64(name), revision: then() }))),
     lost && h('p.late', `What it was at revision ${count(wanted)} is no longer kept. This is the newest version.`),
     h('dl.facts', fact('API', old ? 'v2' : 'v3'), fact('Revision', count(last.revision)), last.version > 0 && fact('Version', count(last.version)), last.time > 0 && fact('Changed', ago),
       last.ends && fact('Ends', when(last.ends)), last.lease !== '0' && fact('Lease', [h('a', { href: '#/leases' }, hexadecimal(last.lease)), left])),

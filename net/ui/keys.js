@@ -268,13 +268,19 @@ export async function keys(page) {
     '[': () => past && past.step(-1), ']': () => past && past.step(1), w: () => (location.hash = address('watch', { prefix })),
     h: () => open(body.querySelector('[tabindex="0"]')) });
   page.focus = given.at === 'path' ? field : body.querySelector('[tabindex="0"]');
+  function tool() {
+    if (tree === 'v2') return `ETCDCTL_API=2 etcdctl ls -p ${quoted(prefix || '/')}`;
+    if (find && given.values) return `quorractl find --values --prefix=${quoted(prefix)} -- ${quoted(find)}`;
+    return `etcdctl get --prefix --keys-only ${quoted(prefix)}${find ? ` | grep -aF -- ${quoted(find)}` : revision ? ` --rev=${revision}` : ''}`;
+  }
+  const question = () => ({ prefix: base64(prefix), after: base64(tree === 'v2' ? after.replace(/^\//, '') : after) || undefined,
+    ...(find ? { text: base64(find), in_values: Boolean(given.values) } : tree === 'v2' ? { tree } : { revision: revision ?? undefined }) });
   const head = (text, number) => h(number ? 'th.number' : 'th', { scope: 'col' }, text);
   return [
     h('h1.hidden', prefix ? ['Keys below ', visible(prefix)] : 'Keys'),
     h('form.top', { onsubmit: go }, field, options,
       on && choice('API', [['both', 'v2 and v3'], ['v3', 'v3'], ['v2', 'v2']], tree, (value) => (location.hash = here({ tree: value }))),
-      copies(() => `etcdctl get --prefix --keys-only ${quoted(prefix)}${find ? ` | grep -aF -- ${quoted(find)}` : revision ? ` --rev=${revision}` : ''}`, find ? 'find' : 'children',
-        () => (find ? { prefix: base64(prefix), text: base64(find) } : { prefix: base64(prefix), revision: revision ?? undefined }))),
+      copies(tool, find ? 'find' : 'children', question)),
     past && past.node,
     edits,
     h('table.list.folds.keys', { role: 'treegrid', 'aria-label': 'Keys' },

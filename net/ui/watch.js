@@ -105,6 +105,7 @@ export async function watch(page) {
     caught = next > newest;
   }
   missed(Number((await call('changes', { ...asked, from: newest, limit: 1 }, signal)).header?.compact_revision ?? 0));
+  const since = Number(given.from) ? next : undefined;
   if (next <= newest) await past();
   release();
 
@@ -176,7 +177,7 @@ export async function watch(page) {
       submitted.preventDefault();
       location.hash = address('watch', { prefix: field.value, from: start.value });
     } }, field, h('label.soft', 'from revision ', start), pause, h('button.hidden', { tabindex: -1 }, 'Watch'),
-      copies(() => `etcdctl watch --prefix ${quoted(prefix)}`, 'watch', () => ({ create_request: below(prefix) }))),
+      copies(() => `etcdctl watch --prefix ${quoted(prefix)}${since ? ` --rev=${since}` : ''}`, 'watch', () => ({ create_request: { ...below(prefix), start_revision: since } }))),
     h('div.stream', h('div', lacks, state, announced,
       h('table.list.folds.events', { role: 'grid', 'aria-label': 'Changes, newest first' }, h('thead', h('tr', ['Time', 'Key', 'Change', 'Revision', 'By'].map((title, i) =>
         h(i === 3 ? 'th.number' : 'th', { scope: 'col' }, title)))), body), pages.node),
