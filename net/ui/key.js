@@ -6,7 +6,7 @@ import { address, folderOf } from './places.js';
 import { version } from './rows.js';
 import { call, v2 } from './server.js';
 import { unsaved } from './states.js';
-import { base64, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, indented, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
+import { base64, differentBytes, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, indented, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
 
 /** Above this size a value is shown only on request: large ones can stop a browser. */
 const large = 256 * 1024;
@@ -47,8 +47,12 @@ function difference(before, after) {
         was !== undefined && sign('-', visible(was)), is !== undefined && sign('+', visible(is)))));
     }
   }
-  if (old !== null && old === now) return h('p.soft', 'They are the same.');
-  if (old === null || now === null || kubernetes(after)) return h('pre.hex', { tabindex: 0 }, differentLines(hex(before), hex(after)).map(([kind, line]) => sign(kind, line)));
+  const raw = differentBytes(before, after);
+  if (!raw) return h('p.soft', 'They are the same.');
+  if (old === null || now === null || kubernetes(after)) {
+    return [raw.cut && h('p.soft', 'Cut: this begins at the first difference', raw.more && ' and ends after 4,096 bytes. More may differ', '.'),
+      h('pre.hex', { tabindex: 0 }, raw.lines.map(([kind, line]) => sign(kind, line)))];
+  }
   return h('pre', differentLines(old, now).map(([kind, line]) => sign(kind, visible(line))));
 }
 

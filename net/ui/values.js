@@ -165,9 +165,12 @@ export function kubernetes(bytes) {
     ...object.flatMap((one) => (one[0] === 1 ? [] : numbered(one, 0)))];
 }
 
-export function hex(bytes, limit = 4096) {
+/** So many bytes are shown as hex. */
+const most = 4096;
+
+export function hex(bytes, from = 0) {
   const lines = [];
-  for (let at = 0; at < Math.min(bytes.length, limit); at += 16) {
+  for (let at = from; at < Math.min(bytes.length, from + most); at += 16) {
     const row = [...bytes.subarray(at, at + 16)];
     const figures = row.map((byte, i) => digits(byte) + (i === 7 ? ' ' : '')).join(' ');
     const letters = row.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·')).join('');
@@ -228,4 +231,15 @@ export function differentLines(before, after) {
     else lines.push(['+', b[j++]]);
   }
   return [...start, ...lines, ...end];
+}
+
+/** The same for hex, or null where nothing differs. Long values are `cut` to a part that begins at the first difference. */
+export function differentBytes(before, after) {
+  const size = Math.max(before.length, after.length);
+  let at = 0;
+  while (at < size && before[at] === after[at]) at++;
+  if (at === size) return null;
+  const cut = size > most;
+  const from = cut ? at - (at % 16) : 0;
+  return { cut, more: from + most < size, lines: differentLines(hex(before, from), hex(after, from)).filter(([, line]) => line) };
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { base64, below, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, indented, json, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
+import { base64, below, differentBytes, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, indented, json, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
 
 const nasty = ['', '/app/价格/€', '\0\x1b\udc8f\udcfe', 'a\u202eb', '<img src=x onerror=alert(1)>', "it's", 'a%2fb?c&d=e#f'];
 
@@ -90,4 +90,16 @@ test('no number is rounded', () => {
   assert.equal(indented(read(JSON.stringify(usual))), JSON.stringify(usual, null, 2));
   for (const none of ['[01]', '{1:2}', '[1x]']) assert.equal(read(none), null);
   assert.deepEqual(protobuf(Uint8Array.of(8, ...Array(9).fill(255), 1)), [[0, 'field 1', '18446744073709551615']]);
+});
+
+test('long binary values are compared from their first difference', () => {
+  const zeros = new Uint8Array(10000);
+  const found = (after) => {
+    const { cut, more, lines: [[kind, line]] } = differentBytes(zeros, after);
+    return [cut, more, kind, parseInt(line, 16)];
+  };
+  assert.deepEqual(found(zeros.with(5000, 1)), [true, true, '-', 4992]);
+  assert.deepEqual(found(new Uint8Array(10001)), [true, false, '+', 10000]);
+  assert.equal(differentBytes(zeros, zeros), null);
+  assert.equal(differentBytes(Uint8Array.of(1), Uint8Array.of(2)).cut, false);
 });
