@@ -39,13 +39,13 @@ export async function access(page) {
   const can = h('ul.plain');
   const key = h('input.path', { id: 'key', type: 'text', value: given.key ?? '/', spellcheck: 'false', oninput: () => readers(page.note({ key: key.value })) });
   function readers() {
+    const open = everybody.length - has.size;
     const found = [...has].map(([name, its]) => [name, ways(its, roles, key.value)]).filter(([, through]) => through.some(([, one]) => one.may !== 'write'));
-    answer.replaceChildren(...(found.length ? found.slice(0, 20) : [['Nobody', []]]).map(([name, through]) => {
+    answer.replaceChildren(...(found.length ? found.slice(0, 20) : [[open ? 'Nobody so far' : 'Nobody', []]]).map(([name, through]) => {
       const best = through.find(([, one]) => one.may === 'read and write') ?? through[0];
       return h('tr', h('td', visible(name)), h('td', best?.[1].may ?? ''), h('td.soft', best && ['as ', visible(best[0])]));
     }));
-    const open = everybody.length - has.size;
-    note.textContent = `${found.length > 20 ? `and ${found.length - 20} more. ` : ''}${alone ? 'You see yourself only; root sees everybody.' : open ? `${many(open, 'user')} not looked at yet; scroll through the list below.` : ''}`;
+    note.textContent = `${found.length > 20 ? `and ${found.length - 20} more. ` : ''}${alone ? 'You see yourself only; root sees everybody.' : open ? `${many(open, 'user')} not looked at yet.` : ''}`;
   }
   const ranges = async (name) => {
     await learnUser(name);
@@ -55,7 +55,18 @@ export async function access(page) {
   readers();
   if (who) await ranges(who);
 
-  // A user or a role is asked for when its row is in view: there may be thousands.
+  /** The answer needs everybody. There may be thousands: one at a time, and whoever fails stays counted as open. */
+  async function learnAll() {
+    for (const [i, name] of everybody.entries()) {
+      if (signal.aborted) return;
+      await learnUser(name).catch(() => {});
+      if (i % 20 === 0) readers();
+    }
+    readers();
+  }
+  learnAll();
+
+  // Rows in view do not wait for that.
   const cells = new Map();
   const visit = inView(signal, async (row) => {
     const { name, cell, role } = cells.get(row);
