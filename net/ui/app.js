@@ -31,6 +31,8 @@ async function show(again) {
   before?.left.abort();
   const left = new AbortController();
   const page = { name, given, signal: left.signal, keys: {}, focus: null, told: null, again: () => show(true),
+    /** Nobody's text goes by a slip: not by a click elsewhere, nor by a key. */
+    mayLeave: () => !page.unsaved || confirm('Leave what you have written?'),
     /** Notes the state of the view in the address without a new page. */
     note: (changed) => history.replaceState(null, '', address(name, Object.assign(given, changed))) };
   const mine = current = { page, left, failed: null };
@@ -111,6 +113,7 @@ function theme(chosen) {
 const half = h('button.quiet.icon', { type: 'button', onclick: () => theme(themes[(themes.indexOf(localStorage.theme ?? '') + 1) % 3]) },
   s('svg.mark', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, s('path', { d: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1Zm0 1.750v10.500a5.250 5.250 0 0 1 0-10.500Z' })));
 const out = h('button.quiet.out', { type: 'button', hidden: true, onclick: () => {
+  if (!current.page.mayLeave()) return;
   logOut();
   now = null;
   show(true);
@@ -160,6 +163,7 @@ if (secret) {
   history.replaceState(null, '', address('cluster'));
   await redeem(secret);
 }
-addEventListener('hashchange', show);
+addEventListener('hashchange', ({ oldURL }) => (current.page.mayLeave() ? show() : history.pushState(null, '', oldURL)));
+addEventListener('beforeunload', (event) => current.page.unsaved && event.preventDefault());
 show();
 setTimeout(listen, 1000);

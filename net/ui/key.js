@@ -100,8 +100,6 @@ export async function key(page) {
   let form = given.view;
   let unmasked = !name.startsWith('/registry/secrets/');
   let turn = 0;
-  /** Nobody's text goes by a slip: not by a click elsewhere, nor by a key. */
-  const may = () => !page.unsaved || confirm('Leave what you have written?');
   const value = h('div');
   const tools = h('div.top');
   const put = (...nodes) => value.replaceChildren(...nodes.flat(Infinity).filter(Boolean));
@@ -118,7 +116,7 @@ export async function key(page) {
   }
   /** Older versions, up to 300 rows in the document. */
   async function extend() {
-    if (!may()) return;
+    if (!page.mayLeave()) return;
     const next = await past(name, versions.at(-1).revision, signal);
     versions.push(...next.versions);
     found.more = next.more;
@@ -225,7 +223,7 @@ export async function key(page) {
       page.edit && !old && name && h('button', { type: 'button', onclick: write }, 'Write it'), value);
   }
   const select = (row) => {
-    if (chosen === versions[row.dataset.at] || !may()) return;
+    if (chosen === versions[row.dataset.at] || !page.mayLeave()) return;
     chosen = versions[row.dataset.at];
     against = null;
     page.note({ revision: chosen === last ? null : chosen.revision });
@@ -237,7 +235,7 @@ export async function key(page) {
   walk(body, select);
   await draw();
   Object.assign(page.keys, { '[': () => step(1), ']': () => step(-1), h: () => body.children[versions.indexOf(chosen)].focus(),
-    Backspace: () => may() && (location.hash = address('keys', { prefix: parent, tree: given.tree })), w: () => may() && (location.hash = address('watch', { prefix: name })) });
+    Backspace: () => (location.hash = address('keys', { prefix: parent, tree: given.tree })), w: () => (location.hash = address('watch', { prefix: name })) });
 
   const folders = name.slice(0, name.lastIndexOf('/') + 1).split('/').slice(0, -1).map((part, i, all) =>
     h('a', { href: address('keys', { prefix: all.slice(0, i + 1).join('/') + '/' }) }, visible(part), '/'));
