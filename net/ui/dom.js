@@ -70,8 +70,11 @@ export function when(at) {
   return `${date.getDate()} ${date.toLocaleString('en', { month: 'short' })} ${clock(at, false)}`;
 }
 
-/** Text from outside: what could hide or reorder it is shown as an escape. Lines stay lines. */
-export const visible = (text) => pieces(text).map((part, i) => (i % 2 ? h('span.escape', part) : part));
+/** Text from outside: what could hide or reorder it is shown as an escape. */
+export const visible = (text) => marked(pieces(text));
+/** The same for a value, whose lines and tabs stay. */
+export const lined = (text) => marked(pieces(text, true));
+const marked = (parts) => parts.map((part, i) => (i % 2 ? h('span.escape', part) : part));
 
 /** A long name keeps its end in sight: that is where names differ. */
 export function name(text, most = 32, end = 10) {

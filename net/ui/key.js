@@ -1,6 +1,6 @@
 // One key: its versions with time and author, each as what it is, and the difference of any two.
 
-import { bytes, choice, copies, copy, count, every, h, save, span, visible, walk, when } from './dom.js';
+import { bytes, choice, copies, copy, count, every, h, lined, save, span, visible, walk, when } from './dom.js';
 import { deletion, editButton } from './edits.js';
 import { address, folderOf } from './places.js';
 import { version } from './rows.js';
@@ -19,7 +19,7 @@ const indent = (depth, ...parts) => {
 };
 
 const outline = (lines) => h('div.code', lines.map(([depth, name, is]) =>
-  indent(depth, h('span.soft', visible(name), is !== undefined && ': '), is !== undefined && visible(is))));
+  indent(depth, h('span.soft', visible(name), is !== undefined && ': '), is !== undefined && lined(is))));
 
 /** The forms that fit these bytes, the most telling first. */
 function forms(value) {
@@ -27,10 +27,10 @@ function forms(value) {
   const parsed = json(value);
   const string = text(value);
   const object = kubernetes(value);
-  if (parsed) found.set('JSON', () => h('pre', indented(parsed).split(/("(?:[^"\\]|\\.)*":)/).map((part, i) => (i % 2 ? h('span.soft', visible(part)) : visible(part)))));
+  if (parsed) found.set('JSON', () => h('pre', indented(parsed).split(/("(?:[^"\\]|\\.)*":)/).map((part, i) => (i % 2 ? h('span.soft', lined(part)) : lined(part)))));
   else if (object) found.set('Kubernetes', () => outline(object));
   const message = !object && !writable(value) && protobuf(value);
-  if (string !== null && !object) found.set('Text', () => h('pre', string ? visible(string) : h('span.soft', 'Empty')));
+  if (string !== null && !object) found.set('Text', () => h('pre', string ? lined(string) : h('span.soft', 'Empty')));
   if (message) found.set('Protobuf', () => outline(message));
   found.set('Hex', () => [h('pre.hex', { tabindex: 0 }, hex(value)), value.length > 4096 && h('p.soft', 'These are the first 4,096 bytes.')]);
   return found;
@@ -53,7 +53,7 @@ function difference(before, after) {
     return [raw.cut && h('p.soft', 'Cut: this begins at the first difference', raw.more && ' and ends after 4,096 bytes. More may differ', '.'),
       h('pre.hex', { tabindex: 0 }, raw.lines.map(([kind, line]) => sign(kind, line)))];
   }
-  return h('pre', differentLines(old, now).map(([kind, line]) => sign(kind, visible(line))));
+  return h('pre', differentLines(old, now).map(([kind, line]) => sign(kind, lined(line))));
 }
 
 /** The versions of a key in v3, the newest first, without their values. */

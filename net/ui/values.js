@@ -68,9 +68,11 @@ export function order(a, b) {
   return x.length - y.length;
 }
 
+const unseen = /([\0-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff\udc80-\udcff])/u;
+const unseenInLines = new RegExp(`(?![\n\t])${unseen.source}`, 'u');
 /** Control and bidirectional characters and bytes that are no text, each as an escape. Odd places hold the escapes. */
-export const pieces = (string) => String(string)
-  .split(/([\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff\udc80-\udcff])/u)
+export const pieces = (string, inLines) => String(string)
+  .split(inLines ? unseenInLines : unseen)
   .map((part, i) => {
     if (i % 2 === 0) return part;
     const code = part.charCodeAt(0);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { base64, below, differentBytes, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, indented, json, keyOf, kubernetes, order, protobuf, quoted, toAddress, toBytes } from '../values.js';
+import { base64, below, differentBytes, differentFields, differentLines, endOf, escaped, fromAddress, fromBase64, fromBytes, inV2, indented, json, keyOf, kubernetes, order, pieces, protobuf, quoted, toAddress, toBytes } from '../values.js';
 
 const nasty = ['', '/app/价格/€', '\0\x1b\udc8f\udcfe', 'a\u202eb', '<img src=x onerror=alert(1)>', "it's", 'a%2fb?c&d=e#f'];
 
@@ -16,7 +16,8 @@ test('any bytes survive as a string, in an address and as base64', () => {
 });
 
 test('what hides or reorders text becomes visible', () => {
-  assert.equal(escaped('a\u202eb\0\udcff\n'), 'a\\u202eb\\x00\\xff\n');
+  assert.equal(escaped('a\u202eb\0\udcff\n\t'), 'a\\u202eb\\x00\\xff\\x0a\\x09');
+  assert.equal(pieces('a\u202eb\0\udcff\n\t', true).join(''), 'a\\u202eb\\x00\\xff\n\t');
   assert.equal(escaped('价格 €'), '价格 €');
 });
 
