@@ -18,6 +18,14 @@ pub(crate) fn quorractl(endpoints: &str, arguments: &[&str]) -> (String, Option<
     (String::from_utf8(text).expect("it prints text"), output.status.code())
 }
 
+/// What it prints where it must end with this code.
+#[track_caller]
+fn said(endpoints: &str, line: &str, code: i32) -> String {
+    let (text, found) = quorractl(endpoints, &Vec::from_iter(line.split(' ')));
+    assert_eq!(found, Some(code), "{line}: {text}");
+    text
+}
+
 fn parsed(text: &str) -> Value {
     serde_json::from_str(text).expect(text)
 }
@@ -136,4 +144,31 @@ fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
     assert!(code == Some(0) && text.contains("Keep a copy") && !text.contains("torn-tail"));
     let (text, code) = quorractl(&endpoints, &["doctor", "explain", "nonsense"]);
     assert!(code == Some(1) && text.contains("no-leader, member-down"), "{text}");
+}
+
+/// A login takes a leader: so "nobody answers" was all that was said when it mattered most.
+#[test]
+fn a_user_learns_that_nobody_leads() {
+    let mut cluster = Cluster::start("insight_password", 2);
+    let at = &cluster.members[0].client.to_string();
+    // By the other one, so that this member has to check the password.
+    said(&cluster.members[1].client.to_string(), "user add root:secret", 0);
+    said(at, "auth enable", 0);
+    cluster.members[1].kill();
+    let rows = [
+        ("doctor --user root:secret", 2, "(no-leader)"),
+        ("doctor --user root:guessed", 2, "invalid user ID or password"),
+        ("top --user root:secret", 1, "No leader: 1 of 2"),
+        ("ls --user root:secret", 2, "no leader has answered"),
+    ];
+    std::thread::scope(|threads| {
+        for (line, code, words) in rows {
+            threads.spawn(move || {
+                wait_for(line, || {
+                    let (text, found) = quorractl(at, &Vec::from_iter(line.split(' ')));
+                    (found == Some(code) && text.contains(words)).then_some(())
+                });
+            });
+        }
+    });
 }

@@ -151,8 +151,8 @@ impl Replica {
                 // The password may have been changed while it was checked.
                 let is_still = self.user(&user).is_some_and(|user| user.hash == hash);
                 for request in requests {
-                    if self.sessions.end_wait(request) {
-                        self.on_password(request, (&user, &hash), right, effects);
+                    if let Some(wanted) = self.sessions.end_wait(request) {
+                        self.on_password(request, (&user, &hash), right, wanted, effects);
                     } else {
                         let right = right && is_still;
                         self.reply(request, Ok(Response::Authenticated(right)), effects);

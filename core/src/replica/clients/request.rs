@@ -250,6 +250,9 @@ pub enum Credential {
     Token(Rc<str>),
     /// The common name of his certificate, which was verified.
     Certificate(Bytes),
+    /// A name and a password, and who waits for their check. This member judges them by what it
+    /// knows, which may be old: so they count for the permission [`Need::Name`] and nothing else.
+    Password(Box<(String, Password, Asker)>),
     /// It was found out who he is.
     Known(v3::auth::Caller),
 }
@@ -261,6 +264,7 @@ impl core::fmt::Debug for Credential {
             Self::None => f.write_str("None"),
             Self::Token(_) => f.write_str("Token(..)"),
             Self::Certificate(name) => write!(f, "Certificate({name:?})"),
+            Self::Password(_) => f.write_str("Password(..)"),
             Self::Known(caller) => write!(f, "Known({caller:?})"),
         }
     }

@@ -263,8 +263,8 @@ impl Replica {
                 asked_by: Client(id), purpose: Purpose::LogIn(user, given, asker), ..
             } => {
                 // Nobody may wait for it any more.
-                if self.sessions.end_wait(id) {
-                    self.log_in(id, (user, given, asker), effects);
+                if let Some(wanted) = self.sessions.end_wait(id) {
+                    self.log_in(id, (user, given, asker), wanted, effects);
                 }
             }
         }

@@ -39,8 +39,16 @@ pub(crate) struct Sessions {
     bearers: BTreeMap<String, Bearer>,
     reading: BTreeMap<JobId, Reading>,
     /// Requests of those who want to log in, while their passwords are checked.
-    waiting: BTreeSet<RequestId>,
+    waiting: BTreeMap<RequestId, Wanted>,
     logins: u64,
+}
+
+/// What a password is shown for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Token,
+    /// For this request alone: that takes no leader.
+    Permission,
 }
 
 /// A request whose signed token is being read.
@@ -69,7 +77,7 @@ impl Sessions {
             ttl,
             bearers: BTreeMap::new(),
             reading: BTreeMap::new(),
-            waiting: BTreeSet::new(),
+            waiting: BTreeMap::new(),
             logins: 0,
         }
     }
@@ -138,12 +146,12 @@ impl Sessions {
     }
 
     /// A request waits for the check of a password.
-    pub(crate) fn wait(&mut self, request: RequestId) {
-        self.waiting.insert(request);
+    pub(crate) fn wait(&mut self, request: RequestId, wanted: Wanted) {
+        self.waiting.insert(request, wanted);
     }
 
-    /// It does so no more. Whether it did.
-    pub(crate) fn end_wait(&mut self, request: RequestId) -> bool {
+    /// It does so no more. What it wanted, if it did.
+    pub(crate) fn end_wait(&mut self, request: RequestId) -> Option<Wanted> {
         self.waiting.remove(&request)
     }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::credentials::{Login, Verdict};
 use super::proposals;
 use super::reads::{AskedBy, Pending, Purpose};
-use super::sessions::Reading;
+use super::sessions::{Reading, Wanted};
 use crate::plant::Bug;
 use crate::raft::Index;
 use crate::replica::{
@@ -48,6 +48,11 @@ impl Replica {
         is_late: bool,
         effects: &mut Effects,
     ) {
+        if let (Credential::Password(login), Request::Permission(Need::Name)) =
+            (&credential, &request)
+        {
+            return self.log_in(id, (**login).clone(), Wanted::Permission, effects);
+        }
         let again = |credential, request, is_late| Purpose::Identify {
             credential,
             request: Box::new(request),
@@ -257,7 +262,7 @@ impl Replica {
     /// Somebody wants to be known by a token. Perhaps he was made a user just now, by way of another
     /// member: this one is to know.
     pub(crate) fn on_log_in(&mut self, id: RequestId, login: Purpose) {
-        self.sessions.wait(id);
+        self.sessions.wait(id, Wanted::Token);
         let read = self.new_read(AskedBy::Client(id), login);
         if Bug::StaleLogin.is_planted() && !self.shows_state() {
             return self.early.push(read);
@@ -276,6 +281,7 @@ impl Replica {
         &mut self,
         id: RequestId,
         (user, password, asker): (String, Password, Asker),
+        wanted: Wanted,
         effects: &mut Effects,
     ) {
         let auth = self.machine.state().v3_auth();
@@ -297,10 +303,10 @@ impl Replica {
         let deadline = proposals::deadline(self.now, &self.options);
         match self.credentials.verify(id, login, deadline) {
             Verdict::Known(right) => {
-                self.on_password(id, (user.as_bytes(), &hash), right, effects);
+                self.on_password(id, (user.as_bytes(), &hash), right, wanted, effects);
             }
             Verdict::Waits(left) => {
-                self.sessions.wait(id);
+                self.sessions.wait(id, wanted);
                 for request in left {
                     self.sessions.end_wait(request);
                     self.reply(request, Err(Failure::TooManyRequests), effects);
@@ -316,12 +322,16 @@ impl Replica {
         id: RequestId,
         (name, hash): (&[u8], &PasswordHash),
         right: bool,
+        wanted: Wanted,
         effects: &mut Effects,
     ) {
         let name = core::str::from_utf8(name).unwrap_or_default();
         // The password may have been changed while it was checked.
         let known = self.machine.state().v3_auth().user(name);
         let known = known.filter(|user| right && user.hash.as_ref() == Some(hash));
+        if wanted == Wanted::Permission && known.is_some() {
+            return self.reply(id, Ok(Response::Done), effects);
+        }
         if self.sessions.are_signed() && known.is_some() {
             let revision = self.machine.state().v3_auth().revision();
             let job = Job::SignToken { user: name.into(), revision };

@@ -42,7 +42,7 @@ pub(super) enum Held {
 
 /// What is longer is no token, and neither is what is no text: a field may be a megabyte, and a call that
 /// goes on keeps it.
-const TOKEN_BYTES_MAX: usize = 8 << 10;
+pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// What to ask first, and what waits for that.
 type Next = (Question, Option<Held>);

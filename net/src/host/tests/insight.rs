@@ -169,6 +169,34 @@ fn a_stream_ends_with_its_callers_rights_or_with_its_member() {
 }
 
 #[test]
+fn a_password_shows_health_and_never_keys() {
+    let mut driver = Driver::new();
+    driver.host.options.connections_max = 10;
+    let [root, _] = driver.guard_v3();
+    let mut code = |path: &str, user, password| {
+        driver.gateway(path, &basic(user, password), &json!({ "key": "aw==" }))["code"].as_i64()
+    };
+    for call in ["overview", "findings", "timeline", "series", "times"] {
+        let path = format!("quorra/{call}");
+        assert_eq!(code(&path, "ann", "p"), None, "{call}");
+        assert_eq!(code(&path, "ann", "guessed"), Some(3), "{call}");
+        assert_eq!(code(&path, "nobody", "p"), Some(3), "{call} with root's password");
+    }
+    for call in ["children", "find", "history", "changes", "top"] {
+        assert_eq!(code(&format!("quorra/{call}"), "root", "p"), Some(16), "{call}");
+    }
+    for path in ["kv/range", "kv/put", "maintenance/status"] {
+        assert_eq!(code(path, "root", "p"), Some(16), "{path}");
+    }
+    driver.look(C, "overview", &basic("ann", "p"), STREAM);
+    driver.gateway("auth/user/changepw", &root, &json!({ "name": "ann", "password": "q" }));
+    driver.run(SECOND);
+    driver.settle();
+    let lines = driver.lines(C);
+    assert!(lines[0]["result"].is_object() && lines[1]["error"].is_object(), "{lines:?}");
+}
+
+#[test]
 fn only_so_many_streams_are_open() {
     let mut driver = Driver::new();
     driver.host.options.connections_max = 1_000;

@@ -31,7 +31,8 @@ pub(super) enum Right {
 pub(super) struct Guard {
     right: Right,
     v3: Credential,
-    v2: Said,
+    /// To v2; or to v3, where any name will do: a token takes a leader, and a password does not.
+    said: Said,
 }
 
 impl Guard {
@@ -43,19 +44,27 @@ impl Guard {
             }
             shown => shown,
         };
-        let v2 = match right {
+        let length = headers.first("authorization").map_or(0, <[u8]>::len);
+        let said = match right {
+            // What is too long for a token is not kept as a password either.
+            Right::V3(Need::Name) if length <= rights::TOKEN_BYTES_MAX => v2::said(headers, view),
             Right::V3(_) => Said::Known(Caller::Guest),
             _ => v2::said(headers, view),
         };
-        Self { right, v3, v2 }
+        Self { right, v3, said }
     }
 
     /// What the replica has to say before [`Self::judge`], if anything.
     pub(super) fn question(&self, view: View<'_>) -> Option<Question> {
         if let Some(need) = self.need_of_v3(view) {
-            return Some(rights::by_client(&self.v3, Question::Permission(need)));
+            let password = self.password(view).filter(|_| need == Need::Name);
+            let shown = password.as_ref().unwrap_or(&self.v3);
+            return Some(rights::by_client(shown, Question::Permission(need)));
         }
-        let Said::Claimed(user, password) = &self.v2 else { return None };
+        if matches!(self.right, Right::V3(_)) {
+            return None;
+        }
+        let Said::Claimed(user, password) = &self.said else { return None };
         view.replica.state().v2().auth().is_enabled().then(|| Question::Authenticate {
             user: user.clone(),
             password: password.clone(),
@@ -66,10 +75,10 @@ impl Guard {
     pub(super) fn judge(&mut self, reply: Option<Reply>, view: View<'_>) -> Result<(), Status> {
         let said = reply.map(|reply| reply.outcome).transpose().map_err(errors::of_replica)?;
         let is_permitted_by_v3 = matches!(said, Some(Content::Done));
-        match (said, &self.v2) {
+        match (said, &self.said) {
             (Some(Content::V3(Err(error))), _) => return Err(errors::of_store(error)),
             (Some(Content::Authenticated(true)), Said::Claimed(user, _)) => {
-                self.v2 = Said::Known(Caller::User(user.clone()));
+                self.said = Said::Known(Caller::User(user.clone()));
             }
             _ => {}
         }
@@ -79,7 +88,7 @@ impl Guard {
             return Err(Status::new(Code::Unavailable, text));
         }
         let auth = view.replica.state().v2().auth();
-        let is_permitted = match (&self.right, &self.v2) {
+        let is_permitted = match (&self.right, &self.said) {
             _ if self.need_of_v3(view).is_some() => is_permitted_by_v3,
             (Right::V3(_), _) => true,
             _ if !auth.is_enabled() => true,
@@ -91,6 +100,13 @@ impl Guard {
             }
         };
         if is_permitted { Ok(()) } else { Err(Denial::NotPermitted.into()) }
+    }
+
+    /// `Authorization: Basic`, taken to name a user of v3.
+    fn password(&self, view: View<'_>) -> Option<Credential> {
+        let Said::Claimed(user, password) = &self.said else { return None };
+        let user = std::str::from_utf8(user).ok()?.to_owned();
+        Some(Credential::Password(Box::new((user, password.clone(), view.asker))))
     }
 
     /// None where v3's users have no say.

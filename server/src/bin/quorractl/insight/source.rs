@@ -21,6 +21,11 @@ pub(super) const CONNECT_TIME: Duration = Duration::from_secs(2);
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// The only call that changes something.
 const WRITE: &str = "kv/txn";
+/// What a login ends with that has found no majority.
+const LEADERLESS: [&str; 3] = ["request timed out", "no leader", "leader changed"];
+/// What is said of a call for which a password is not enough.
+pub(super) const NO_TOKEN: &str =
+    "that takes a login, and no leader has answered it: see quorractl doctor";
 
 /// A cluster that is asked.
 pub(super) struct Source {
@@ -30,6 +35,8 @@ pub(super) struct Source {
     endpoints: Vec<Endpoint>,
     /// Who answered last.
     at: usize,
+    /// The login got no answer: the password goes with each call.
+    pub(super) lacks_token: bool,
 }
 
 /// Why an endpoint gave no answer.
@@ -62,7 +69,7 @@ impl Source {
         let given = given.iter().map(|text| Endpoint::parse(text, scheme).map_err(usage));
         let given = given.collect::<Result<Vec<_>, _>>()?;
         let endpoints = found.endpoints.into_iter().chain(given).collect();
-        let mut source = Self { client, rpc, endpoints, at: 0 };
+        let mut source = Self { client, rpc, endpoints, at: 0, lacks_token: false };
         source.log_in(flags, out)?;
         Ok(source)
     }
@@ -93,12 +100,17 @@ impl Source {
                 self.authorize(answer["token"].as_str().unwrap_or_default().to_owned());
                 Ok(())
             }
-            // Then he may be one of v2's users, who guard their keys in `top`.
-            Err(failure) if failure.message.contains("authentication is not enabled") => {
+            Err(failure) => {
+                let says = |words| failure.message.contains(words);
+                // Without a leader a member checks the password itself, and tells how the cluster is.
+                self.lacks_token = failure.code == UNREACHABLE || LEADERLESS.into_iter().any(says);
+                // Or he may be one of v2's users, who guard their keys in `top`.
+                if !self.lacks_token && !says("authentication is not enabled") {
+                    return Err(failure);
+                }
                 self.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
                 Ok(())
             }
-            Err(failure) => Err(failure),
         }
     }
 
@@ -114,7 +126,7 @@ impl Source {
     /// Other endpoints, with the same certificates and token.
     pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
         let rpc = self.rpc.as_ref().map(Rpc::unconnected);
-        Self { client: self.client.unconnected(), rpc, endpoints, at: 0 }
+        Self { client: self.client.unconnected(), rpc, endpoints, at: 0, ..*self }
     }
 
     /// What `/v3/` answers there; its own words, if it refuses.
@@ -143,6 +155,11 @@ impl Source {
                 }
                 Err(Miss::Refused(reason)) if reason.ends_with("user name is empty") => {
                     format!("{reason}: add --user NAME")
+                }
+                Err(Miss::Refused(reason))
+                    if self.lacks_token && reason.ends_with("invalid auth token") =>
+                {
+                    NO_TOKEN.to_owned()
                 }
                 Err(Miss::Refused(reason)) => reason,
                 // Whoever writes twice may not know what he has done.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::{Source, decoded, list, text};
+use super::source::{NO_TOKEN, Source, decoded, list, text};
 use super::survey::{ANSWER_TIME, Answers, Survey};
 use super::{WARNING, wants_json};
 use crate::failure::{Failure, Outcome};
@@ -57,14 +57,20 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let asked = json!({ "by": by, "depth": flags.number("depth"), "seconds": seconds, "limit": ROWS_ASKED });
     loop {
         let mut survey = Survey::of(&source)?;
-        let (top, silent) = if by == "size" {
+        let measured = if by == "size" {
             // Whoever answers this is asked first from now on, and worth the long wait.
             source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
-            (source.call_within("quorra/top", &asked, SCAN_TIME)?, Vec::new())
+            source.call_within("quorra/top", &asked, SCAN_TIME).map(|top| (top, Vec::new()))
         } else {
             let answers =
-                survey.ask("quorra/top", &asked, Duration::from_secs(seconds) + ANSWER_TIME)?;
-            (sum(&answers), answers.silent)
+                survey.ask("quorra/top", &asked, Duration::from_secs(seconds) + ANSWER_TIME);
+            answers.map(|answers| (sum(&answers), answers.silent))
+        };
+        let (top, silent) = match measured {
+            Err(failure) if failure.message.contains(NO_TOKEN) => {
+                return members_alone(&mut source, &survey.overview, is_json, out);
+            }
+            measured => measured?,
         };
         let mut overview = survey.overview;
         for member in overview["members"].as_array_mut().into_iter().flatten() {
@@ -92,6 +98,22 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             false => out.flush()?,
         }
     }
+}
+
+/// What can be shown without a token.
+fn members_alone(
+    source: &mut Source,
+    overview: &Value,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Outcome {
+    if is_json {
+        writeln!(out, "{overview}")?;
+    } else {
+        let rates = source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)?;
+        writeln!(out, "{}", screen(overview, &rates))?;
+    }
+    Err(Failure::new(WARNING, format!("Nothing is counted: {NO_TOKEN}")))
 }
 
 fn figure(value: &Value) -> f64 {

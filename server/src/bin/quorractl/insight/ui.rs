@@ -56,6 +56,9 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         is_redeemed: AtomicBool::new(false),
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    if source.lacks_token {
+        eprintln!("No leader has answered the login: for keys, run this again when there is one.");
+    }
     // First: whoever has read the address goes on, and would write into the midst of this line.
     eprintln!("Open this in a browser, once: it shows {endpoint} until Ctrl-C.");
     writeln!(out, "http://{}/ui/#secret={}", listener.local_addr()?, forwarder.secret_of_address)?;
