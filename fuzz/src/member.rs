@@ -228,6 +228,7 @@ pub(crate) fn options(incarnation: u64) -> Options {
         ui: Ui::Read,
         extensive_metrics: false,
         sets_local_address: false,
+        exposed_at: None,
         quota_bytes: None,
     }
 }

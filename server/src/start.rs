@@ -33,6 +33,7 @@ use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
 use crate::signals::Early;
 use crate::tls::{ClientTls, watch_expiry};
 use crate::tokens::{AuthToken, Tokens};
+use crate::urls::Scheme;
 use crate::workers::Workers;
 
 /// Beside the election timeout, what connecting to an address of a peer may take (etcd).
@@ -320,6 +321,13 @@ fn connections_max(config: &Config, descriptor_limit: u64) -> usize {
     descriptors::connections_max(descriptor_limit).saturating_sub(handshakes)
 }
 
+fn exposed_at(config: &Config) -> Option<String> {
+    let urls = config.listen_client_urls.iter().chain(&config.listen_http_urls);
+    let urls = urls.filter(|url| matches!(url.scheme, Scheme::Http | Scheme::Https));
+    let mut addresses = urls.filter_map(|url| url.bind_address().ok());
+    addresses.find(|address| !address.ip().is_loopback()).map(|address| address.to_string())
+}
+
 fn host_options(
     config: &Config,
     incarnation: Incarnation,
@@ -329,6 +337,7 @@ fn host_options(
     host::Options {
         name: config.name.clone(),
         client_urls: crate::urls::strings(&config.advertise_client_urls),
+        exposed_at: exposed_at(config),
         v2: config.v2,
         discovery_service: config.discovery_service,
         request_bytes_max: config.request_bytes_max,

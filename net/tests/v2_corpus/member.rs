@@ -305,6 +305,7 @@ fn host_options() -> host::Options {
         v3: host::V3Options::default(),
         extensive_metrics: false,
         sets_local_address: false,
+        exposed_at: None,
         ui: host::Ui::Read,
         quota_bytes: None,
     }

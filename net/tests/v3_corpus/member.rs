@@ -180,6 +180,7 @@ fn options() -> Options {
         v3: V3Options::default(),
         extensive_metrics: false,
         sets_local_address: false,
+        exposed_at: None,
         ui: Ui::Read,
         quota_bytes: Some(limits::QUOTA_BYTES_DEFAULT),
     }

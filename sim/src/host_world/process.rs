@@ -187,6 +187,7 @@ fn host_options(seat: usize, incarnation: u64) -> Options {
         ui: Ui::Read,
         extensive_metrics: false,
         sets_local_address: false,
+        exposed_at: None,
         quota_bytes: None,
     }
 }

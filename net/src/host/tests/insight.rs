@@ -54,9 +54,10 @@ impl Driver {
     /// Switches v3's users on; the fields by which `root` and `ann` say who they are.
     fn guard_v3(&mut self) -> [String; 2] {
         let users = ["root", "ann"].map(|name| json!({ "name": name, "password": "p" }));
-        users.iter().for_each(|user| drop(self.gateway("auth/user/add", "", user)));
-        self.gateway("auth/user/grant", "", &json!({ "user": "root", "role": "root" }));
-        self.gateway("auth/enable", "", &json!({}));
+        let of_v2 = &basic("root", "r");
+        users.iter().for_each(|user| drop(self.gateway("auth/user/add", of_v2, user)));
+        self.gateway("auth/user/grant", of_v2, &json!({ "user": "root", "role": "root" }));
+        self.gateway("auth/enable", of_v2, &json!({}));
         users.map(|user| {
             let told = self.gateway("auth/authenticate", "", &user);
             format!("Authorization: {}\r\n", told["token"].as_str().expect("a token"))
@@ -194,6 +195,29 @@ fn a_password_shows_health_and_never_keys() {
     driver.settle();
     let lines = driver.lines(C);
     assert!(lines[0]["result"].is_object() && lines[1]["error"].is_object(), "{lines:?}");
+}
+
+#[test]
+fn access_is_open_until_both_apis_are_guarded() {
+    let finds = |driver: &mut Driver, words: &str| {
+        let told = driver.gateway("quorra/findings", &basic("root", "p"), &json!({}));
+        let mut found = told["findings"].as_array().expect("a list").iter();
+        found.any(|it| it["id"] == "open-access" && it.to_string().contains(words))
+    };
+    let [mut plain, mut with_guests, mut guarded] = [(); 3].map(|()| Driver::new());
+    ask(&mut with_guests, "PUT /v2/auth/users/root", "", r#"{"user":"root","password":"r"}"#);
+    ask(&mut with_guests, "PUT /v2/auth/enable", "", "");
+    guarded.guard_v2();
+    let revoke = r#"{"role":"guest","revoke":{"kv":{"write":["/*"]}}}"#;
+    ask(&mut guarded, "PUT /v2/auth/roles/guest", &basic("root", "r"), revoke);
+    for driver in [&mut plain, &mut with_guests, &mut guarded] {
+        driver.host.options.exposed_at = Some("0.0.0.0:2379".into());
+        assert!(finds(driver, "auth enable"));
+        driver.guard_v3();
+    }
+    assert!(finds(&mut plain, "--enable-v2=false") && finds(&mut with_guests, "role guest"));
+    plain.host.options.v2 = false;
+    assert!(!finds(&mut plain, "") && !finds(&mut guarded, ""));
 }
 
 #[test]

@@ -19,6 +19,7 @@ pub(super) fn options() -> Options {
         ui: Ui::Read,
         extensive_metrics: false,
         sets_local_address: false,
+        exposed_at: None,
         quota_bytes: None,
     }
 }

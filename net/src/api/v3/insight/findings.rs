@@ -2,6 +2,8 @@
 //! what it has seen and what follows from that, and ends with a command that mends it.
 
 use quorra_core::store::alarm::Kind;
+use quorra_core::store::v2::Path;
+use quorra_core::store::v2::auth::{Access, Caller, Claim};
 use quorra_core::time::Duration;
 
 use super::cluster::{span, verdict};
@@ -66,6 +68,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     of_cluster(&standing, view, &mut found);
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
     of_process(&standing, view, &mut found);
+    found.extend(open_access(&standing, view));
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {
@@ -318,6 +321,49 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     }
 }
 
+/// Each API has users of its own. Where a member listens, and whether it serves v2, only it knows.
+fn open_access(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
+    let (state, name) = (view.replica.state(), standing.name(view.replica.id()));
+    let urls = standing.members.iter().flat_map(|seen| &seen.member.client_urls);
+    let (way, about) = match urls.filter_map(|url| host(url)).find(|host| !is_local(host)) {
+        Some(host) => (format!("clients come by {host}"), None),
+        None => {
+            (format!("{name} listens at {}", view.options.exposed_at.as_ref()?), Some(name.clone()))
+        }
+    };
+    let (id, level) = ("open-access", Level::Advice);
+    if !state.v3_auth().is_enabled() {
+        return Some(Finding {
+            id,
+            level,
+            about,
+            what: "Nobody has to say who he is".into(),
+            evidence: format!("Users and roles are switched off, and {way}."),
+            follows: "Whoever reaches that port can read and change everything.".into(),
+            mend: "quorractl user add root && quorractl auth enable".into(),
+        });
+    }
+    let guest = Claim { caller: Caller::Guest, slash: true, recursive: true };
+    let why = match state.v2().auth() {
+        _ if !view.options.v2 => return None,
+        auth if !auth.is_enabled() => "Its own users are switched off",
+        auth if auth.permits(Some(&guest), &Path::root(), Access::Write) => {
+            "Its role guest may write everything"
+        }
+        _ => return None,
+    };
+    Some(Finding {
+        id,
+        level,
+        what: format!("The v2 API of {name} is open to everybody"),
+        about: Some(name),
+        evidence: format!("{why}, and {way}."),
+        follows: "Whoever reaches that port can change v2's keys: v3's users do not guard them."
+            .into(),
+        mend: "quorra --enable-v2=false ..".into(),
+    })
+}
+
 /// What could be better where nothing is wrong.
 fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let mut advise = |id, what: &str, evidence: String, follows: &str, mend: &str| {
@@ -351,19 +397,6 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
         let evidence = format!("Two of them are reached at {}.", shared[0]);
         let follows = "What takes one of them along takes both.";
         advise("same-host", "Members share a machine", evidence, follows, "quorractl member list");
-    }
-    let urls = standing.members.iter().flat_map(|seen| &seen.member.client_urls);
-    let open = urls.filter_map(|url| host(url)).find(|host| !is_local(host));
-    if let Some(host) = open.filter(|_| !view.replica.state().v3_auth().is_enabled()) {
-        let evidence = format!("Users and roles are switched off, and clients come by {host}.");
-        let follows = "Whoever reaches that port can read and change everything.";
-        advise(
-            "open-access",
-            "Nobody has to say who he is",
-            evidence,
-            follows,
-            "quorractl user add root && quorractl auth enable",
-        );
     }
     let Some(usage) = view.statistics.trends.usage else { return };
     let (store, held) = (view.replica.state().v3(), view.replica.status().counted_bytes);
