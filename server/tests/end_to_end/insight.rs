@@ -76,6 +76,8 @@ fn a_key_s_past_is_shown_and_taken_back() {
     assert_eq!(say(&["get", "--prefix", "/"]), "/app/a\n3\n/app/new\n5\n/other\n4\n");
     let sizes = say(&["top", "--by", "size"]);
     assert!(sizes.contains(" 2         16  69.6 %  \"/app/\"\n"), "{sizes}");
+    say(&["undo", "--prefix", "", "--rev", "2"]);
+    assert_eq!(say(&["get", "--prefix", ""]), "/app/a\n1\n");
 }
 
 #[test]

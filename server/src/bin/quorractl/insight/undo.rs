@@ -164,6 +164,8 @@ fn carry_out<'a>(source: &mut Source, steps: &'a [Reversal]) -> Done<'a> {
 
 /// The present revision.
 fn present(source: &mut Source, key: &[u8]) -> Result<i64, Failure> {
+    // The empty prefix is no key: this is the first one below it.
+    let key = if key.is_empty() { &[0] } else { key };
     let told = source.call("kv/range", &json!({ "key": encoded(key), "count_only": true }))?;
     Ok(number(&told["header"]["revision"]))
 }
