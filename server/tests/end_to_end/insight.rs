@@ -174,3 +174,24 @@ fn a_user_learns_that_nobody_leads() {
         }
     });
 }
+
+#[test]
+fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
+    let cluster = Cluster::start("insight_leases", 1);
+    let say = |line: &str, code| said(&cluster.endpoints(), line, code);
+    let granted = say("lease grant 600", 0);
+    let lease = granted.split(' ').nth(1).expect("its name");
+    for pair in ["/l good", "/l bad", "/lock mine"] {
+        say(&format!("put {pair} --lease {lease}"), 0);
+    }
+    say("undo /l", 0);
+    for line in ["undo --prefix / --rev 2 --dry-run", "undo --prefix / --rev 2"] {
+        assert!(say(line, 1).contains("\"/lock\" is left as it is: a live lease holds it"));
+    }
+    assert_eq!(say("get --prefix /", 0), "/l\ngood\n/lock\nmine\n");
+    say("undo /lock", 0);
+    assert!(say("undo /lock", 1).contains("it had a lease then"));
+    assert_eq!(say("get /lock", 0), "");
+    say(&format!("lease revoke {lease}"), 0);
+    assert_eq!(say("get /l", 0), "", "it has kept its lease");
+}

@@ -11,7 +11,7 @@ use clap::{ArgGroup, Command};
 use serde_json::{Value, json};
 
 use super::source::{Source, decoded, encoded, number};
-use super::{ERROR, history, only, wants_json};
+use super::{ERROR, WARNING, history, only, wants_json};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
 use crate::go;
@@ -24,8 +24,9 @@ const TOO_LONG_AGO: &str = "Error: that was compacted: it is too long ago";
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
-Without --rev, --ago or --to-time it takes back the last change of the key. Keys that had a lease then are left as \
-they are: their time is over. It reaches back to the last compaction.
+Without --rev, --ago or --to-time it takes back the last change of the key. A key that had a lease then is put \
+back only if it has that lease now, and --prefix deletes no key that a lease holds: it may be a lock. Keys that are left \
+are named, and the exit code is 1. It reaches back to the last compaction.
 
   quorractl undo /app/config
   quorractl undo --prefix /app/ --ago 10m --dry-run";
@@ -50,6 +51,8 @@ struct Reversal {
     now: i64,
     /// What is to be there; nothing if the key did not exist.
     then: Option<Vec<u8>>,
+    /// The lease that it had, and keeps; zero for none.
+    lease: i64,
 }
 
 /// Performs it.
@@ -62,11 +65,13 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // Whatever is written from here on is somebody else's, and stays.
     let present = present(&mut source, key)?;
     let revision = target(&mut source, key, (present, flags), out)?;
-    let (mut steps, mut leased) = (Vec::new(), 0);
-    for key in changed_since(&mut source, key, flags.is_set("prefix"), (revision, present))? {
-        match step(&mut source, key, (revision, present))? {
+    let (mut steps, mut leased) = (Vec::new(), Vec::new());
+    let is_prefix = flags.is_set("prefix");
+    for key in changed_since(&mut source, key, is_prefix, (revision, present))? {
+        match step(&mut source, key.clone(), is_prefix, (revision, present))? {
             Plan::Write(step) => steps.push(step),
-            Plan::Leased => leased += 1,
+            Plan::Leased => leased.push((key, "it had a lease then that it does not have now")),
+            Plan::Held => leased.push((key, "a live lease holds it")),
             Plan::Nothing => {}
         }
     }
@@ -91,13 +96,14 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let least = if done.failure.is_some() { "at least " } else { "" };
     let told = format!("{least}{back} {would}put back, {deleted} {would}deleted");
     writeln!(out, "as of revision {revision}: {told}")?;
-    if leased > 0 {
-        writeln!(out, "{leased} had a lease, and are left as they are")?;
+    for (key, why) in &leased {
+        writeln!(out, "{} is left as it is: {why}", go::quote(key))?;
     }
     let folders = folders.iter().map(|(folder, (back, deleted))| json!({ "folder": encoded(folder), "put_back": back, "deleted": deleted }));
     let told = json!({
         "revision": revision, "dry_run": is_dry, "put_back": back, "deleted": deleted,
-        "leased": leased, "folders": Value::from_iter(folders),
+        "leased": leased.len(), "folders": Value::from_iter(folders),
+        "left": Value::from_iter(leased.iter().map(|(key, _)| encoded(key))),
         "changed_meanwhile": Value::from_iter(done.lost.iter().map(|step| encoded(&step.key))),
     });
     writeln!(json_out, "{told}")?;
@@ -105,7 +111,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         return Err(failure);
     }
     match done.lost.is_empty() {
-        true => Ok(()),
+        true if leased.is_empty() => Ok(()),
+        true => Err(Failure { code: WARNING, message: String::new() }),
         false => {
             let lost: Vec<_> = done.lost.iter().map(|step| go::quote(&step.key)).collect();
             let text = format!("Error: somebody has changed these meanwhile: {}", lost.join(", "));
@@ -291,13 +298,17 @@ fn changed_since(
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
     Write(Reversal),
+    /// Its lease has ended, or has let it go: a lock that was given up must not come back.
     Leased,
+    /// It is new, and somebody's who is alive. It goes only if it is asked for by its name.
+    Held,
     Nothing,
 }
 
 fn step(
     source: &mut Source,
     key: Vec<u8>,
+    is_prefix: bool,
     (revision, present): (i64, i64),
 ) -> Result<Plan, Failure> {
     let mut at = |revision: i64| {
@@ -305,19 +316,24 @@ fn step(
         source.call("kv/range", &asked).map(|told| told["kvs"][0].clone())
     };
     let (now, then) = (at(present)?, at(revision)?);
-    Ok(plan(key, &now, &then))
+    Ok(plan(key, is_prefix, &now, &then))
 }
 
 /// What it takes to make a key again what it was; each may be null.
-fn plan(key: Vec<u8>, now: &Value, then: &Value) -> Plan {
+fn plan(key: Vec<u8>, is_prefix: bool, now: &Value, then: &Value) -> Plan {
     let (made_now, made_then) = (number(&now["mod_revision"]), number(&then["mod_revision"]));
     let is_same = ["value", "lease"].iter().all(|field| now[field] == then[field])
         && now.is_null() == then.is_null();
+    // A lease that ends takes its keys along: so the comparison of revisions shows that it lives.
+    let (lease_now, lease) = (number(&now["lease"]), number(&then["lease"]));
     match then {
         _ if made_now == made_then || is_same => Plan::Nothing,
-        then if number(&then["lease"]) != 0 => Plan::Leased,
-        Value::Null => Plan::Write(Reversal { key, now: made_now, then: None }),
-        then => Plan::Write(Reversal { key, now: made_now, then: Some(decoded(&then["value"])) }),
+        _ if lease != 0 && lease != lease_now => Plan::Leased,
+        Value::Null if is_prefix && lease_now != 0 => Plan::Held,
+        Value::Null => Plan::Write(Reversal { key, now: made_now, then: None, lease }),
+        then => {
+            Plan::Write(Reversal { key, now: made_now, then: Some(decoded(&then["value"])), lease })
+        }
     }
 }
 
@@ -328,7 +344,8 @@ fn write(source: &mut Source, steps: &[Reversal]) -> Result<bool, Failure> {
     });
     let success = steps.iter().map(|step| match &step.then {
         Some(value) => {
-            json!({ "request_put": { "key": encoded(&step.key), "value": encoded(value) } })
+            let (key, lease) = (encoded(&step.key), step.lease.to_string());
+            json!({ "request_put": { "key": key, "value": encoded(value), "lease": lease } })
         }
         None => json!({ "request_delete_range": { "key": encoded(&step.key) } }),
     });
@@ -344,7 +361,8 @@ mod tests {
 
     #[test]
     fn a_transaction_holds_what_servers_take() {
-        let step = |bytes| Reversal { key: b"k".to_vec(), now: 1, then: Some(vec![0; bytes]) };
+        let step =
+            |bytes| Reversal { key: b"k".to_vec(), now: 1, then: Some(vec![0; bytes]), lease: 0 };
         let counts =
             |steps: &[Reversal]| batches(steps).iter().map(|it| it.len()).collect::<Vec<_>>();
         assert_eq!(
@@ -362,7 +380,7 @@ mod tests {
             |revision: &str, value: &str| json!({ "mod_revision": revision, "value": value });
         let key = || b"k".to_vec();
         let write = |now, then: Option<&[u8]>| {
-            Plan::Write(Reversal { key: key(), now, then: then.map(<[u8]>::to_vec) })
+            Plan::Write(Reversal { key: key(), now, then: then.map(<[u8]>::to_vec), lease: 0 })
         };
         let leased = json!({ "mod_revision": "2", "value": "YQ==", "lease": "7" });
         let rows = [
@@ -376,7 +394,7 @@ mod tests {
             (leased, version("1", "YQ=="), write(2, Some(b"a"))),
         ];
         for (now, then, expected) in rows {
-            assert_eq!(plan(key(), &now, &then), expected, "{now} {then}");
+            assert_eq!(plan(key(), true, &now, &then), expected, "{now} {then}");
         }
     }
 }
