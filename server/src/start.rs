@@ -159,6 +159,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         applied = status.applied_index.0;
         "recovered"
     );
+    warn_of_ignored_correction(config, &replica);
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
     // Ids of spans are seen outside: they must not give the replica's seed away.
@@ -230,6 +231,25 @@ fn first_start(
         config.data_dir.display()
     );
     Ok(None)
+}
+
+/// Who corrects a typo in the initial flags and starts again would wait for a leader for ever.
+fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
+    let (raft, cluster) = (replica.raft(), replica.status().cluster);
+    // A leader's entries have later terms than the founders', and a restored state is a base.
+    let is_unused = raft.last().term == Bootstrap::FOUNDED_BEHIND.term && raft.base().index.0 == 0;
+    if is_unused
+        && !config.force_new_cluster
+        && let Some(intended) = bootstrap::intended(config).filter(|it| *it != cluster)
+    {
+        log::warn!(
+            "{0} was made with another --initial-cluster or --initial-cluster-token, and those \
+             given now are ignored: this member stays in cluster {cluster} and cannot join \
+             {intended}. It has never had a leader and holds no keys. If the flags are right now, \
+             stop it, and start it again after: mv {0} {0}.old",
+            config.data_dir.components().as_path().display()
+        );
+    }
 }
 
 /// Makes the member the only one of its cluster if the flags say so.

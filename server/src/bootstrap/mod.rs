@@ -1,7 +1,7 @@
 //! The first start of a member without data: who the members of its cluster are.
 //!
 //! Everything is checked before anything is written, in etcd's order and with etcd's words. A
-//! member that has data never comes here: its initial flags are ignored.
+//! member that has data does not go by its initial flags: at most it says that they differ.
 
 mod discovered;
 mod discovery;
@@ -67,6 +67,15 @@ pub(crate) fn founder(
     cluster.check_unique()?;
     cluster.check_advertised(name, &Url::parse_list(peer_urls)?)?;
     described(name, &cluster, token)
+}
+
+/// The cluster that the flags would found, if they list its members. Nobody is asked.
+pub(crate) fn intended(config: &Config) -> Option<ClusterId> {
+    if !config.lists_members || config.initial_state != InitialState::New {
+        return None;
+    }
+    let cluster = InitialCluster::parse(&config.initial_cluster).ok()?;
+    described(&config.name, &cluster, &config.token).ok().map(|first| first.cluster)
 }
 
 fn listed(config: &Config, tls: Option<&ClientTls>) -> Result<Bootstrap, String> {

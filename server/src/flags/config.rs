@@ -100,6 +100,8 @@ pub struct Config {
     /// `--initial-cluster`, still as text: it counts only for a member without data. Empty if the
     /// members are to be discovered.
     pub initial_cluster: String,
+    /// Whether that was given, and is no default.
+    pub lists_members: bool,
     /// Where the first members find each other.
     pub discovery: Option<Discovery>,
     /// The same at a v3 cluster.
@@ -227,6 +229,7 @@ impl Config {
             advertise_peer_urls,
             advertise_client_urls,
             initial_cluster,
+            lists_members: !values.text("initial-cluster").is_empty(),
             discovery,
             v3_discovery,
             service_records,

@@ -118,6 +118,32 @@ fn a_member_with_data_ignores_its_initial_flags_and_keeps_its_identity() {
 }
 
 #[test]
+fn a_corrected_typo_in_the_initial_cluster_is_told_the_way_out() {
+    let mut cluster = Cluster::new("typo", 2);
+    let (member, wrong) = (&mut cluster.members[0], free_urls(1).remove(0));
+    let typo = [format!("--initial-cluster=infra0={},infra1={wrong}", member.peer)];
+    let way_out = format!("mv {0} {0}.old", member.data_dir.display());
+    for (flags, is_told) in [(&typo[..], false), (&typo, false), (&[], true)] {
+        member.start_with(flags);
+        wait_for("the doctor to name the URL", || {
+            let (text, _) = crate::insight::quorractl(&member.client.to_string(), &["doctor"]);
+            (text.contains(&wrong.to_string()) && text.contains("explain no-leader")).then_some(())
+        });
+        member.terminate();
+        assert_eq!(member.log().contains(&way_out), is_told, "{}", member.log());
+    }
+    fs::rename(&member.data_dir, member.data_dir.with_extension("old")).expect("it has stopped");
+    cluster.members.iter_mut().for_each(Member::start);
+    cluster.members.iter().for_each(Member::wait_until_healthy);
+    let member = &mut cluster.members[0];
+    member.terminate();
+    let before = member.log().matches(&way_out).count();
+    member.start_with(&typo);
+    member.wait_until_healthy();
+    assert_eq!(member.log().matches(&way_out).count(), before, "it has had a leader");
+}
+
+#[test]
 fn a_member_whose_data_is_gone_is_not_bootstrapped_again() {
     let mut cluster = Cluster::start("wiped", 3);
     let member = &mut cluster.members[2];

@@ -88,12 +88,24 @@ fn findings(view: View<'_>) -> FindingsResponse {
 
 fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     if standing.leader.is_none() {
-        let silent = standing.members.iter().filter(|seen| seen.is_silent()).map(Seen::name);
+        let silent = standing.members.iter().filter(|seen| seen.is_silent());
+        let any_is_unknown = silent.clone().any(|seen| seen.member.name.is_empty());
+        let silent = silent.map(|seen| match seen.member.name.is_empty() {
+            true => format!("{} at {}", seen.name(), seen.member.peer_urls.join(" or ")),
+            false => seen.name(),
+        });
         let silent = silent.collect::<Vec<_>>().join(", ");
         let (evidence, mend) = match silent.is_empty() {
             true => (
                 "All members answer, and none has a majority yet.".to_owned(),
                 "quorractl endpoint status",
+            ),
+            false if any_is_unknown => (
+                format!(
+                    "This member does not hear {silent}. Who has no name has never joined: it is \
+                     not started, its URL is wrong, or its first --initial-cluster was another."
+                ),
+                "quorractl doctor explain no-leader",
             ),
             false => (format!("This member does not hear {silent}."), "systemctl start quorra"),
         };
