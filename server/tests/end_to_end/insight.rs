@@ -195,3 +195,28 @@ fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
     say(&format!("lease revoke {lease}"), 0);
     assert_eq!(say("get /l", 0), "", "it has kept its lease");
 }
+
+#[test]
+fn history_goes_on_behind_a_full_answer() {
+    let cluster = Cluster::start("insight_pages", 1);
+    let say = |line: &str| said(&cluster.endpoints(), line, 0);
+    (0..5).for_each(|_| drop(say(&format!("put big {}", "x".repeat(100_000)))));
+    for (limit, expected) in [(200, "REVISION 6 5 4 3 2"), (3, "REVISION 6 5 4 older")] {
+        let text = say(&format!("history big --values --limit {limit}"));
+        let firsts = text.lines().filter_map(|line| line.split_whitespace().next());
+        assert_eq!(Vec::from_iter(firsts).join(" "), expected);
+    }
+}
+
+#[test]
+fn history_and_ls_point_to_the_other_api() {
+    let cluster = Cluster::start("insight_hints", 1);
+    let say = |line: &str| said(&cluster.endpoints(), line, 0);
+    assert_eq!(say("ls"), "");
+    say("--api 2 set /d/x 1");
+    assert!(say("history /d/x").ends_with("quorractl --api 2 get /d/x\n"));
+    assert!(say("ls").ends_with("quorractl --api 2 ls /\n"));
+    assert!(say("ls /d/").ends_with("quorractl --api 2 ls /d/\n"));
+    say("put k v");
+    assert_eq!(say("ls"), "k\n");
+}

@@ -63,6 +63,18 @@ impl Api {
     }
 }
 
+/// Says on stderr that v2 has keys below a prefix, if it has.
+pub(crate) fn hint_at_v2_directory(prefix: &str, endpoint: &Endpoint, flags: &Flags<'_>) {
+    let path = go::clean_path(&format!("/{prefix}"));
+    // A GET would list all of it.
+    let request = json!({"tree": "v2", "prefix": STANDARD.encode(&path), "limit": 1}).to_string();
+    let found = glance("POST", "/v3/quorra/children", &request, endpoint, flags);
+    if found.is_some_and(|found| found["rows"][0].is_object()) {
+        let quoted = go::quote(path.as_bytes());
+        eprintln!("{quoted} has keys of the v2 API: quorractl --api 2 ls {path}");
+    }
+}
+
 fn holds_v2(key: &str, endpoint: &Endpoint, flags: &Flags<'_>) -> Option<bool> {
     let path = go::escape_path(&go::clean_path(&format!("/v2/keys/{key}")));
     let found = glance("GET", &path, "", endpoint, flags)?;

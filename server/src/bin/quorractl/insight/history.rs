@@ -5,9 +5,10 @@ use std::io::Write;
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::{Source, decoded, encoded, number};
+use super::source::{Source, decoded, encoded, list, number};
 use super::{only, wants_json};
-use crate::failure::Outcome;
+use crate::api::Api;
+use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, verb};
 use crate::go;
 
@@ -32,11 +33,15 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let asked = json!({
         "key": encoded(key.as_bytes()), "limit": limit, "values": flags.is_set("values"),
     });
-    let told = Source::open(flags, out)?.call("quorra/history", &asked)?;
+    let mut source = Source::open(flags, out)?;
+    let told = all_pages(&mut source, asked)?;
+    let versions = list(&told["versions"]);
+    if versions.is_empty() {
+        Api::V3.hint(key, source.answering().1, flags);
+    }
     if is_json {
         return Ok(writeln!(out, "{told}")?);
     }
-    let versions = told["versions"].as_array().map(Vec::as_slice).unwrap_or_default();
     if versions.is_empty() {
         return Ok(writeln!(out, "nothing is known of {}", go::quote(key.as_bytes()))?);
     }
@@ -48,6 +53,23 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         writeln!(out, "older ones: --limit {}", limit.saturating_mul(10))?;
     }
     Ok(())
+}
+
+/// One answer with as many versions as are asked for: each of a member's is bounded.
+fn all_pages(source: &mut Source, mut asked: Value) -> Result<Value, Failure> {
+    let mut versions = Vec::new();
+    loop {
+        let mut told = source.call("quorra/history", &asked)?;
+        let page = list(&told["versions"]);
+        let left = number(&asked["limit"]) - page.len() as i64;
+        versions.extend_from_slice(page);
+        let Some(oldest) = page.last().filter(|_| told["more"] == true && left > 0) else {
+            told["versions"] = versions.into();
+            return Ok(told);
+        };
+        asked["before"] = oldest["mod_revision"].clone();
+        asked["limit"] = left.into();
+    }
 }
 
 fn line(version: &Value) -> String {

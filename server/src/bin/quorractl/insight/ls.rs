@@ -5,8 +5,9 @@ use std::io::Write;
 use clap::Command;
 use serde_json::json;
 
-use super::source::{Source, decoded, encoded};
+use super::source::{Source, decoded, encoded, list};
 use super::wants_json;
+use crate::api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, valued, verb};
 
@@ -38,6 +39,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             for row in told["rows"].as_array().into_iter().flatten() {
                 out.write_all(&[prefix.as_bytes(), &decoded(&row["name"]), b"\n"].concat())?;
             }
+        }
+        let is_whole = asked["after"].is_null() && told["after"].is_null();
+        if is_whole && list(&told["rows"]).is_empty() {
+            api::hint_at_v2_directory(prefix, source.answering().1, flags);
         }
         // All pages are of one revision.
         asked["revision"] = match &asked["revision"] {
