@@ -9,7 +9,7 @@ import { key } from './key.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
 import { address, place } from './places.js';
-import { call, logOut, redeem, user } from './server.js';
+import { call, exchange, logOut, redeem, user } from './server.js';
 import { instead, loading } from './states.js';
 import { watch } from './watch.js';
 
@@ -91,6 +91,7 @@ async function listen() {
       if (current.failed?.kind === 'silent') show(true);
       else current.page.told?.(now);
       if (current.page.name === 'cluster') tell(main.querySelector('h1')?.textContent ?? '');
+      if (now.leader) await exchange();
     } catch (error) {
       if (error.kind === 'silent') current.page.told?.(now, silent ??= Date.now());
       // Whoever is writing keeps his text.

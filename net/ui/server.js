@@ -1,15 +1,19 @@
 // Every word with the server passes here: one way to ask, one kind of refusal, one token.
 
-import { inV2 } from './values.js';
+import { base64, inV2 } from './values.js';
 
 const patience = 5000;
+/** Name and password, while no leader gives a token for them. They are never stored. */
+let held = null;
+/** What a member tells for them, by itself. */
+const health = /^v3\/quorra\/(overview|findings|series|timeline)$/;
 
 /** What came instead of an answer. `kind` says what can be done: log in, ask for less, wait, go on later. */
 export class Refusal extends Error {
   constructor(code, words, status = 0) {
     super(words);
     this.code = code;
-    this.kind = code === 16 || status === 401 || /user name is empty|invalid auth token/.test(words) ? 'login'
+    this.kind = code === 16 || status === 401 || /user name is empty|invalid auth token|authentication failed/.test(words) ? 'login'
       : code === 7 ? 'denied'
       : /compacted/.test(words) ? 'compacted'
       : code === 14 || code === 4 || status === 0 || status > 500 ? 'silent' : 'other';
@@ -17,9 +21,11 @@ export class Refusal extends Error {
 }
 
 /** Sends, and gives the answer's head. Addresses are relative, so that any path of a proxy works. */
-async function send(path, signal, body) {
+async function send(path, signal, body, login = held) {
   const headers = { 'X-Quorra-UI': '1' };
-  if (sessionStorage.token) headers.Authorization = sessionStorage.token;
+  if (login && health.test(path)) headers.Authorization = `Basic ${base64(`${login.name}:${login.password}`)}`;
+  else if (login) throw new Refusal(0, 'The login waits for a leader.');
+  else if (sessionStorage.token) headers.Authorization = sessionStorage.token;
   if (sessionStorage.secret) headers['X-Quorra-Secret'] = sessionStorage.secret;
   const answer = await fetch(`../${path}`, { method: body ? 'POST' : 'GET', headers, signal, cache: 'no-store', body: body && JSON.stringify(body) });
   if (answer.ok) return answer;
@@ -35,10 +41,10 @@ async function send(path, signal, body) {
 }
 
 /** Waits for a whole answer, but not for ever. Whoever has left (`signal`) is told by an AbortError. */
-async function whole(path, signal, body) {
+async function whole(path, signal, body, login) {
   const limit = AbortSignal.timeout(patience);
   try {
-    return await (await send(path, signal ? AbortSignal.any([signal, limit]) : limit, body)).json();
+    return await (await send(path, signal ? AbortSignal.any([signal, limit]) : limit, body, login)).json();
   } catch (error) {
     if (error instanceof Refusal || signal?.aborted) throw error;
     throw new Refusal(0, limit.aborted ? `Nothing has come back for ${patience / 1000} seconds.` : 'The connection failed.');
@@ -89,14 +95,34 @@ export async function* stream(name, body, signal) {
 
 // The token lives as long as the tab. There is no cookie, so nothing can be forged with one.
 
-export const user = () => (sessionStorage.token ? sessionStorage.user : null);
+export const user = () => (sessionStorage.token ? sessionStorage.user : held?.name);
 
-export async function logIn(name, password) {
-  const { token } = await call('auth/authenticate', { name, password });
-  Object.assign(sessionStorage, { token, user: name });
+async function authenticate(login) {
+  const before = held;
+  const { token } = await whole(pathOf('auth/authenticate'), null, login, null);
+  if (held !== before) return; // Logged out meanwhile.
+  held = null;
+  Object.assign(sessionStorage, { token, user: login.name });
 }
 
+export async function logIn(name, password) {
+  const login = { name, password };
+  try {
+    await authenticate(login);
+  } catch (error) {
+    if (error.kind !== 'silent') throw error;
+    // A member that takes it for a bad token has not judged the password.
+    await whole(pathOf('overview'), null, {}, login).catch((refusal) => Promise.reject(refusal.code === 3 ? refusal : error));
+    logOut();
+    held = login;
+  }
+}
+
+/** Gives a password that is held for a token. If it fails, the next overview tells why. */
+export const exchange = () => held && authenticate(held).catch(() => {});
+
 export function logOut() {
+  held = null;
   sessionStorage.removeItem('token');
   sessionStorage.removeItem('user');
 }
