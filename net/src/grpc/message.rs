@@ -78,10 +78,11 @@ impl MessageReader {
             return Ok(());
         }
         self.pending.extend_from_slice(bytes);
+        let gathered = self.pending.len();
         while let Some(prefix) = Prefix::read(&self.pending, bytes_max, self.packed)? {
             if self.pending.len() < prefix.end() {
                 // No room is made for what is only announced: that takes five bytes to say.
-                return Ok(());
+                break;
             }
             let mut whole = self.pending.split_to(prefix.end());
             whole.advance(PREFIX_BYTES);
@@ -89,6 +90,10 @@ impl MessageReader {
                 true => self.unpack(&whole, bytes_max)?,
                 false => whole.freeze(),
             });
+        }
+        if self.pending.len() < gathered {
+            // What is left would keep the memory of the messages before it, for as long as the call lasts.
+            self.pending = BytesMut::from(&self.pending[..]);
         }
         Ok(())
     }
@@ -178,5 +183,19 @@ mod tests {
             Status::from(MessageError::TooLong { bytes: 2_200_010, bytes_max: 2_097_152 }).message,
             "grpc: received message larger than max (2200010 vs. 2097152)",
         );
+    }
+
+    /// Each open stream kept its longest message, uncounted: 535 of one stranger ended the member.
+    #[test]
+    fn a_message_that_was_read_leaves_nothing_behind() {
+        for behind in [0, 1, PREFIX_BYTES + 1] {
+            let framed = [&[0, 0, 1, 0, 0][..], &[7; 1 << 16]].concat();
+            let (mut reader, mut messages) = (MessageReader::default(), Vec::new());
+            for piece in [&framed[..], &framed[..behind]].concat().chunks(10_000) {
+                reader.read(piece, 1 << 16, |message| messages.push(message)).expect("it is whole");
+            }
+            assert!(messages[0].is_unique());
+            assert_eq!(reader.pending_bytes(), behind);
+        }
     }
 }
