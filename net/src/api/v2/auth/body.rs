@@ -4,15 +4,21 @@
 //! without case, unknown ones are skipped, and `null` is as good as nothing. The media type does
 //! not matter.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
 use quorra_core::replica::Password;
 use quorra_core::store::v2::auth::{Change, Permissions};
-use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::http::Request;
+
+/// Roles or patterns in one list.
+const NAMES_MAX: usize = 10_000;
+/// So often a user's roles may repeat themselves. Each repetition is kept, searched and printed whole (etcd).
+const REPETITIONS_MAX: usize = 16;
 
 /// A list that may be absent.
 type Names = Option<Vec<String>>;
@@ -59,8 +65,35 @@ fn object<'de, T: Fields, D: Deserializer<'de>>(deserializer: D) -> Result<T, D:
 }
 
 fn names<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Names, A::Error> {
-    let list: Option<Vec<Option<String>>> = map.next_value()?;
-    Ok(list.map(|list| list.into_iter().map(Option::unwrap_or_default).collect()))
+    Ok(map.next_value::<Option<List>>()?.map(|list| list.0))
+}
+
+/// Names, counted while they are read.
+#[derive(Default)]
+struct List(Vec<String>);
+
+impl<'de> Deserialize<'de> for List {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for List {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
+        while let Some(name) = list.next_element::<Option<String>>()? {
+            if self.0.len() == NAMES_MAX {
+                return Err(A::Error::custom("too many names"));
+            }
+            self.0.push(name.unwrap_or_default());
+        }
+        Ok(self)
+    }
 }
 
 fn skip<'de, A: MapAccess<'de>>(map: &mut A) -> Result<(), A::Error> {
@@ -118,6 +151,10 @@ impl UserBody {
             return Err("User JSON name does not match the name in the URL");
         }
         let Self { user: name, password, roles, grant, revoke } = self;
+        let named = roles.as_deref().unwrap_or_default();
+        if named.len() > BTreeSet::from_iter(named).len() + REPETITIONS_MAX {
+            return Err("User JSON repeats its roles");
+        }
         let hash = None;
         let updates = !is_empty(&grant) || !is_empty(&revoke);
         let change = match (updates, is_empty(&roles)) {
@@ -323,5 +360,19 @@ mod tests {
         for (body, expected) in rows {
             assert_eq!(role(body), Some(expected), "{body}");
         }
+    }
+
+    /// A user with one role 10,000 times took gigabytes to print.
+    #[test]
+    fn lists_and_their_repetitions_have_bounds() {
+        let read = |count| {
+            serde_json::from_str::<UserBody>(&format!(
+                r#"{{"user":"u","roles":{:?}}}"#,
+                vec!["r"; count]
+            ))
+        };
+        assert!(read(2).is_ok_and(|body| body.change("u").is_ok()));
+        assert!(read(NAMES_MAX).is_ok_and(|body| body.change("u").is_err()));
+        assert!(read(NAMES_MAX + 1).is_err());
     }
 }

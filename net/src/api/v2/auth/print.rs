@@ -31,10 +31,7 @@ pub(super) fn users(auth: &Auth) -> Result<Bytes, Refused> {
         json::put_raw(&mut out, if place > 0 { "," } else { "[" });
         let roles = auth.roles_of(name).unwrap_or_default();
         let known = roles.iter().filter_map(|role| Some((*role, auth.role(role)?)));
-        put_user(&mut out, name, known);
-        if out.len() > LISTING_BYTES_MAX {
-            return Err((500, "auth: The list of users is too long".to_owned()));
-        }
+        put_user(&mut out, name, known.map(Ok))?;
     }
     json::put_raw(&mut out, if is_empty { "null}" } else { "]}" });
     Ok(end(out))
@@ -48,14 +45,13 @@ fn is_shown(name: &&str) -> bool {
 /// A user with its roles.
 ///
 /// # Errors
-/// When there is no such user, or one of its roles does not exist.
+/// When there is no such user, one of its roles does not exist, or it is too much.
 pub(super) fn user(auth: &Auth, name: &str) -> Result<Bytes, Refused> {
     let missing = || (404, format!("auth: User {name} does not exist."));
     let roles = auth.roles_of(name).ok_or_else(missing)?;
     let known = roles.iter().map(|role| Ok((*role, find(auth, role)?)));
-    let known = known.collect::<Result<Vec<_>, Refused>>()?;
     let mut out = BytesMut::new();
-    put_user(&mut out, name, known.into_iter());
+    put_user(&mut out, name, known)?;
     Ok(end(out))
 }
 
@@ -107,17 +103,22 @@ pub(super) fn changed_role(name: &str, permissions: &Permissions) -> Bytes {
 fn put_user<'a>(
     out: &mut BytesMut,
     name: &str,
-    roles: impl Iterator<Item = (&'a str, Permissions)>,
-) {
+    roles: impl Iterator<Item = Result<(&'a str, Permissions), Refused>>,
+) -> Result<(), Refused> {
     json::put_raw(out, "{\"user\":");
     json::put_string(out, name.as_bytes());
     let mut is_empty = true;
-    for (role, permissions) in roles {
+    for known in roles {
+        if out.len() > LISTING_BYTES_MAX {
+            return Err((500, "auth: The list of users is too long".to_owned()));
+        }
+        let (role, permissions) = known?;
         json::put_raw(out, if is_empty { ",\"roles\":[" } else { "," });
         put_role(out, role, &permissions);
         is_empty = false;
     }
     json::put_raw(out, if is_empty { "}" } else { "]}" });
+    Ok(())
 }
 
 fn put_role(out: &mut BytesMut, name: &str, permissions: &Permissions) {
