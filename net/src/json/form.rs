@@ -9,10 +9,58 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine, alphabet};
 use bytes::Bytes;
 use serde::de::{
-    Deserialize, DeserializeOwned, Deserializer, Error, SeqAccess, Unexpected, Visitor,
+    Deserialize, DeserializeOwned, Deserializer, Error, Expected, IntoDeserializer, SeqAccess,
+    Unexpected, Visitor,
 };
 
 use crate::proto::schema::Enumeration;
+
+/// An error quotes so much of a text; no number is as long.
+const QUOTED_BYTES_MAX: usize = 256;
+
+/// Refuses a text where none belongs. Serde's own error would quote all of it, with escapes.
+pub(super) fn no_text<T, E: Error>(text: &str, expected: &dyn Expected) -> Result<T, E> {
+    let quoted = &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)];
+    Err(E::invalid_type(Unexpected::Str(quoted), expected))
+}
+
+/// A truth or a number, which may not be given as text.
+#[derive(Default)]
+pub(super) struct Scalar<T>(pub(super) T);
+
+impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Scalar<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::default()).map(Self)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Scalar<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(std::any::type_name::<T>())
+    }
+
+    fn visit_bool<E: Error>(self, given: bool) -> Result<T, E> {
+        T::deserialize(given.into_deserializer())
+    }
+
+    fn visit_i64<E: Error>(self, given: i64) -> Result<T, E> {
+        T::deserialize(given.into_deserializer())
+    }
+
+    fn visit_u64<E: Error>(self, given: u64) -> Result<T, E> {
+        T::deserialize(given.into_deserializer())
+    }
+
+    fn visit_f64<E: Error>(self, given: f64) -> Result<T, E> {
+        T::deserialize(given.into_deserializer())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        no_text(text, &self)
+    }
+}
 
 /// A field's name, borrowed unless it has escapes.
 pub(super) struct Name<'de>(pub(super) Cow<'de, str>);
@@ -73,6 +121,9 @@ where
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Number<T>, E> {
+                if text.len() > QUOTED_BYTES_MAX {
+                    return no_text(text, &self);
+                }
                 let wrong = || E::invalid_value(Unexpected::Str(text), &self);
                 let number = serde_json::from_str(text).ok();
                 let rounded = || serde_json::from_str(text).ok().and_then(integer);
@@ -139,7 +190,7 @@ impl<'de> Deserialize<'de> for Base64 {
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Base64, A::Error> {
                 let mut bytes = Vec::new();
-                while let Some(byte) = list.next_element::<u8>()? {
+                while let Some(Scalar(byte)) = list.next_element::<Scalar<u8>>()? {
                     bytes.push(byte);
                 }
                 Ok(Base64(bytes.into()))

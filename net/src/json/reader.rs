@@ -6,7 +6,7 @@ use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 
-use super::form::{Base64, Enum, Name, Number};
+use super::form::{Base64, Enum, Name, Number, Scalar, no_text};
 use crate::proto::schema::{Declared, Field, FieldKind, Slot};
 
 /// A message, as something that serde reads.
@@ -16,7 +16,7 @@ pub(super) struct Document<M>(pub(super) M);
 impl<'de, M: Declared + Default> Deserialize<'de> for Document<M> {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         let mut message = M::default();
-        input.deserialize_map(Fields(&mut message))?;
+        input.deserialize_any(Fields(&mut message))?;
         Ok(Self(message))
     }
 }
@@ -29,6 +29,10 @@ impl<'de> Visitor<'de> for Fields<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        no_text(text, &self)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
@@ -82,9 +86,13 @@ impl<'de> Visitor<'de> for Values<'_> {
 
     fn visit_some<D: Deserializer<'de>>(self, input: D) -> Result<bool, D::Error> {
         match self.1.is_repeated {
-            true => input.deserialize_seq(self),
+            true => input.deserialize_any(self),
             false => Single(self.0, self.1).deserialize(input).map(|()| true),
         }
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
+        no_text(text, &self)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<bool, A::Error> {
@@ -111,15 +119,15 @@ impl<'de> DeserializeSeed<'de> for Single<'_> {
             return Ok(());
         }
         match message.slot(field.number).expect("the field is from its declaration") {
-            Slot::Bool(slot) => *slot = bool::deserialize(input)?,
+            Slot::Bool(slot) => *slot = Scalar::deserialize(input)?.0,
             Slot::Int32(slot) => *slot = Number::deserialize(input)?.0,
             Slot::Uint32(slot) => *slot = Number::deserialize(input)?.0,
             Slot::Int64(slot) => *slot = Number::deserialize(input)?.0,
             Slot::Uint64(slot) => *slot = Number::deserialize(input)?.0,
-            Slot::Double(slot) => *slot = f64::deserialize(input)?,
+            Slot::Double(slot) => *slot = Scalar::deserialize(input)?.0,
             Slot::String(slot) => *slot = String::deserialize(input)?,
             Slot::Bytes(slot) => *slot = Base64::deserialize(input)?.0,
-            Slot::Message(within) => input.deserialize_map(Fields(within))?,
+            Slot::Message(within) => input.deserialize_any(Fields(within))?,
         }
         Ok(())
     }
@@ -228,5 +236,18 @@ mod tests {
         assert!(read::<Compare>(br#"{"version":1,"lease":null}"#).is_ok());
         assert!(read::<TxnRequest>(deep.as_bytes()).is_err());
         assert!(read::<TxnRequest>(br#"{"success":[[]]}"#).is_err());
+    }
+
+    /// 2.7 MB of a stranger were answered with 38.
+    #[test]
+    fn an_error_quotes_little() {
+        let long = format!("\"{}\"", "\x7f€".repeat(10_000));
+        let fields = [r#"{"limit":_}"#, r#"{"keys_only":_}"#, r#"{"key":[_]}"#, "_"];
+        let within = fields.map(|range| format!(r#"{{"success":[{{"request_range":{range}}}]}}"#));
+        for form in within.iter().map(String::as_str).chain(["_", r#"{"success":_}"#]) {
+            let (before, behind) = form.rsplit_once('_').expect("it has a place");
+            let error = read::<TxnRequest>([before, &long, behind].concat().as_bytes());
+            assert!(error.is_err_and(|text| text.len() < 2_000 && text.contains('€')), "{form}");
+        }
     }
 }
