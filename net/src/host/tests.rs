@@ -464,7 +464,9 @@ fn a_peer_listener_answers_operators() {
 
 #[test]
 fn the_gateway_takes_and_refuses_what_etcds_does() {
+    let urls = format!(r#"{{"peerURLs":{:?}}}"#, vec![""; 50_000]);
     let rows = [
+        ("POST /v3/cluster/member/add", "", &urls[..], "HTTP/1.1 400 ", "request is too large"),
         ("POST /v3/kv/range", "", "null", "HTTP/1.1 400 ", "invalid type: null"),
         ("POST /v3/kv/range", "", "", "HTTP/1.1 400 ", "key is not provided"),
         ("GET /v3/kv/range", "", "", "HTTP/1.1 501 ", "Method Not Allowed"),
@@ -484,8 +486,10 @@ fn the_gateway_takes_and_refuses_what_etcds_does() {
         driver.open(C);
         let length = body.len();
         let head = format!("{line} HTTP/1.1\r\nHost: h\r\n{field}Content-Length: {length}\r\n\r\n");
-        driver.send(C, (head + body).as_bytes());
-        driver.settle();
+        for piece in (head + body).as_bytes().chunks(60_000) {
+            driver.send(C, piece);
+            driver.settle();
+        }
         let text = driver.text(C);
         assert!(text.starts_with(status) && text.contains(part), "{line} {field}{body}: {text}");
     }

@@ -12,6 +12,8 @@ use crate::grpc::Status;
 use crate::proto::{self, Declared, ResponseHeader};
 
 const NANOSECONDS: i64 = 1_000_000_000;
+/// The longest request that names URLs. Two bytes of it may make one, before they are counted.
+const URLS_BYTES_MAX: usize = 128 << 10;
 
 pub(super) fn list(
     request: Unread<'_, proto::MemberListRequest>,
@@ -25,12 +27,19 @@ pub(super) fn list(
     call.answer(answer(header(call), members.map(member).collect()))
 }
 
+fn read_urls<Q: Declared + Default>(request: &Unread<'_, Q>) -> Result<Q, Status> {
+    if request.body.len() > URLS_BYTES_MAX {
+        return Err(errors::of_replica(Failure::TooLarge));
+    }
+    request.read()
+}
+
 /// The new member's id is hashed over the time of this moment.
 pub(super) fn add(
     request: Unread<'_, proto::MemberAddRequest>,
     call: Context<'_>,
 ) -> Next<proto::MemberAddResponse> {
-    let proto::MemberAddRequest { peer_urls, is_learner } = request.read()?;
+    let proto::MemberAddRequest { peer_urls, is_learner } = read_urls(&request)?;
     let peer_urls = checked(&peer_urls)?;
     let id = MemberId::of_added(&peer_urls, call.view.now.wall.0.div_euclid(NANOSECONDS));
     let (name, client_urls) = (String::new(), Vec::new());
@@ -55,7 +64,7 @@ pub(super) fn update(
     request: Unread<'_, proto::MemberUpdateRequest>,
     call: Context<'_>,
 ) -> Next<proto::MemberUpdateResponse> {
-    let request = request.read()?;
+    let request = read_urls(&request)?;
     let id = MemberId(request.id);
     let urls = checked(&request.peer_urls);
     if urls.is_err() && !call.view.replica.membership().members.contains_key(&id) {
