@@ -13,6 +13,8 @@
 //!
 //! The first refusal counts: who is nobody, or was known too long ago, hears that first.
 
+use alloc::collections::BTreeSet;
+
 use super::coverage::is_beyond;
 use super::{Access, Auth, Caller, Refusal, User};
 use crate::plant::Bug;
@@ -151,17 +153,25 @@ impl Auth {
             return Ok(());
         }
         match write {
-            Write::Put(put) => self.check_put(caller, put, store),
+            Write::Put(put) => self.check_put(caller, put, store, &mut BTreeSet::new()),
             Write::DeleteRange(delete) => self.check_removal(caller, delete),
             Write::Txn(txn) => self.check_txn(caller, txn, store),
             Write::Compact { .. } => self.check_root(caller),
         }
     }
 
-    fn check_put(&self, caller: &Caller, put: &Put, store: &Store) -> Judgement {
+    /// `judged` are the leases that he is known to have a right to: each takes a walk through its keys.
+    fn check_put(
+        &self,
+        caller: &Caller,
+        put: &Put,
+        store: &Store,
+        judged: &mut BTreeSet<LeaseId>,
+    ) -> Judgement {
         let key = Interval::Key(put.key.clone());
         self.check_keys(caller, &key, Access::Write)?;
         if let Some(Some(lease)) = put.lease
+            && judged.insert(lease)
             && !Bug::UnjudgedLease.is_planted()
         {
             self.check_lease(caller, (lease, store), Access::Write)?;
@@ -184,15 +194,25 @@ impl Auth {
     /// # Errors
     /// Why not.
     pub fn check_txn(&self, caller: &Caller, txn: &Txn, store: &Store) -> Judgement {
+        self.check_ops(caller, txn, store, &mut BTreeSet::new())
+    }
+
+    fn check_ops(
+        &self,
+        caller: &Caller,
+        txn: &Txn,
+        store: &Store,
+        judged: &mut BTreeSet<LeaseId>,
+    ) -> Judgement {
         for compare in &txn.compares {
             self.check_keys(caller, &compare.interval, Access::Read)?;
         }
         txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
             Op::Range(range) => self.check_keys(caller, &range.interval, Access::Read),
-            Op::Put(put) => self.check_put(caller, put, store),
+            Op::Put(put) => self.check_put(caller, put, store, judged),
             Op::DeleteRange(delete) => self.check_removal(caller, delete),
             Op::Txn(_) if Bug::UnjudgedNesting.is_planted() => Ok(()),
-            Op::Txn(txn) => self.check_txn(caller, txn, store),
+            Op::Txn(txn) => self.check_ops(caller, txn, store, judged),
         })
     }
 }
