@@ -21,6 +21,7 @@ pub mod codec;
 pub mod disk;
 pub mod identity;
 pub mod limits;
+mod paged_map;
 pub mod peer_key;
 pub mod plant;
 pub mod raft;

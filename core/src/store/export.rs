@@ -24,7 +24,7 @@ use super::alarm;
 use super::bolt::{self, PAGE_BYTES, Pages, Tree};
 use super::v2::Dump;
 use super::v3::auth::{Access, Auth, Permission, User};
-use super::v3::{self, Journal, Lease, LeaseId, LeaseTable, Pin};
+use super::v3::{self, Journal, LeaseId, LeaseTable, Pin};
 use crate::codec::Write;
 use crate::plant::Bug;
 use crate::raft::Position;
@@ -75,7 +75,6 @@ pub struct Export {
     v2: Option<Dump>,
     leases: LeaseTable,
     /// What they take once the store has changed all of its own.
-    leases_bytes: usize,
     /// What is small beside keys and leases: buckets by their names.
     others: Vec<(&'static str, Pairs)>,
     pass: Pass,
@@ -130,7 +129,6 @@ impl Export {
             Scope::Both => Some(Dump::of(state.v2())?),
         };
         let leases = state.v3().lease_table().clone();
-        let leases_bytes = state.v3().leases_len() * size_of::<(LeaseId, Lease)>();
         let others = Vec::from([
             ("alarm", alarms(state.alarms())),
             ("auth", auth(state.v3_auth())),
@@ -140,18 +138,7 @@ impl Export {
         ]);
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
-        Some(Self {
-            pin,
-            v2,
-            leases,
-            leases_bytes,
-            others,
-            pass,
-            pages: None,
-            ahead,
-            left: 0,
-            digest,
-        })
+        Some(Self { pin, v2, leases, others, pass, pages: None, ahead, left: 0, digest })
     }
 
     /// What keeps its history. It can go on as long as the store [is held](v3::Store::is_held_by) by it.
@@ -177,7 +164,7 @@ impl Export {
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         let v2 = self.v2.as_ref().map_or(0, Dump::held_bytes);
-        self.leases_bytes + v2 + 2 * AHEAD_BYTES
+        self.leases.bytes() + v2 + 2 * AHEAD_BYTES
     }
 
     /// Takes the next bytes of the file, at most so many; none of them mean that it needs more time,

@@ -200,7 +200,8 @@ fn the_names_that_members_choose_differ() {
     names.dedup();
     assert_eq!(names.len(), 18);
     let listed = cluster.call(MemberId(2), Request::Read(Read::Leases));
-    let Ok(Response::Leases(mut listed)) = listed.outcome else { panic!("not a list: {listed:?}") };
+    let Ok(Response::Leases(listed)) = listed.outcome else { panic!("not a list: {listed:?}") };
+    let mut listed: Vec<LeaseId> = listed.into_iter().collect();
     listed.sort_unstable();
     assert_eq!(listed, names);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorra_core::replica::{self, Read, Reply, RequestId, Response};
+use quorra_core::replica::{self, Reply, RequestId, Response};
 use quorra_core::store::v3::{self, auth};
 use quorra_core::time::{Duration, Now};
 
@@ -15,8 +15,6 @@ use crate::http::{Body, Event, Request, StreamId};
 
 /// For how many bytes a key counts that a read has looked at.
 const KEY_WORK: usize = 64;
-/// For how many bytes each lease counts when all of them are told.
-const LEASE_WORK: usize = 16;
 /// How many calls are told in a turn that their time is up: a hundred thousand may have chosen one moment.
 const EXPIRED_PER_TURN: usize = 1_000;
 /// How much of all answers that are made as they are taken is made in a turn.
@@ -42,8 +40,7 @@ impl Server for Host {
         self.on_event(now, id, event);
         self.drain(now);
         let visited = self.visited().saturating_sub(visited_before);
-        let visited = usize::try_from(visited).unwrap_or(usize::MAX / 2 / KEY_WORK);
-        std::mem::take(&mut self.asked_work) + visited * KEY_WORK
+        usize::try_from(visited).unwrap_or(usize::MAX / 2 / KEY_WORK) * KEY_WORK
     }
 
     fn abandon(&mut self, now: Now, id: ConnectionId, stream: StreamId) {
@@ -255,9 +252,6 @@ impl Host {
         self.has_asked = true;
         if self.statistics.top.is_counting() {
             self.count_request(id, &request);
-        }
-        if matches!(request.asked(), replica::Request::Read(Read::Leases)) {
-            self.asked_work += self.replica.state().v3().leases_len() * LEASE_WORK;
         }
         self.step(now, replica::Input::Request(id, request));
         id

@@ -98,8 +98,6 @@ pub struct Host {
     requests: u64,
     /// The replica was asked something since its last batch began: the next one is due at once.
     has_asked: bool,
-    /// What was asked since events were counted last takes this much work more than its bytes tell.
-    asked_work: usize,
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
     anteroom: Anteroom,
@@ -157,7 +155,6 @@ impl Host {
             left: BTreeMap::new(),
             requests: 0,
             has_asked: false,
-            asked_work: 0,
             call_deadlines: BTreeSet::new(),
             publish: Publish::Waiting(now.monotonic),
             anteroom: Anteroom::default(),

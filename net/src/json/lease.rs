@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
-use quorra_core::store::v3::{Detail, LeaseId, Record};
+use quorra_core::store::v3::{Detail, LeaseId, LeaseList, Record};
 
 use super::answer::{put_header, text_bytes};
 use super::object::{Object, put_base64};
@@ -42,22 +42,22 @@ fn put_key(out: &mut BytesMut, record: &Record, place: Place, _: Range<usize>) {
 
 /// `etcdserverpb.LeaseLeasesResponse`
 #[must_use]
-pub fn leases(header: &Header, leases: &[LeaseId]) -> Body {
+pub fn leases(header: &Header, leases: LeaseList) -> Body {
     const STATUS_BYTES: usize = 30;
     let mut writer = PieceWriter::new(leases.len() * STATUS_BYTES, put_key);
     let mut object = Object::open(&mut writer.out);
     put_header(object.name("header"), header);
-    if let Some((first, others)) = leases.split_first() {
-        put_status(object.name("leases"), b'[', *first);
-        writer.leases(others, |out, lease| put_status(out, b',', lease));
+    if !leases.is_empty() {
+        object.name("leases");
+        writer.leases(leases, put_status::<b'['>, put_status::<b','>);
         writer.out.put_u8(b']');
     }
     writer.out.put_u8(b'}');
     writer.finish(None)
 }
 
-fn put_status(out: &mut BytesMut, before: u8, lease: LeaseId) {
-    out.put_u8(before);
+fn put_status<const BEFORE: u8>(out: &mut BytesMut, lease: LeaseId) {
+    out.put_u8(BEFORE);
     let mut status = Object::open(out);
     status.number("ID", lease.0);
     status.close();
@@ -75,9 +75,10 @@ mod tests {
     /// A hundred thousand of them were written in one step, and everybody else waited.
     #[test]
     fn many_leases_are_written_as_they_are_taken() {
-        let (header, all) = (Header { revision: 5, ..Header::default() }, vec![LeaseId(7); 20_000]);
+        let header = Header { revision: 5, ..Header::default() };
+        let all = LeaseList::from_iter(vec![LeaseId(7); 20_000]);
         let [json, protobuf] = [leases, crate::proto::leases].map(|write| {
-            let Body::Lazy(mut body) = write(&header, &all) else { panic!("it is long") };
+            let Body::Lazy(mut body) = write(&header, all.clone()) else { panic!("it is long") };
             let mut out = BytesMut::new();
             assert!(body.fill(&mut out, 1_000) && out.len() < 1_100);
             while body.fill(&mut out, 1_000) {}
@@ -100,8 +101,8 @@ mod tests {
         );
         assert_eq!(text(lease(&header, whole)), expected);
         assert_eq!(text(lease(&header, Lease::default())), r#"{"header":{"revision":"5"}}"#);
-        let list = [LeaseId(7), LeaseId(-3)];
+        let list = LeaseList::from_iter([LeaseId(7), LeaseId(-3)]);
         let expected = r#"{"header":{"revision":"5"},"leases":[{"ID":"7"},{"ID":"-3"}]}"#;
-        assert_eq!(text(leases(&header, &list)), expected);
+        assert_eq!(text(leases(&header, list)), expected);
     }
 }

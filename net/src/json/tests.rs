@@ -153,8 +153,8 @@ proptest! {
         let one = LeaseTimeToLiveResponse { header: header.field(), id, ttl, granted_ttl, keys };
         check(&one, &protobuf, &text);
 
-        let all: Vec<_> = ids.iter().copied().map(LeaseId).collect();
-        let [protobuf, text] = [leases, json::leases].map(|write| drained(write(&header, &all)));
+        let all = || ids.iter().copied().map(LeaseId).collect();
+        let [protobuf, text] = [leases, json::leases].map(|write| drained(write(&header, all())));
         let leases = ids.into_iter().map(|id| LeaseStatus { id }).collect();
         check(&LeaseLeasesResponse { header: header.field(), leases }, &protobuf, &text);
     }

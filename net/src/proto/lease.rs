@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::BytesMut;
-use quorra_core::store::v3::{Detail, LeaseId, Record, Records};
+use quorra_core::store::v3::{Detail, LeaseId, LeaseList, Record, Records};
 
 use super::answer::Header;
 use super::pieces::{PieceWriter, Place};
@@ -49,19 +49,19 @@ fn put_key(out: &mut BytesMut, record: &Record, place: Place, _: Range<usize>) {
 
 /// Encodes a `LeaseLeasesResponse`, its gRPC prefix included.
 #[must_use]
-pub fn leases(header: &Header, leases: &[LeaseId]) -> Body {
-    let status_bytes = |lease: &LeaseId| number_bytes(lease.0.cast_unsigned());
-    let list = leases.iter().map(|lease| delimited_bytes(status_bytes(lease))).sum::<usize>();
-    let bytes = delimited_bytes(header.bytes()) + list;
+pub fn leases(header: &Header, leases: LeaseList) -> Body {
+    let bytes = delimited_bytes(header.bytes()) + leases.message_bytes();
     let whole = grpc::PREFIX_BYTES + bytes;
     let mut writer = PieceWriter::new(whole, put_key);
     grpc::put_prefix(&mut writer.out, bytes);
     header.put(&mut writer.out);
-    writer.leases(leases, |out, LeaseId(id)| {
-        put_delimited(out, 2, number_bytes(id.cast_unsigned()));
-        put_number(out, 1, id.cast_unsigned());
-    });
+    writer.leases(leases, put_status, put_status);
     writer.finish(Some(whole))
+}
+
+fn put_status(out: &mut BytesMut, LeaseId(id): LeaseId) {
+    put_delimited(out, 2, number_bytes(id.cast_unsigned()));
+    put_number(out, 1, id.cast_unsigned());
 }
 
 #[cfg(test)]
@@ -85,8 +85,8 @@ mod tests {
         let expected =
             [b"\x0a\x02\x18\x05\x10\x07", &minus_one[..], b"\x20\xac\x02\x2a\x01a\x2a\x02bc"];
         assert_eq!(message(lease(&header, whole)), expected.concat());
-        let list = [LeaseId(7), LeaseId(300)];
+        let list = LeaseList::from_iter([LeaseId(7), LeaseId(300)]);
         let expected = b"\x0a\x02\x18\x05\x12\x02\x08\x07\x12\x03\x08\xac\x02";
-        assert_eq!(message(leases(&header, &list)), expected);
+        assert_eq!(message(leases(&header, list)), expected);
     }
 }

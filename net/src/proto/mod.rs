@@ -23,6 +23,6 @@ pub use answer::{Header, RangeEnd, answer, put_range_part};
 pub use lease::{Lease, lease, leases};
 pub use messages::*;
 pub use operations::operations;
-pub use pieces::{LAZY_BYTES_MIN, PieceWriter, Pieces, Place, WriteRecord};
+pub use pieces::{LAZY_BYTES_MIN, PieceWriter, Pieces, Place, WriteLease, WriteRecord};
 pub use schema::Declared;
 pub use watch::{WatchAnswer, put_event};

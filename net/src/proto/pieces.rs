@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::iter::Peekable;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorra_core::store::v3::{Detail, LeaseId, Record, Records};
+use quorra_core::store::v3::{Detail, LeaseId, LeaseList, Record, Records};
 
 use crate::http::{Body, LazyBody};
 
@@ -35,11 +36,14 @@ impl Place {
 /// stands before the value comes with its beginning, and what stands behind it with its end.
 pub type WriteRecord = fn(&mut BytesMut, &Record, Place, Range<usize>);
 
+/// Appends one lease of a list.
+pub type WriteLease = fn(&mut BytesMut, LeaseId);
+
 /// Part of an answer. None is empty.
 enum Piece {
     Text(Bytes),
     Records(Pending),
-    Leases(std::vec::IntoIter<LeaseId>, fn(&mut BytesMut, LeaseId)),
+    Leases(Peekable<<LeaseList as IntoIterator>::IntoIter>, WriteLease),
 }
 
 /// Records that are not told yet.
@@ -107,7 +111,7 @@ impl LazyBody for Pieces {
                 }
                 Piece::Leases(leases, put) => {
                     leases.take(1).for_each(|lease| put(out, lease));
-                    leases.len() > 0
+                    leases.peek().is_some()
                 }
                 Piece::Records(records) => records.put(out, enough - out.len(), self.write_record),
             };
@@ -166,14 +170,19 @@ impl PieceWriter {
         }
     }
 
-    /// Names of leases, each as `put` appends it.
-    pub fn leases(&mut self, leases: &[LeaseId], put: fn(&mut BytesMut, LeaseId)) {
-        if !self.lazy || leases.is_empty() {
-            return leases.iter().for_each(|lease| put(&mut self.out, *lease));
+    /// Names of leases: the first as `put_first` appends it, and each other one as `put` does.
+    pub fn leases(&mut self, leases: LeaseList, put_first: WriteLease, put: WriteLease) {
+        let held_bytes = leases.held_bytes();
+        let mut leases = leases.into_iter().peekable();
+        if let Some(first) = leases.next() {
+            put_first(&mut self.out, first);
         }
-        self.held_bytes += size_of_val(leases);
+        if !self.lazy || leases.peek().is_none() {
+            return leases.for_each(|lease| put(&mut self.out, lease));
+        }
+        self.held_bytes += held_bytes;
         self.end_text();
-        self.pieces.push_back(Piece::Leases(Vec::from(leases).into_iter(), put));
+        self.pieces.push_back(Piece::Leases(leases, put));
     }
 
     fn end_text(&mut self) {

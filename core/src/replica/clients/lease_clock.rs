@@ -11,12 +11,13 @@
 //! stands still with it: however long nobody looked at this clock, it goes on by [`PAUSE_MAX`] at
 //! most. And a lease whose time is up is never kept alive, since its revocation may be in the log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 
 use crate::limits::LEASES_REVOKED_AT_ONCE;
+use crate::paged_map::PagedMap;
 use crate::plant::Bug;
 use crate::raft::Term;
-use crate::store::v3::{self, Lease, LeaseId};
+use crate::store::v3::{self, Lease, LeaseId, LeaseList};
 use crate::time::{Duration, Instant};
 
 /// A leader looks at its clocks far more often.
@@ -31,6 +32,7 @@ const RETRY_IN_VAIN: Duration = Duration::from_secs(7);
 /// # Invariants
 /// - Each lease in `ends` is either in `due`, at the same time, or in `revoking`.
 /// - Once `is_complete`, these are all leases that there are.
+/// - `list_bytes` is the sum of their lengths in a list.
 #[derive(Debug)]
 pub(crate) struct LeaseClock {
     term: Term,
@@ -40,10 +42,11 @@ pub(crate) struct LeaseClock {
     seen: Instant,
     /// What every lease has at first beside its own time.
     grace: Duration,
-    ends: BTreeMap<LeaseId, Instant>,
-    due: BTreeSet<(Instant, LeaseId)>,
+    ends: PagedMap<LeaseId, Instant>,
+    due: PagedMap<(Instant, LeaseId), ()>,
     /// Their time is up, and their revocation is in the log; when it is proposed again.
     revoking: BTreeMap<LeaseId, Instant>,
+    list_bytes: usize,
     /// Of the leases that were there at the beginning, those up to this one were looked at.
     last: Option<LeaseId>,
     is_complete: bool,
@@ -59,9 +62,10 @@ impl LeaseClock {
             time: Instant(0),
             seen: now,
             grace,
-            ends: BTreeMap::new(),
-            due: BTreeSet::new(),
+            ends: PagedMap::default(),
+            due: PagedMap::default(),
             revoking: BTreeMap::new(),
+            list_bytes: 0,
             last: None,
             is_complete: false,
             retry_at: Instant(0),
@@ -86,7 +90,7 @@ impl LeaseClock {
         }
         let mut looked_at = 0;
         for (id, lease) in store.leases(self.last).take(limit) {
-            if !self.ends.contains_key(&id) {
+            if self.ends.get(id).is_none() {
                 self.set(id, self.first_end(lease));
             }
             (looked_at, self.last) = (looked_at + 1, Some(id));
@@ -100,9 +104,16 @@ impl LeaseClock {
     }
 
     fn set(&mut self, id: LeaseId, end: Instant) {
-        self.forget(id);
-        self.ends.insert(id, end);
-        self.due.insert((end, id));
+        match self.ends.insert(id, end) {
+            Some(before) => self.unqueue(id, before),
+            None => self.list_bytes += id.message_bytes(),
+        }
+        self.due.insert((end, id), ());
+    }
+
+    fn unqueue(&mut self, id: LeaseId, end: Instant) {
+        let was_known = self.due.remove((end, id)).is_some() || self.revoking.remove(&id).is_some();
+        assert!(was_known, "a lease is due, or being revoked");
     }
 
     /// A lease was granted.
@@ -112,9 +123,9 @@ impl LeaseClock {
 
     /// A lease is no more.
     pub(crate) fn forget(&mut self, id: LeaseId) {
-        if let Some(end) = self.ends.remove(&id) {
-            let was_known = self.due.remove(&(end, id)) || self.revoking.remove(&id).is_some();
-            assert!(was_known, "a lease is due, or being revoked");
+        if let Some(end) = self.ends.remove(id) {
+            self.unqueue(id, end);
+            self.list_bytes -= id.message_bytes();
         }
     }
 
@@ -128,7 +139,7 @@ impl LeaseClock {
     }
 
     fn end(&self, id: LeaseId, lease: &Lease) -> Instant {
-        self.ends.get(&id).copied().unwrap_or_else(|| self.first_end(lease))
+        self.ends.get(id).copied().unwrap_or_else(|| self.first_end(lease))
     }
 
     /// The whole seconds that a lease has left; fewer than none if its time was up before.
@@ -161,8 +172,8 @@ impl LeaseClock {
         if self.revoking.len() >= LEASES_REVOKED_AT_ONCE {
             return None;
         }
-        let (end, id) = *self.due.first().filter(|(end, _)| *end <= self.time)?;
-        self.due.remove(&(end, id));
+        let (end, id) = self.due.first().filter(|(end, _)| *end <= self.time)?;
+        self.due.remove((end, id));
         self.revoking.insert(id, again);
         Some(id)
     }
@@ -170,7 +181,8 @@ impl LeaseClock {
     /// Its revocation did not reach the log.
     pub(crate) fn not_revoked(&mut self, id: LeaseId) {
         assert!(self.revoking.remove(&id).is_some(), "it was to be revoked");
-        self.due.insert((self.ends[&id], id));
+        let end = *self.ends.get(id).expect("what is being revoked has an end");
+        self.due.insert((end, id), ());
         self.retry_at = self.time + RETRY;
     }
 
@@ -180,25 +192,28 @@ impl LeaseClock {
             return Some(Instant(0));
         }
         let has_room = self.revoking.len() < LEASES_REVOKED_AT_ONCE;
-        let next = self.due.first().filter(|_| has_room).map(|(end, _)| *end);
+        let next = self.due.first().filter(|_| has_room).map(|(end, _)| end);
         let next = self.revoking.values().copied().chain(next).min()?;
         Some(self.seen + next.max(self.retry_at).since(self.time))
     }
 
     /// All leases by the time when they end; none before they are known.
-    pub(crate) fn in_order(&self) -> Option<impl Iterator<Item = LeaseId>> {
-        let all = self.revoking.keys().copied().chain(self.due.iter().map(|(_, id)| *id));
-        self.is_complete.then_some(all)
+    pub(crate) fn list(&self) -> Option<LeaseList> {
+        let ended = || self.revoking.keys().copied().collect();
+        self.is_complete.then(|| LeaseList::by_end(ended(), self.due.clone(), self.list_bytes))
     }
 
     /// Panics if an invariant is broken.
     pub(crate) fn check(&self, store: &v3::Store) {
         assert!(self.ends.len() == self.due.len() + self.revoking.len(), "each is in one of them");
-        let are_due = self.due.iter().all(|(end, id)| self.ends.get(id) == Some(end));
+        let are_due = self.due.behind(None).all(|((end, id), ())| self.ends.get(id) == Some(&end));
         assert!(are_due, "a lease is due when it ends");
+        let watched = || self.ends.behind(None).map(|(id, _)| id);
+        let list_bytes: usize = watched().map(LeaseId::message_bytes).sum();
+        assert!(list_bytes == self.list_bytes, "the length of their list is the sum of theirs");
         if self.is_complete {
             let all = store.leases(None).map(|(id, _)| id);
-            assert!(all.eq(self.ends.keys().copied()), "a leader watches all leases");
+            assert!(all.eq(watched()), "a leader watches all leases");
         }
     }
 }
@@ -263,7 +278,7 @@ mod tests {
         let (store, mut clock) =
             (store(5), LeaseClock::new(at(0), Term(2), Duration::from_secs(1)));
         clock.begin(&store, 2);
-        assert!(clock.in_order().is_none() && clock.deadline() == Some(Instant(0)));
+        assert!(clock.list().is_none() && clock.deadline() == Some(Instant(0)));
         assert_eq!([1, 5].map(|id| clock.remaining(LeaseId(id), &TERMS)), [6, 6]);
         assert!(
             clock.renew(LeaseId(4), &Lease { ttl: 2 * TTL, ..TERMS }),
@@ -272,10 +287,23 @@ mod tests {
         clock.begin(&store, 2);
         clock.begin(&store, 2);
         clock.check(&store);
-        let in_order: Vec<i64> = clock.in_order().into_iter().flatten().map(|id| id.0).collect();
+        let in_order: Vec<i64> = clock.list().into_iter().flatten().map(|id| id.0).collect();
         assert_eq!(in_order, [1, 2, 3, 5, 4]);
         pass(&mut clock, 0, 5_900);
         assert_eq!(clock.next_expired(), None);
+    }
+
+    /// All names were copied for it in one step, while everybody waited: 23 ms for a million.
+    #[test]
+    fn a_list_is_that_of_its_moment_though_nothing_was_copied() {
+        let mut clock = clock(900);
+        pass(&mut clock, 0, 6_000);
+        assert_eq!(clock.next_expired(), Some(LeaseId(1)));
+        let list = clock.list().expect("all were looked at");
+        (1..=450).for_each(|id| clock.forget(LeaseId(id)));
+        (451..=1_000).rev().for_each(|id| clock.granted(LeaseId(id), TTL));
+        assert_eq!((list.len(), list.message_bytes()), (900, 127 * 4 + 773 * 5));
+        assert!(list.into_iter().eq((1..=900).map(LeaseId)));
     }
 
     /// A leader that was stopped for a minute found all leases at their end when it woke up, though

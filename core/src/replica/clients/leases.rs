@@ -19,7 +19,7 @@ use crate::plant::Bug;
 use crate::raft::RoleName;
 use crate::replica::{Effect, Effects, Failure, LeaseTime, Message, Options, Replica, Response};
 use crate::store::command::Body;
-use crate::store::v3::LeaseId;
+use crate::store::v3::{LeaseId, LeaseList};
 use crate::time::Instant;
 
 /// What a member knows of leases beside the replicated state.
@@ -151,10 +151,9 @@ impl Replica {
     }
 
     /// All leases: a leader knows in which order they end, the others tell them by their names.
-    pub(crate) fn list_leases(&self) -> Vec<LeaseId> {
-        let in_order = self.leases.clock.as_ref().and_then(LeaseClock::in_order);
-        let by_name = || self.state().v3().leases(None).map(|(id, _)| id).collect();
-        in_order.map_or_else(by_name, Iterator::collect)
+    pub(crate) fn list_leases(&self) -> LeaseList {
+        let by_end = self.leases.clock.as_ref().and_then(LeaseClock::list);
+        by_end.unwrap_or_else(|| self.state().v3().list_leases())
     }
 
     /// Asks whoever leads for the time of a lease.

@@ -353,7 +353,7 @@ pub enum Response {
     /// To [`Request::LeaseTime`], none if there is no such lease; and to a grant.
     Lease(Option<LeaseTime>),
     /// To [`Read::Leases`]: a leader tells them in the order in which they end.
-    Leases(Vec<v3::LeaseId>),
+    Leases(v3::LeaseList),
     /// The v3 watch of this number is registered. `Header::revision` is the newest revision.
     V3Watching(i64),
     /// These watches have something to read, each from some revision on.

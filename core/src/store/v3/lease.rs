@@ -13,14 +13,29 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
-use super::lease_table::{Lease, LeaseTable};
-use super::{LeaseId, Record};
+use super::{LeaseId, LeaseList, Record};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::paged_map::PagedMap;
 use crate::raft::Index;
 use crate::store::hash;
 
 /// What a lease costs, with the clock that watches it.
 const LEASE_BYTES: u64 = 256;
+
+/// A lease, but for its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// How long it lives after it was granted or kept alive, in seconds.
+    pub ttl: u64,
+    /// What it had left at its last checkpoint, in seconds, rounded up. Zero if there was none since
+    /// it was granted or kept alive.
+    pub remaining: u64,
+    /// The entry that granted it: tells it from another one that had the same name.
+    pub granted_at: Index,
+}
+
+/// All leases by their names; cheap to copy.
+pub(in crate::store) type LeaseTable = PagedMap<LeaseId, Lease>;
 
 /// What a leader says that a lease has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,12 +145,13 @@ impl Keys {
 /// # Invariants
 /// - A key that is alive and has a lease is among the keys of that lease, and of no other.
 /// - `table` and `keys` have the same names.
-/// - `hash` is the sum of the hashes of all leases.
+/// - `hash` is the sum of the hashes of all leases, and `list_bytes` that of their lengths in a list.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     table: LeaseTable,
     keys: BTreeMap<LeaseId, Keys>,
     hash: u64,
+    list_bytes: usize,
 }
 
 impl Leases {
@@ -151,6 +167,11 @@ impl Leases {
     /// The leases without their keys.
     pub(super) fn table(&self) -> &LeaseTable {
         &self.table
+    }
+
+    /// Their names as they are now.
+    pub(super) fn list(&self) -> LeaseList {
+        LeaseList::by_name(self.table.clone(), self.list_bytes)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -175,6 +196,7 @@ impl Leases {
         self.table.insert(id, lease);
         self.keys.insert(id, Keys::default());
         self.hash = self.hash.wrapping_add(lease.hash(id));
+        self.list_bytes += id.message_bytes();
         true
     }
 
@@ -191,6 +213,7 @@ impl Leases {
     pub(super) fn end(&mut self, id: LeaseId) -> Option<Keys> {
         let lease = self.table.remove(id)?;
         self.hash = self.hash.wrapping_sub(lease.hash(id));
+        self.list_bytes -= id.message_bytes();
         self.keys.remove(&id)
     }
 
@@ -249,6 +272,8 @@ impl Leases {
     pub(super) fn check(&self, alive: &[&Record]) {
         let hash = self.iter().fold(0_u64, |sum, (id, lease)| sum.wrapping_add(lease.hash(id)));
         assert!(hash == self.hash, "the hash of the leases is the sum of theirs");
+        let list_bytes: usize = self.iter().map(|(id, _)| id.message_bytes()).sum();
+        assert!(list_bytes == self.list_bytes, "the length of their list is the sum of theirs");
         assert!(
             self.iter().map(|(id, _)| id).eq(self.keys.keys().copied()),
             "each lease has its keys"

@@ -49,7 +49,7 @@ mod import;
 mod journal;
 mod key_index;
 mod lease;
-mod lease_table;
+mod lease_list;
 mod lending;
 mod pins;
 mod reading;
@@ -83,9 +83,9 @@ pub(super) use hashing::put_revision;
 pub use hits::Hit;
 pub use import::Import;
 pub use journal::{Entry, Journal};
-pub use lease::LeaseCheckpoint;
-pub use lease_table::Lease;
-pub(super) use lease_table::LeaseTable;
+pub(super) use lease::LeaseTable;
+pub use lease::{Lease, LeaseCheckpoint};
+pub use lease_list::LeaseList;
 pub use pins::Pin;
 pub use record::Record;
 pub use records::{Detail, Records};
@@ -331,6 +331,11 @@ impl Store {
     /// The leases behind a name, by their names; all of them if there is none.
     pub fn leases(&self, last: Option<LeaseId>) -> impl Iterator<Item = (LeaseId, &Lease)> {
         self.lease_table().behind(last)
+    }
+
+    /// The names of all leases as they are now, in their order.
+    pub(crate) fn list_leases(&self) -> LeaseList {
+        self.content.leases.list()
     }
 
     /// All leases, for whoever wants to keep them as they are now.

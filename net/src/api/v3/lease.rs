@@ -80,8 +80,8 @@ pub(super) fn list(
     ask(Question::Read(Read::Leases), |reply, call| {
         let Content::Leases(leases) = reply? else { unasked() };
         written(match call.format {
-            Format::Grpc => proto::leases(&of_member(call.view), &leases),
-            Format::Json => json::leases(&of_member(call.view), &leases),
+            Format::Grpc => proto::leases(&of_member(call.view), leases),
+            Format::Json => json::leases(&of_member(call.view), leases),
         })
     })
 }
