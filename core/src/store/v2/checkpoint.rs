@@ -12,7 +12,7 @@
 //! [`Store::begin_checkpoint`]: super::Store::begin_checkpoint
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
@@ -47,8 +47,8 @@ pub(super) struct Cursor {
     index: u64,
     last_directory: DirectoryId,
     records: VecDeque<Vec<u8>>,
-    /// The index of the first slot.
-    oldest: u64,
+    /// The indices of the events that were written with a value.
+    known: BTreeSet<u64>,
     slots: VecDeque<(u64, Option<Rc<Event>>)>,
     begun: bool,
 }
@@ -60,9 +60,8 @@ impl Cursor {
         auth: &Auth,
         slots: VecDeque<(u64, Option<Rc<Event>>)>,
     ) -> Self {
-        let oldest = slots.front().map_or(0, |(index, _)| *index);
         let records = record::all(auth).collect();
-        Self { index, last_directory, records, oldest, slots, begun: false }
+        Self { index, last_directory, records, known: BTreeSet::new(), slots, begun: false }
     }
 
     /// Writes the header once, then users and roles, then the slots of the history: one of them.
@@ -81,7 +80,8 @@ impl Cursor {
             out.put_u64(index);
             out.put_flag(event.is_some());
             if let Some(event) = event {
-                put_event(&event, self.oldest, out);
+                put_event(&event, &self.known, out);
+                self.known.extend(event.node.value.is_some().then_some(index));
             }
         } else {
             return false;
@@ -226,8 +226,8 @@ fn node(items: &mut Reader, history: &History) -> Result<(Key, Node), DecodeErro
     Ok((key, Node { content, expiration, modified_index, created_index }))
 }
 
-/// `oldest` is the first index whose event is written.
-fn put_event(event: &Event, oldest: u64, out: &mut impl Write) {
+/// `known` are the indices whose values a reader has by now.
+fn put_event(event: &Event, known: &BTreeSet<u64>, out: &mut impl Write) {
     out.put_byte(action_number(event.action));
     out.put_varint(event.index);
     put_time(event.at, out);
@@ -236,7 +236,7 @@ fn put_event(event: &Event, oldest: u64, out: &mut impl Write) {
     put_view(&event.node, false, out);
     out.put_flag(event.previous.is_some());
     if let Some(previous) = &event.previous {
-        put_view(previous, previous.modified_index >= oldest, out);
+        put_view(previous, known.contains(&previous.modified_index), out);
     }
 }
 

@@ -168,6 +168,26 @@ fn load(items: Vec<u8>) -> Store {
     store
 }
 
+/// A store that is taken over has an empty slot at its index. The key that was written last before, and
+/// then again, named that slot for its value before: no start could read such a checkpoint.
+#[test]
+fn a_key_that_was_written_last_before_an_import_and_again_is_read_back() {
+    let entry = Entry {
+        name: "a".into(),
+        value: Some("before".into()),
+        expiration: None,
+        modified_index: 7,
+        created_index: 7,
+        entries: Vec::new(),
+    };
+    let mut store = Store::of(7, Vec::from([entry])).expect("a store can hold it");
+    store.apply(&set("/a", None), at(0)).expect("a set succeeds");
+    let watch = Watch { path: path("/a"), recursive: false, stream: false, wait_index: None };
+    let loaded = reloaded(&mut store, 10);
+    let event = loaded.history.find(&watch, 8, 8).expect("it is kept").expect("it is of this key");
+    assert_eq!(event.previous.as_ref().and_then(|node| node.value.clone()), Some("before".into()));
+}
+
 #[test]
 fn a_checkpoint_that_nothing_could_be_added_to_is_refused() {
     for (index, directory) in [(u64::MAX, 0), (0, u64::MAX)] {
