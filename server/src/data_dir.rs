@@ -45,6 +45,8 @@ pub enum DataDirError {
     Incarnation(PathBuf),
     /// A member has run there, and none of its data is left.
     Emptied(PathBuf),
+    /// A checkpoint that was just written breaks this rule.
+    Unreadable(PathBuf, &'static str),
     /// The operating system refused.
     Io(PathBuf, io::Error),
 }
@@ -76,6 +78,11 @@ impl fmt::Display for DataDirError {
                 "a member has run in {}, but its log (wal/) is missing. Put the files back if there is \
                  a copy. To begin without its data, remove the whole directory; if there are other \
                  members, also remove this one from the cluster and add it again",
+                path.display()
+            ),
+            Self::Unreadable(path, rule) => write!(
+                f,
+                "{} does not read back: {rule}. Keep what it was made from, and check the disk",
                 path.display()
             ),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),

@@ -2,15 +2,20 @@
 
 use std::path::Path;
 
-use quorra_core::disk::{DiskOp, File};
+use quorra_core::codec::DecodeError;
+use quorra_core::disk::{DiskOp, DiskRead, File};
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
+use quorra_core::store::checkpoint::Verifier;
 
 use crate::data_dir::{DataDir, DataDirError};
 
+/// How much of the checkpoint is read back at a time.
+const PIECE_BYTES: u64 = 4 << 20;
+
 /// Makes a data directory for a member of a new cluster, whose members all begin with this state.
-/// The record that makes it one comes last: a directory where this was cut short is not taken for
-/// anything, and can be made anew.
+/// The record that makes it one comes last, when the state was read back: a directory where this was
+/// cut short is not taken for anything, and can be made anew.
 ///
 /// # Errors
 /// See [`DataDirError`].
@@ -27,6 +32,46 @@ pub fn found(root: &Path, bootstrap: &Bootstrap, mut state: State) -> Result<(),
         write
     });
     let operations = [DiskOp::Create(file)].into_iter().chain(writes);
-    let rest = [DiskOp::Publish(file)].into_iter().chain(bootstrap.operations());
-    directory.write(operations.chain(rest))
+    directory.write(operations.chain([DiskOp::Publish(file)]))?;
+    drop(state);
+    read_back(&directory, file)?;
+    directory.write(bootstrap.operations().into_iter())
+}
+
+/// Whoever is told that all went well gives up the files that the state came from.
+fn read_back(directory: &DataDir, file: File) -> Result<(), DataDirError> {
+    let path = directory.root().join(file.to_string());
+    let unreadable = |error: DecodeError| DataDirError::Unreadable(path.clone(), error.rule);
+    let (mut verifier, mut offset) = (Verifier::new(), 0);
+    loop {
+        let piece = directory.read(DiskRead { file, offset, length: PIECE_BYTES })?;
+        if piece.is_empty() {
+            return verifier.finish().map(drop).map_err(unreadable);
+        }
+        offset += piece.len() as u64;
+        verifier.feed(piece).map_err(unreadable)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::tests::Scratch;
+
+    /// The log said that etcd's files were not needed any more, and no start could read ours.
+    #[test]
+    fn a_state_that_does_not_read_back_is_noticed() {
+        let scratch = Scratch::new("founding");
+        let directory = DataDir::open(&scratch.0).expect("it is free");
+        let (file, mut state) = (File::Checkpoint(1), State::new(10));
+        let mut checkpoint = state.begin_checkpoint(Bootstrap::FOUNDED_BEHIND).expect("it is new");
+        let whole =
+            Vec::from_iter(std::iter::from_fn(|| checkpoint.next_chunk(&mut state))).concat();
+        for length in [whole.len(), whole.len() - 1] {
+            let write = DiskOp::Write { file, offset: 0, bytes: whole[..length].to_vec().into() };
+            let operations = [DiskOp::Create(file), write, DiskOp::Publish(file)];
+            directory.write(operations.into_iter()).expect("it can be written");
+            assert_eq!(read_back(&directory, file).is_ok(), length == whole.len());
+        }
+    }
 }
