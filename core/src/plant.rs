@@ -62,6 +62,8 @@ bugs! {
     MixedSnapshots,
     /// A start does not ask how far its log had come.
     UnnoticedLoss,
+    /// A directory of which only the count of starts is left is taken for a new one.
+    ForgottenStart,
     /// A member votes although others remember more of its log than it holds.
     IncompleteVoter,
     /// A new leader does not give leases their full time.

@@ -37,12 +37,13 @@ impl Member {
     /// A member that leads and serves clients.
     pub(crate) fn started() -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_000_000_000) };
+        let mut disk = Disk::default();
         let mut member = Self {
-            host: Host::new(options(1), replica(now), now),
+            host: Host::new(options(1), replica(&mut disk, now), now),
             now,
             ready: false,
             stopped: false,
-            disk: Disk::default(),
+            disk,
             written: BTreeMap::new(),
             closed: BTreeMap::new(),
             hashes: BTreeMap::new(),
@@ -171,13 +172,13 @@ impl Member {
 }
 
 /// A replica alone that has just been founded, and leads nothing yet.
-pub(crate) fn replica(now: Now) -> Replica {
+pub(crate) fn replica(disk: &mut Disk, now: Now) -> Replica {
     let id = MemberId::of_bootstrap(&[URL.to_owned()], "token");
-    found(id, &[id], now)
+    found(id, &[id], disk, now)
 }
 
 /// The replica `me` of a cluster that has just been founded.
-pub(crate) fn found(me: MemberId, members: &[MemberId], now: Now) -> Replica {
+pub(crate) fn found(me: MemberId, members: &[MemberId], disk: &mut Disk, now: Now) -> Replica {
     let member = |id: &MemberId| membership::Member {
         id: *id,
         name: String::new(),
@@ -189,9 +190,14 @@ pub(crate) fn found(me: MemberId, members: &[MemberId], now: Now) -> Replica {
     let members_of = members.iter().map(member).collect();
     let bootstrap = Bootstrap { cluster: ClusterId::of(members), member: me, members: members_of };
     let mut recovery = Recovery::start(replica_options(1), Vec::new(), Some(bootstrap), now);
-    match recovery.next(None) {
-        RecoveryStep::Ready(replica) => *replica,
-        _ => panic!("an empty directory is enough"),
+    loop {
+        match recovery.next(None) {
+            RecoveryStep::Write(operations) => {
+                operations.into_iter().for_each(|it| disk.perform(it));
+            }
+            RecoveryStep::Ready(replica) => return *replica,
+            _ => panic!("an empty directory is enough"),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use quorra_net::api::{Outcome, Service, View};
 use quorra_net::host::{Options, Statistics};
 use quorra_net::http::{Headers, Method, Request};
 
+use crate::disk::Disk;
 use crate::{command, member};
 
 const NOW: Now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_000_000_000) };
@@ -34,7 +35,7 @@ impl Asked {
         let options = member::options(1);
         Self {
             service: Service::new(&options),
-            replica: member::replica(NOW),
+            replica: member::replica(&mut Disk::default(), NOW),
             options,
             statistics: Statistics::default(),
         }

@@ -51,11 +51,12 @@ struct World {
 impl World {
     fn new() -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_000_000_000) };
+        let mut disk = Disk::default();
         let mut world = Self {
-            replica: member::found(ME, &[ME, PEERS[0], PEERS[1]], now),
+            replica: member::found(ME, &[ME, PEERS[0], PEERS[1]], &mut disk, now),
             effects: Effects::new(),
             now,
-            disk: Disk::default(),
+            disk,
             queue: VecDeque::new(),
             prompt: true,
             stopped: None,
@@ -160,9 +161,6 @@ impl World {
     }
 
     fn check_recovery(&self) {
-        if self.disk.found().is_empty() {
-            return;
-        }
         let recovered = match member::recover(&self.disk, self.now) {
             Ok(recovered) => recovered,
             // A leader may say that the cluster committed what this build does not know.

@@ -31,6 +31,7 @@ use quorra_core::wal::Found;
 use crate::disk::failure_of;
 
 const SUBDIRECTORIES: [&str; 2] = ["wal", "snap"];
+const INCARNATION: &str = "incarnation";
 
 /// Why a data directory cannot be used.
 #[derive(Debug)]
@@ -43,8 +44,6 @@ pub enum DataDirError {
     Both(PathBuf),
     /// The file that counts starts holds something else.
     Incarnation(PathBuf),
-    /// A member has run there, and none of its data is left.
-    Emptied(PathBuf),
     /// A checkpoint that was just written breaks this rule.
     Unreadable(PathBuf, &'static str),
     /// The operating system refused.
@@ -73,13 +72,6 @@ impl fmt::Display for DataDirError {
                 path.display()
             ),
             Self::Incarnation(path) => write!(f, "{} does not hold a number", path.display()),
-            Self::Emptied(path) => write!(
-                f,
-                "a member has run in {}, but its log (wal/) is missing. Put the files back if there is \
-                 a copy. To begin without its data, remove the whole directory; if there are other \
-                 members, also remove this one from the cluster and add it again",
-                path.display()
-            ),
             Self::Unreadable(path, rule) => write!(
                 f,
                 "{} does not read back: {rule}. Keep what it was made from, and check the disk",
@@ -118,7 +110,8 @@ impl Purpose {
         let holds = |name: &str| {
             fs::read_dir(root.join(name)).is_ok_and(|mut entries| entries.next().is_some())
         };
-        let member = ["member", "incarnation"].iter().any(|name| root.join(name).exists())
+        let member = root.join("member").exists()
+            || is_taken_over(root)
             || SUBDIRECTORIES.into_iter().any(holds);
         match (member, root.join("proxy").exists()) {
             (true, true) => Err(DataDirError::Both(root.to_path_buf())),
@@ -202,16 +195,7 @@ impl DataDir {
         Ok(found)
     }
 
-    /// Writes again what was read, and waits until it is durable.
-    ///
-    /// # Errors
-    /// The operating system's.
-    pub fn write_again(&self, operations: Vec<DiskOp>) -> Result<(), DataDirError> {
-        at(&self.root, crate::disk::write_again(&self.root, operations))
-    }
-
-    /// Performs operations in order, and waits until they are durable: what a directory begins with
-    /// that no member has used.
+    /// Performs operations in order, and waits until they are durable: for as long as no member runs.
     pub(crate) fn write(
         &self,
         operations: impl Iterator<Item = DiskOp>,
@@ -230,42 +214,38 @@ impl DataDir {
         at(&self.root.join(wanted.file.to_string()), crate::disk::read(&self.root, wanted))
     }
 
-    /// Prepares the first start in a directory that has none of the core's files.
-    ///
-    /// A start that was counted may have died before it wrote any. So the temporary file of the first
-    /// one is made before the count: it is there until it is published.
-    ///
-    /// # Errors
-    /// The operating system's; or that there were such files, unless the start is forced.
-    pub fn begin(&self, is_forced: bool) -> Result<(), DataDirError> {
-        let unpublished = self.root.join(format!("{}.tmp", File::Origin));
-        if self.root.join("incarnation").exists() && !unpublished.exists() && !is_forced {
-            return Err(DataDirError::Emptied(self.root.clone()));
-        }
-        self.write(std::iter::once(DiskOp::Create(File::Origin)))?;
-        sync_directory(&self.root)
+    /// Whether a start was counted here.
+    #[must_use]
+    pub fn has_run(&self) -> bool {
+        self.root.join(INCARNATION).exists()
     }
 
-    /// Numbers this start: above every earlier one of this directory, durable before it is
-    /// returned, as are the places for data.
+    /// The number for this start: above every one that was counted here.
     ///
     /// # Errors
     /// The operating system's, or a damaged file.
     pub fn next_incarnation(&self, now: WallTime) -> Result<Incarnation, DataDirError> {
-        for name in SUBDIRECTORIES {
-            make(&self.root.join(name))?;
-        }
-        let path = self.root.join("incarnation");
+        let path = self.root.join(INCARNATION);
         let previous = match fs::read_to_string(&path) {
             Ok(text) => text.trim().parse().ok(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0_u64),
             Err(error) => return Err(DataDirError::Io(path, error)),
         };
         let next = previous.and_then(|previous| Incarnation::following(Incarnation(previous), now));
-        let Some(next) = next else { return Err(DataDirError::Incarnation(path)) };
-        at(&path, replace(&path, &format!("{}\n", next.0)))?;
-        sync_directory(&self.root)?;
-        Ok(next)
+        next.ok_or(DataDirError::Incarnation(path))
+    }
+
+    /// Counts a start. That is durable when this returns, and so are the places for data.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn count(&self, start: Incarnation) -> Result<(), DataDirError> {
+        for name in SUBDIRECTORIES {
+            make(&self.root.join(name))?;
+        }
+        let path = self.root.join(INCARNATION);
+        at(&path, replace(&path, &format!("{}\n", start.0)))?;
+        sync_directory(&self.root)
     }
 }
 
@@ -289,7 +269,7 @@ pub(crate) fn list(root: &Path) -> Result<Vec<Found>, DataDirError> {
 /// Whether a member of ours was begun in a directory, be it beside etcd's data.
 #[must_use]
 pub fn is_taken_over(root: &Path) -> bool {
-    [File::Origin.to_string().as_str(), "incarnation"].iter().any(|name| root.join(name).exists())
+    [File::Origin.to_string().as_str(), INCARNATION].iter().any(|name| root.join(name).exists())
 }
 
 /// A directory that nobody else may look into. An existing one keeps its mode.
@@ -429,7 +409,7 @@ pub(crate) mod tests {
         assert_eq!(purpose().expect("nothing to lose is there"), Purpose::None);
         fs::create_dir(scratch.0.join("proxy")).expect("it can be made");
         assert_eq!(purpose().expect("only a proxy's"), Purpose::Proxy);
-        member.next_incarnation(WallTime(0)).expect("it can be counted");
+        member.count(Incarnation(1)).expect("it can be counted");
         let refused = purpose().expect_err("both are there").to_string();
         assert!(refused.contains("both member and proxy directories exist"), "{refused}");
         fs::remove_dir(scratch.0.join("proxy")).expect("it is empty");
@@ -441,7 +421,7 @@ pub(crate) mod tests {
         let scratch = Scratch::new("listing");
         let directory = DataDir::open(&scratch.0).expect("it is free");
         assert_eq!(directory.found().expect("nothing is not wrong"), []);
-        directory.next_incarnation(WallTime(0)).expect("it can be counted");
+        directory.count(Incarnation(1)).expect("it can be counted");
         drop(directory);
         let names = [
             "wal/000000000000000b.wal",
@@ -472,7 +452,9 @@ pub(crate) mod tests {
         let directory = DataDir::open(&scratch.0).expect("it is free");
         let count = |milliseconds: i64| {
             let now = WallTime(milliseconds * 1_000_000);
-            directory.next_incarnation(now).expect("it can be counted")
+            let next = directory.next_incarnation(now).expect("it can be read");
+            directory.count(next).expect("it can be counted");
+            next
         };
         for (milliseconds, expected) in [(0, 1), (1, 2), (500, 500), (500, 501), (-1, 502)] {
             assert_eq!(count(milliseconds), Incarnation(expected));
@@ -489,20 +471,5 @@ pub(crate) mod tests {
         let directory = DataDir::open(&scratch.0).expect("it is free");
         let refused = directory.next_incarnation(WallTime(0)).expect_err("that is no number");
         assert!(refused.to_string().ends_with("incarnation does not hold a number"));
-    }
-
-    /// With its log and its mark deleted, a member began anew and said nothing.
-    #[test]
-    fn a_first_start_may_be_repeated_until_it_has_written_something() {
-        let scratch = Scratch::new("emptied");
-        let directory = DataDir::open(&scratch.0).expect("it is free");
-        for _ in 0..2 {
-            directory.begin(false).expect("nothing was there");
-            directory.next_incarnation(WallTime(0)).expect("it can be counted");
-        }
-        let life = [DiskOp::Create, DiskOp::Publish, DiskOp::Remove].map(|op| op(File::Origin));
-        directory.write(life.into_iter()).expect("it can be written");
-        assert!(matches!(directory.begin(false), Err(DataDirError::Emptied(_))));
-        directory.begin(true).expect("it is told to");
     }
 }

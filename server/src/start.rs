@@ -129,7 +129,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     // Nobody can register twice with a discovery service: what may fail here fails before.
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
     let early = discovers.then(|| listen(config, &tls)).transpose()?;
-    let first = match first_start(config, &found, tls.dialing.as_ref())? {
+    let first = match first_start(config, &found, data_dir.has_run(), tls.dialing.as_ref())? {
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
             drop((early, data_dir));
@@ -138,9 +138,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         None => None,
     };
     let listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
-    if found.is_empty() {
-        data_dir.begin(config.force_new_cluster).map_err(|error| error.to_string())?;
-    } else if !found.iter().any(|found| matches!(found.file, File::Mark | File::Origin)) {
+    let is_noted = found.iter().any(|found| matches!(found.file, File::Mark | File::Origin));
+    if !found.is_empty() && !is_noted {
         // Directories of earlier builds have none.
         log::warn!("{} is missing: if the log was cut, nothing tells", File::Mark);
     }
@@ -151,6 +150,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let options = replica_options(config, first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, found, first, clock.now());
     let replica = recover(forced(config, recovery), &data_dir)?;
+    data_dir.count(incarnation).map_err(|error| error.to_string())?;
     let status = replica.status();
     log::info!(
         member:% = status.member,
@@ -220,9 +220,10 @@ fn listen(config: &Config, tls: &MemberTls) -> Result<Vec<Listening>, String> {
 fn first_start(
     config: &Config,
     found: &[Found],
+    has_run: bool,
     tls: Option<&ClientTls>,
 ) -> Result<Option<Start>, String> {
-    if replica::needs_bootstrap(found, config.force_new_cluster) {
+    if replica::needs_bootstrap(found, has_run, config.force_new_cluster) {
         return bootstrap::checked(config, tls).map(Some);
     }
     log::info!(
@@ -273,7 +274,7 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
                     .ok();
             }
             RecoveryStep::Write(operations) => {
-                data_dir.write_again(operations).map_err(|error| error.to_string())?;
+                data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
             }
             RecoveryStep::Ready(replica) => {
                 if let Some(tail) = recovery.dropped() {

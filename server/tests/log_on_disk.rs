@@ -94,6 +94,7 @@ fn every_start_finds_what_the_ones_before_it_wrote() {
     for start in 1..=3 {
         let directory = DataDir::open(&root).expect("it is free");
         let incarnation = directory.next_incarnation(WallTime(0)).expect("starts are counted");
+        directory.count(incarnation).expect("the disk takes it");
         let wal = if start == 1 {
             Wal::create(identity, SEGMENT_BYTES)
         } else {

@@ -135,6 +135,8 @@ impl Slot {
 pub struct Disk {
     /// How it behaves at present.
     pub condition: Condition,
+    /// Whether a start was counted. The count is a file of the driver's, and durable when written.
+    pub has_run: bool,
     files: BTreeMap<File, Slot>,
     log: Queue,
     bulk: Queue,
@@ -157,6 +159,7 @@ impl Disk {
         let (files, lacks_log, has_suffered) = (BTreeMap::new(), false, false);
         Self {
             condition,
+            has_run: false,
             files,
             log,
             bulk,
@@ -427,8 +430,8 @@ impl Disk {
         self.most_found
     }
 
-    /// What a starting process writes again, and syncs. False if that fails, or is interrupted.
-    pub fn write_again(&mut self, ops: Vec<DiskOp>) -> bool {
+    /// What a starting process writes, and syncs. False if that fails, or is interrupted.
+    pub fn write_at_start(&mut self, ops: Vec<DiskOp>) -> bool {
         if std::mem::take(&mut self.condition.failing) {
             self.fail(&[(Ticket(0), ops)]);
             return false;
@@ -447,7 +450,7 @@ impl Disk {
     #[must_use]
     pub fn platter(&self) -> Self {
         let condition = Condition::good(self.condition.latency);
-        let mut copy = Self::new(condition, Chance::new(0));
+        let mut copy = Self { has_run: self.has_run, ..Self::new(condition, Chance::new(0)) };
         for (file, slot) in &self.files {
             if let Some(image) = &slot.published {
                 let published = Some(image.platter());

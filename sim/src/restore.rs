@@ -98,8 +98,8 @@ fn start_on(
     let bytes = std::iter::from_fn(|| checkpoint.next_chunk(state)).collect::<Vec<_>>().concat();
     let write = DiskOp::Write { file, offset: 0, bytes: bytes.into() };
     let mut disk = Disk::new(Condition::good((Duration::ZERO, Duration::ZERO)), chance);
-    disk.write_again(vec![DiskOp::Create(file), write, DiskOp::Publish(file)]);
-    disk.write_again(bootstrap.operations());
+    disk.write_at_start(vec![DiskOp::Create(file), write, DiskOp::Publish(file)]);
+    disk.write_at_start(bootstrap.operations());
     disk.condition.interrupts = true;
     let replica = loop {
         disk.crash(Crash::Power);

@@ -32,7 +32,10 @@ fn steps_of(first: &Bootstrap) -> Vec<DiskOp> {
     let mut cluster = Cluster::new(1);
     let mut replica = cluster.recover(ME, first.clone()).expect("an empty disk is good");
     assert!(!replica.has_log(), "the cluster is not to hear of it yet");
-    let (mut steps, mut inputs) = (Vec::new(), VecDeque::from([Input::Flush]));
+    let (file, bytes) = (File::Origin, cluster.nodes[&ME].files[&File::Origin].clone().into());
+    let write = DiskOp::Write { file, offset: 0, bytes };
+    let mut steps = vec![DiskOp::Create(file), write, DiskOp::Publish(file)];
+    let mut inputs = VecDeque::from([Input::Flush]);
     while let Some(input) = inputs.pop_front() {
         let mut effects = Effects::new();
         replica.step(cluster.now, input, &mut effects);

@@ -54,6 +54,7 @@ impl Member {
         let cluster = ClusterId::of(&[id]);
         let bootstrap = Bootstrap { cluster, member: id, members: vec![member] };
         let mut recovery = Recovery::start(replica_options(), Vec::new(), Some(bootstrap), now);
+        assert!(matches!(recovery.next(None), RecoveryStep::Write(_)), "its origin is recorded");
         let replica = match recovery.next(None) {
             RecoveryStep::Ready(replica) => *replica,
             _ => panic!("an empty directory needs no read"),

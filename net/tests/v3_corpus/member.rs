@@ -43,6 +43,7 @@ impl Member {
         let bootstrap =
             Bootstrap { cluster: ClusterId::of(&[id]), member: id, members: vec![first] };
         let mut recovery = Recovery::start(replica_options(), Vec::new(), Some(bootstrap), now);
+        assert!(matches!(recovery.next(None), RecoveryStep::Write(_)), "its origin is recorded");
         let RecoveryStep::Ready(replica) = recovery.next(None) else {
             panic!("an empty directory needs no read");
         };

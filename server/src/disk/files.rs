@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File};
+use quorra_core::disk::{DiskFailure, DiskRead, File};
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -32,21 +32,6 @@ pub fn read(root: &Path, wanted: DiskRead) -> io::Result<Bytes> {
     let mut bytes = vec![0; length];
     file.read_exact_at(&mut bytes, wanted.offset)?;
     Ok(bytes.into())
-}
-
-/// Writes what was read at a start, and waits until it is on stable storage.
-///
-/// # Errors
-/// The operating system's.
-pub fn write_again(root: &Path, operations: Vec<DiskOp>) -> io::Result<()> {
-    let mut files = Files::open(root, 1)?;
-    for operation in operations {
-        let DiskOp::Write { file, offset, bytes } = operation else {
-            return Err(io::Error::other("a start only writes what it has read"));
-        };
-        files.write(file, offset, &bytes)?;
-    }
-    files.sync()
 }
 
 /// One lane's view of the data directory.

@@ -27,7 +27,7 @@ use quorra_net::host::Histogram;
 
 use files::Files;
 pub(crate) use files::failure_of;
-pub use files::{Syncing, read, write_again};
+pub use files::{Syncing, read};
 pub(crate) use lane::write;
 use tray::Tray;
 
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::data_dir::{DataDir, tests::Scratch};
     use quorra_core::disk::File;
-    use quorra_core::time::WallTime;
+    use quorra_core::identity::Incarnation;
 
     const FILE: File = File::Segment(1);
 
@@ -222,7 +222,7 @@ mod tests {
 
     fn start(scratch: &Scratch) -> Disk {
         let directory = DataDir::open(&scratch.0).expect("a fresh directory opens");
-        directory.next_incarnation(WallTime(0)).expect("it has places for data");
+        directory.count(Incarnation(1)).expect("it has places for data");
         drop(directory);
         Disk::start(&scratch.0, Syncing::Always, || ()).expect("it starts")
     }
@@ -316,7 +316,7 @@ mod tests {
     fn every_answer_wakes() {
         let scratch = Scratch::new("disk-wake");
         let directory = DataDir::open(&scratch.0).expect("a fresh directory opens");
-        directory.next_incarnation(WallTime(0)).expect("it has places for data");
+        directory.count(Incarnation(1)).expect("it has places for data");
         drop(directory);
         let woken = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&woken);

@@ -169,6 +169,12 @@ fn a_member_whose_log_is_gone_names_it_and_starts_anew_only_when_forced() {
     member.start();
     assert_eq!(member.wait_for_end().code(), Some(1));
     assert!(member.log().contains("wal/0000000000000001.wal is missing"), "{}", member.log());
+    for name in ["mark", "origin"] {
+        let _absent = fs::remove_file(member.data_dir.join(name));
+    }
+    member.start();
+    assert_eq!(member.wait_for_end().code(), Some(1), "only the count of its starts is left");
+    assert!(member.log().contains("its log (wal/) is missing"), "{}", member.log());
     member.start_with(&["--force-new-cluster".to_string()]);
     member.wait_until_healthy();
 }

@@ -206,10 +206,10 @@ pub(crate) fn recover(
     now: Now,
 ) -> Result<Box<Replica>, StartError> {
     let found = disk.open();
-    let bootstrap = if needs_bootstrap(&found, is_forced) {
+    let bootstrap = if needs_bootstrap(&found, disk.has_run, is_forced) {
         bootstrap
     } else {
-        Some(without_flags(options.raft.id))
+        (!found.is_empty()).then(|| without_flags(options.raft.id))
     };
     let mut recovery = Recovery::start(options, found, bootstrap, now);
     if is_forced {
@@ -219,10 +219,11 @@ pub(crate) fn recover(
     loop {
         match recovery.next(bytes.take()) {
             RecoveryStep::Read(read) => bytes = disk.read(read).ok(),
-            RecoveryStep::Write(ops) if disk.write_again(ops.clone()) => {}
+            RecoveryStep::Write(ops) if disk.write_at_start(ops.clone()) => {}
             RecoveryStep::Write(_) => return Err(StartError::Disk),
             RecoveryStep::Ready(replica) => {
                 assert!(!disk.lacks_log(), "a member has started although its log was deleted");
+                disk.has_run = true;
                 return Ok(replica);
             }
             RecoveryStep::Failed(error) => return Err(StartError::Content(error)),

@@ -75,7 +75,7 @@ impl Disk {
 
     /// While nobody runs, the files of another disk take the place of its own.
     pub fn put_back(&mut self, copy: Self) {
-        (self.files, self.has_suffered) = (copy.files, true);
+        (self.files, self.has_run, self.has_suffered) = (copy.files, copy.has_run, true);
     }
 
     /// Damages a file at rest, if that holds anything.
@@ -110,16 +110,17 @@ impl Disk {
         }
     }
 
-    /// The log is deleted while nobody runs, with or without the checkpoints. False, and nothing
-    /// happens, if its member has not noted yet that there is one.
+    /// The log is deleted while nobody runs, alone, with the checkpoints, or with every file but the
+    /// count of starts. False, and nothing happens, if its member has not noted yet that there is one.
     fn lose_log(&mut self) -> bool {
         let is_noted = self.files.get(&File::Mark).is_some_and(|slot| slot.published.is_some());
         if is_noted {
             let keeps_checkpoints = self.chance.per_mille(500);
+            let keeps_notes = keeps_checkpoints || self.chance.per_mille(500);
             self.files.retain(|file, _| match file {
                 File::Segment(_) => false,
                 File::Checkpoint(_) => keeps_checkpoints,
-                File::Origin | File::Mark => true,
+                File::Origin | File::Mark => keeps_notes,
             });
             self.lacks_log = true;
             self.struck.push(Fault::DeletedLog);

@@ -77,12 +77,10 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// What puts the record on disk. It is complete there before the operations behind it begin;
-    /// done again after a failure, it is written anew.
+    /// What puts the record on disk. It is complete there before the operations behind it begin.
     pub(crate) fn operations(&self) -> Vec<DiskOp> {
         let (file, bytes) = (File::Origin, self.encode());
         Vec::from([
-            DiskOp::Remove(file),
             DiskOp::Create(file),
             DiskOp::Write { file, offset: 0, bytes },
             DiskOp::Publish(file),

@@ -37,10 +37,12 @@ pub enum RecoveryStep {
     /// This part of a file.
     Read(DiskRead),
     /// That these writes are performed, in order, and synced; whoever cannot do that gives up the
-    /// start. They change nothing: the log's end is written again as it was read, because a sync
-    /// that failed may have left it in the page cache only.
+    /// start. A first start records how the member begins. Later ones change nothing: the log's end
+    /// is written again as it was read, because a sync that failed may have left it in the page
+    /// cache only.
     Write(Vec<DiskOp>),
-    /// Nothing more.
+    /// Nothing more. The driver counts this start, durably, before the replica takes its first
+    /// step, and no sooner: so a directory that has a count has had files.
     Ready(Box<Replica>),
     /// The directory cannot be used; nothing was changed.
     Failed(RecoveryError),
@@ -49,8 +51,8 @@ pub enum RecoveryStep {
 /// A resumable start: asks for reads until the replica stands.
 ///
 /// First how the member began, as long as there is a record of it; then the newest checkpoint that
-/// is whole, and the log behind it; committed entries are applied as they are read. Nothing is
-/// changed by recovering, so a crash in the middle of it is followed by the same recovery again.
+/// is whole, and the log behind it; committed entries are applied as they are read. Nothing that is
+/// there is changed, so a crash in the middle of it is followed by the same recovery again.
 pub struct Recovery {
     options: Options,
     found: Vec<Found>,
@@ -73,6 +75,8 @@ enum Stage {
     Beginning,
     /// What the log is known to have held is being read.
     Remembering,
+    /// It is being recorded how the member begins.
+    Recording,
     /// A checkpoint is being read.
     Loading {
         untried: Vec<Found>,
@@ -153,6 +157,7 @@ impl Recovery {
             Stage::Start => self.begin(),
             Stage::Beginning => self.on_origin(bytes),
             Stage::Remembering => self.on_mark(bytes),
+            Stage::Recording => self.bootstrap(),
             Stage::Loading { untried, file, offset, loader } => {
                 self.load(untried, file, offset, loader, bytes)
             }
@@ -175,6 +180,8 @@ impl Recovery {
         if let Some(flags) = self.origin.take_if(|_| Bug::LaterFlags.is_planted()) {
             origin.bootstrap.members = flags.bootstrap.members;
         }
+        // A start that ended right behind the record was not counted, and the clock may have gone back.
+        origin.incarnation = origin.incarnation.min(self.options.incarnation);
         self.origin = Some(origin);
         self.remember()
     }
@@ -231,6 +238,10 @@ impl Recovery {
         if let Some(file) = untried.pop() {
             let loader = Box::new(Loader::new(self.options.slice_keys));
             return Ok(self.read_checkpoint(untried, file, 0, loader));
+        }
+        if let Some(origin) = self.origin.as_ref().filter(|_| is_first(&self.found)) {
+            self.stage = Stage::Recording;
+            return Ok(RecoveryStep::Write(origin.operations()));
         }
         if !self.found.iter().any(|found| matches!(found.file, File::Segment(_))) {
             return self.bootstrap();
@@ -471,14 +482,10 @@ impl Recovery {
             configuration: state.configuration(),
             applied_index: applied.index,
         };
-        let is_first = is_first(&self.found);
-        let origin = self.origin.as_ref().filter(|_| is_first).map(Origin::operations);
-        let (wal, beginning) = (Some(wal), origin.unwrap_or_default());
         let parts = Parts {
             identity,
-            wal,
+            wal: Some(wal),
             remembered: self.remembered,
-            beginning,
             restored,
             state,
             applied,
@@ -491,10 +498,12 @@ impl Recovery {
     }
 }
 
-/// Whether a start on these files goes by its initial flags, and needs a [`Bootstrap`].
+/// Whether a start on these files goes by its initial flags, and needs a [`Bootstrap`]. `has_run` if an
+/// earlier start was counted there: then no files at all are a loss, and no beginning.
 #[must_use]
-pub fn needs_bootstrap(found: &[Found], is_forced: bool) -> bool {
-    found.is_empty() || is_forced && is_first(found)
+pub fn needs_bootstrap(found: &[Found], has_run: bool, is_forced: bool) -> bool {
+    let has_run = has_run && !Bug::ForgottenStart.is_planted();
+    found.is_empty() && !has_run || is_forced && is_first(found)
 }
 
 /// Whether a data directory holds nothing that a member could go on with. A mark alone says that it
@@ -508,8 +517,6 @@ pub(crate) struct Parts {
     pub(crate) identity: wal::Identity,
     pub(crate) wal: Option<Wal>,
     pub(crate) remembered: Option<Remembered>,
-    /// What is to be on disk before the log's first file.
-    pub(crate) beginning: Vec<DiskOp>,
     pub(crate) restored: raft::Restored,
     pub(crate) state: State,
     pub(crate) applied: Position,

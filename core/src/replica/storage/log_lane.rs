@@ -25,8 +25,6 @@ const FULL_RETRY: Duration = Duration::from_secs(1);
 /// - What is in flight has lower tickets than what is held.
 pub(crate) struct LogLane {
     pub(crate) wal: Wal,
-    /// What the bulk lane does before it makes the log's first file.
-    beginning: Vec<DiskOp>,
     next: Ticket,
     held: VecDeque<(Ticket, LogBatch)>,
     flight: VecDeque<(Ticket, u64)>,
@@ -39,11 +37,10 @@ pub(crate) struct LogLane {
 
 impl LogLane {
     /// `first` is what a new log begins with; it is written with what follows first.
-    pub(crate) fn new(wal: Wal, beginning: Vec<DiskOp>, first: Option<LogBatch>) -> Self {
+    pub(crate) fn new(wal: Wal, first: Option<LogBatch>) -> Self {
         let held: VecDeque<_> = first.into_iter().map(|batch| (Ticket(1), batch)).collect();
         Self {
             wal,
-            beginning,
             next: Ticket(1 + held.len() as u64),
             held,
             flight: VecDeque::new(),
@@ -117,17 +114,12 @@ impl LogLane {
         }
         self.retry_at = None;
         let wanted = self.held.front().map_or(0, |(_, batch)| self.wal.space_of(batch));
-        let ops = self.wal.prepare(wanted);
-        match ops.is_empty() {
-            true => ops,
-            false => self.beginning.iter().cloned().chain(ops).collect(),
-        }
+        self.wal.prepare(wanted)
     }
 
     /// Prepared space is durable.
     pub(crate) fn prepared(&mut self, effects: &mut Effects) {
         self.is_full = false;
-        self.beginning.clear();
         self.wal.prepared();
         self.write_held(effects);
     }

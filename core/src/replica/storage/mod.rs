@@ -62,7 +62,7 @@ impl Storage {
         let checkpoints = Checkpoints::new(sizes, parts.published, superseded);
         let wal = parts.wal.take().expect("recovery leaves a log to go on with");
         Self {
-            log: LogLane::new(wal, core::mem::take(&mut parts.beginning), first),
+            log: LogLane::new(wal, first),
             bulk: BulkLane::new(),
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
             read_back: ReadBack::default(),

@@ -75,6 +75,7 @@ pub(super) fn replica(
     flags(&mut options);
     let bootstrap = Bootstrap { cluster: ClusterId::of(&ids), member: id, members };
     let mut recovery = Recovery::start(options, Vec::new(), Some(bootstrap), Now::default());
+    assert!(matches!(recovery.next(None), RecoveryStep::Write(_)), "its origin is recorded");
     match recovery.next(None) {
         RecoveryStep::Ready(replica) => *replica,
         _ => panic!("an empty directory is enough"),

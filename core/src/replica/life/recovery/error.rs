@@ -61,7 +61,9 @@ impl From<wal::RecoveryError> for RecoveryError {
 impl fmt::Display for RecoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Empty => f.write_str("the data directory holds no log"),
+            Self::Empty => {
+                write!(f, "a member has run here, but its log (wal/) is missing. {WAYS_BACK}")
+            }
             Self::Origin(rule) => write!(f, "{} is corrupt: {rule}", File::Origin),
             Self::Unreadable(File::Mark) => write!(
                 f,
