@@ -106,3 +106,25 @@ fn the_head_of_a_large_listing_tells_no_length() {
     assert!(!text.contains("Transfer-Encoding"), "{text}");
     assert_eq!(driver.host.replica.state().v2().listings(), 0);
 }
+
+/// Keys 900 directories deep, and one recursive read: it was printed in one step, of 26 s and 6.9 GB.
+#[test]
+fn a_deep_tree_is_printed_piece_by_piece() {
+    let mut driver = Driver::new();
+    driver.open(C);
+    for branch in 0..2 {
+        driver.send(C, put(&format!("d/{branch}{}", "/a".repeat(900)), "v").as_bytes());
+        driver.settle();
+    }
+    driver.text(C);
+    driver.takes = false;
+    driver.send(C, get(LISTING).as_bytes());
+    driver.settle();
+    while !driver.host.output(C).is_empty() {
+        assert!(driver.host.output(C).len() < 128 << 10, "a piece, and the ends of directories");
+        driver.take(C, usize::MAX);
+        driver.settle();
+    }
+    let (content, _) = unchunked(&driver.text(C));
+    assert_eq!(content.matches("\"dir\":true").count(), 1 + 2 * 900);
+}
