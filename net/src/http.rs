@@ -448,7 +448,7 @@ pub trait Protocol {
     /// named again until [`Self::wake`].
     fn sleep(&mut self, stream: StreamId);
 
-    /// A body that may sleep has something to say.
+    /// A body that may sleep has something to say. A [`Body::Stream`] is pulled from now on.
     fn wake(&mut self, stream: StreamId);
 
     /// Further messages of a gRPC call wait here, under its flow control, or go on. The call may

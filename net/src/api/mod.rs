@@ -68,9 +68,11 @@ pub enum Outcome {
     /// The body cannot be completed, and nobody shall take it for whole. The exchange is over.
     Abort,
     /// The body of a [`Body::Pulled`] that had nothing to say ([`Exchange::on_pull`] said
-    /// [`Self::Wait`]) has something to say now: it is pulled again, once there is room.
+    /// [`Self::Wait`]) has something to say now: it is pulled again, once there is room. A
+    /// [`Body::Stream`] becomes such a body.
     ///
     /// [`Body::Pulled`]: crate::http::Body::Pulled
+    /// [`Body::Stream`]: crate::http::Body::Stream
     Speak,
     /// Ask the replica this, beside whatever else was asked.
     Ask(Box<replica::Request>),

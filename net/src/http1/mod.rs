@@ -376,7 +376,7 @@ impl Protocol for Connection {
 
     fn wake(&mut self, stream: StreamId) {
         if let Some(content) = self.content(stream)
-            && let Content::Asleep(delimiter) = *content
+            && let Content::Asleep(delimiter) | Content::Stream(delimiter) = *content
         {
             *content = Content::Pulled(delimiter);
         }

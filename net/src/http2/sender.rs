@@ -280,11 +280,11 @@ impl Outgoing {
         }
     }
 
-    /// It has something to say; whether it was asleep.
+    /// It has something to say; whether nothing was asked of it until now.
     pub(super) fn wake(&mut self) -> bool {
-        let was_asleep = matches!(self.source, Source::Asleep);
+        let was_asleep = matches!(self.source, Source::Asleep | Source::Stream);
         if was_asleep {
-            self.source = Source::Pulled;
+            (self.source, self.is_pulled) = (Source::Pulled, true);
         }
         was_asleep
     }

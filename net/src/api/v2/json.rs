@@ -16,14 +16,15 @@ const NANOS: i64 = 1_000_000_000;
 
 type PutValue<'a> = dyn FnMut(&mut BytesMut, &Bytes) + 'a;
 
-/// The body of an answer: one line. A read is of the present: `now`.
+/// An event, printed at once.
+#[cfg(test)]
 pub(super) fn event(event: &Event, now: WallTime) -> BytesMut {
     let mut out = BytesMut::with_capacity(size_hint(event));
     put_event(&mut out, event, false, now, &mut |out, value| put_string(out, value));
     out
 }
 
-/// Writes the same, or only its action; `put_value` writes each value as a string.
+/// Writes an event as one line, or only its action; `put_value` writes each value as a string.
 pub(super) fn put_event(
     out: &mut BytesMut,
     event: &Event,

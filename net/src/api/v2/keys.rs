@@ -13,6 +13,7 @@ use super::json;
 use super::listing::Printer;
 use super::parameters::Ask;
 use super::quotation::Quotation;
+use super::watcher::Watcher;
 use crate::api::respond;
 use crate::api::{Begun, Exchange, Outcome, View};
 use crate::go::http::method_not_allowed;
@@ -86,7 +87,10 @@ fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), KeysError> {
         }
         Ask::Watch(watch) => {
             let stream = watch.stream;
-            (Question::Read(Read::V2Watch(watch)), Kind::Watch { stream })
+            (
+                Question::Read(Read::V2Watch(watch)),
+                Kind::Watch { stream, watcher: Watcher::default() },
+            )
         }
     })
 }
@@ -107,7 +111,7 @@ enum Kind {
     /// For room to print more of its answer.
     Listing(Printer),
     /// For events. A stream's answer never ends by itself.
-    Watch { stream: bool },
+    Watch { stream: bool, watcher: Watcher },
 }
 
 impl Exchange for KeysExchange {
@@ -132,7 +136,15 @@ impl Exchange for KeysExchange {
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         match &mut self.kind {
             Kind::Listing(printer) => printer.next(view.replica.state().v2(), bytes),
-            _ => unreachable!("only a large read is answered in pieces"),
+            Kind::Watch { watcher, .. } => watcher.on_pull(bytes),
+            Kind::Answer { .. } => unreachable!("its answer is not asked for in pieces"),
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        match &self.kind {
+            Kind::Watch { watcher, .. } => watcher.held_bytes(),
+            Kind::Answer { .. } | Kind::Listing(_) => 0,
         }
     }
 }
@@ -151,7 +163,7 @@ impl KeysExchange {
 }
 
 impl Kind {
-    fn answered(&self, reply: Reply, view: View<'_>) -> Outcome {
+    fn answered(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         let cluster = view.replica.membership().cluster;
         let refused = |refusal: KeysError| Outcome::Respond(refusal.response(cluster));
         match (reply.outcome, self) {
@@ -165,14 +177,15 @@ impl Kind {
                 let fields = success(&reply.header, reply.header.v2_index, cluster);
                 Outcome::Respond(Response { body: Body::Stream, ..fields })
             }
-            (Ok(Content::V2Event(event)), Self::Watch { .. }) => {
-                Outcome::Data(json::event(&event, view.replica.time(view.now)).freeze())
+            (Ok(Content::V2Event(event)), Self::Watch { watcher, .. }) => {
+                watcher.on_event(&event, view.replica.time(view.now))
             }
             // A stream that hears no more stays open and silent, as in etcd.
-            (Ok(Content::V2WatchEnd), Self::Watch { stream: true }) => Outcome::Wait,
-            (Ok(Content::V2WatchEnd), Self::Watch { stream: false }) => Outcome::End(Vec::new()),
-            // Whoever asks again is told why.
-            (Ok(Content::V2WatchCut), Self::Watch { .. }) => Outcome::End(Vec::new()),
+            (Ok(Content::V2WatchEnd), Self::Watch { stream: true, .. }) => Outcome::Wait,
+            // Whoever was cut off is told why when he asks again.
+            (Ok(Content::V2WatchEnd | Content::V2WatchCut), Self::Watch { watcher, .. }) => {
+                watcher.on_end()
+            }
             (Ok(other), _) => unreachable!("{other:?} does not answer a keys request"),
         }
     }

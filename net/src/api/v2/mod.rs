@@ -19,6 +19,7 @@ mod quotation;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod watcher;
 
 use bytes::BytesMut;
 

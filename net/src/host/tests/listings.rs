@@ -1,4 +1,4 @@
-//! Large reads of v2 keys, and what they cost others.
+//! Large reads and events of v2 keys, and what they cost others.
 
 use super::*;
 
@@ -127,4 +127,42 @@ fn a_deep_tree_is_printed_piece_by_piece() {
     }
     let (content, _) = unchunked(&driver.text(C));
     assert_eq!(content.matches("\"dir\":true").count(), 1 + 2 * 900);
+}
+
+/// An event was printed in one step, and if it had more than a megabyte its watcher was taken for a slow
+/// one and sent away: such a key could not be watched at all.
+#[test]
+fn events_of_any_length_are_printed_as_their_watchers_take_them() {
+    let mut driver = Driver::new();
+    let (stream, poll, writer) = (C, ConnectionId(2), ConnectionId(4));
+    [stream, poll, writer].into_iter().for_each(|id| driver.open(id));
+    driver.send(stream, get("/v2/keys/a?wait=true&stream=true").as_bytes());
+    driver.send(poll, get("/v2/keys/a?wait=true").as_bytes());
+    driver.settle();
+    driver.takes = false;
+    let mut answers = Vec::new();
+    for value in ["<".repeat(500_000), "b".repeat(2_000_000), "c".to_owned(), "d".to_owned()] {
+        for piece in put("a", &value).as_bytes().chunks(64 << 10) {
+            driver.send(writer, piece);
+            driver.settle();
+        }
+        while !driver.host.output(writer).is_empty() {
+            driver.take(writer, usize::MAX);
+            driver.settle();
+        }
+        let text = driver.text(writer);
+        let is_chunked = text.ends_with("\r\n0\r\n\r\n");
+        let (_, whole) = text.split_once("\r\n\r\n").expect("a head ends");
+        answers.push(if is_chunked { unchunked(&text).0 } else { whole.to_owned() });
+        assert!(driver.host.output(stream).len() < 1 << 20, "what waits is a part of one event");
+    }
+    driver.takes = true;
+    [stream, poll].into_iter().for_each(|id| driver.take(id, usize::MAX));
+    driver.settle();
+    driver.send(writer, put("a", "e").as_bytes());
+    driver.settle();
+    answers.extend(driver.text(writer).split_once("\r\n\r\n").map(|(_, body)| body.to_owned()));
+    assert!(unchunked(&driver.text(poll)).0 == answers[0]);
+    assert!(unchunked(&(driver.text(stream) + "0\r\n\r\n")).0 == answers.concat());
+    assert!(driver.closed.is_empty() && driver.host.calls_bytes < 2 << 10);
 }
