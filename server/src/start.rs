@@ -4,6 +4,7 @@
 //! leaves no half-made member behind.
 
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -224,6 +225,7 @@ fn first_start(
     tls: Option<&ClientTls>,
 ) -> Result<Option<Start>, String> {
     if replica::needs_bootstrap(found, has_run, config.force_new_cluster) {
+        warn_of_etcds_directory(config);
         return bootstrap::checked(config, tls).map(Some);
     }
     log::info!(
@@ -232,6 +234,18 @@ fn first_start(
         config.data_dir.display()
     );
     Ok(None)
+}
+
+/// Who starts this in etcd's place, and names no directory now as before, would find no keys.
+fn warn_of_etcds_directory(config: &Config) {
+    let etcds = format!("{}.etcd", config.name);
+    let is_default = config.data_dir == Path::new(&format!("{}.quorra", config.name));
+    if is_default && Path::new(&etcds).join("member").is_dir() {
+        log::warn!(
+            "{etcds} holds data of etcd, and this member begins without it. To go on with that data, \
+             stop etcd and this member, and start it with: --data-dir {etcds}"
+        );
+    }
 }
 
 /// Who corrects a typo in the initial flags and starts again would wait for a leader for ever.

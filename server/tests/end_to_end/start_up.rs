@@ -98,6 +98,15 @@ fn a_port_in_use_and_etcds_own_data_stop_the_start() {
     assert!(member.log().contains("etcd"), "{}", member.log());
 }
 
+/// It began an empty cluster beside etcd's data, and said nothing.
+#[test]
+fn a_first_start_beside_etcds_directory_names_it() {
+    let directory = Directory::new("beside-etcd");
+    fs::create_dir_all(directory.path().join("default.etcd/member")).expect("it can be made");
+    let (_, log) = failed_start(&directory, &["--initial-cluster", "other=http://localhost:2380"]);
+    assert!(log.contains("start it with: --data-dir default.etcd"), "{log}");
+}
+
 #[test]
 fn a_member_with_data_ignores_its_initial_flags_and_keeps_its_identity() {
     let directory = Directory::new("restart");
