@@ -96,7 +96,7 @@ export async function key(page) {
   }
   const lost = wanted > 0 && !versions.some((one) => one.revision === wanted);
   let chosen = versions.find((one) => one.revision === wanted) ?? last;
-  let against = null;
+  let against = versions.find((one) => one.revision === Number(given.since) && one !== chosen) ?? null;
   let form = given.view;
   let unmasked = !name.startsWith('/registry/secrets/');
   let turn = 0;
@@ -159,6 +159,7 @@ export async function key(page) {
         draw();
       }), now === 'Changes' && h('label.soft', 'since ', h('select', { onchange: (event) => {
         against = versions[event.target.value];
+        page.note({ since: against.revision });
         draw();
       } }, versions.map((one, i) => one !== chosen && !one.deleted && h('option', { value: i, selected: one === before }, `${at(one)}, ${escaped(one.by || 'unknown')}`)))),
       page.edit && !old && (chosen !== last || writable(is)) && h('button', { type: 'button', onclick: chosen === last ? write : restore }, chosen === last ? 'Edit' : 'Put this one back'),
@@ -226,7 +227,7 @@ export async function key(page) {
     if (chosen === versions[row.dataset.at] || !page.mayLeave()) return;
     chosen = versions[row.dataset.at];
     against = null;
-    page.note({ revision: chosen === last ? null : chosen.revision });
+    page.note({ revision: chosen === last ? null : chosen.revision, since: null });
     draw();
   };
   list();
