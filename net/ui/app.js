@@ -21,6 +21,8 @@ let current = null;
 /** The newest answer of `overview`, and since when none has come. */
 let now = null;
 let silent = null;
+/** When screen readers were told something last. */
+let toldAt = 0;
 
 /** Shows what the address says. `again` keeps the focus and the old rows until the new ones are there. */
 async function show(again) {
@@ -66,7 +68,7 @@ async function show(again) {
 }
 
 /** For screen readers: only what has changed. */
-const tell = (words) => status.textContent === words || (status.textContent = words);
+const tell = (words) => status.textContent === words || ((toldAt = Date.now()), (status.textContent = words));
 
 /** Who answers, and what is wrong with that on every page. */
 function head() {
@@ -90,7 +92,8 @@ async function listen() {
       silent = null;
       if (current.failed?.kind === 'silent') show(true);
       else current.page.told?.(now);
-      if (current.page.name === 'cluster') tell(main.querySelector('h1')?.textContent ?? '');
+      // A cluster that flaps must not keep a screen reader from all else.
+      if (current.page.name === 'cluster' && Date.now() - toldAt >= 5000) tell(main.querySelector('h1')?.textContent ?? '');
       if (now.leader) await exchange();
     } catch (error) {
       if (error.kind === 'silent') current.page.told?.(now, silent ??= Date.now());
