@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorra_net::host::Ui;
 use serde_json::{Value, json};
 
 use crate::member::Member;
@@ -111,7 +112,16 @@ fn the_page_is_for_its_own_origin() {
     let mut get =
         |path: &str, fields: &str| exchange(&mut member, &format!("GET {path}"), fields, "");
     let (head, index) = get("/ui/", "Host: localhost:2379\r\nOrigin: http://site.example\r\n");
-    assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("\r\nContent-Security-Policy: "));
+    assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
+    for field in [
+        "X-Content-Type-Options: nosniff",
+        "Referrer-Policy: no-referrer",
+        "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
+         img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+         frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ] {
+        assert!(head.lines().any(|line| line == field), "{field}: {head}");
+    }
     assert!(!head.to_lowercase().contains("access-control"), "{head}");
     let script = index
         .split("src=\"")
@@ -133,6 +143,29 @@ fn the_page_is_for_its_own_origin() {
     assert!(refused.0.starts_with("HTTP/1.1 403 "), "{refused:?}");
     let read = exchange(&mut member, "POST /v3/kv/range", by_page, &body);
     assert!(read.0.starts_with("HTTP/1.1 200 "), "{read:?}");
+}
+
+#[test]
+fn the_calls_of_the_page_are_for_its_own_origin_too() {
+    let mut member = Member::started();
+    let mut post = |path: &str, host: &str| {
+        let fields = format!("Host: {host}\r\nOrigin: http://site.example\r\n");
+        exchange(&mut member, &format!("POST /v3/{path}"), &fields, "{}").0
+    };
+    assert!(post("maintenance/status", "localhost").contains("Access-Control-Allow-Origin"));
+    let head = post("quorra/overview", "localhost");
+    assert!(head.starts_with("HTTP/1.1 200 ") && !head.contains("Access-Control"), "{head}");
+    assert!(post("quorra/overview", "site.example").starts_with("HTTP/1.1 421 "), "DNS rebinding");
+}
+
+#[test]
+fn a_page_that_is_switched_off_is_not_there() {
+    let mut member = Member::with_page(Ui::Off);
+    for request in ["GET /", "GET /ui/", "GET /ui/reload.js"] {
+        let (head, _) =
+            exchange(&mut member, request, "Host: localhost\r\nAccept: text/html\r\n", "");
+        assert!(head.starts_with("HTTP/1.1 404 "), "{request}: {head}");
+    }
 }
 
 #[test]

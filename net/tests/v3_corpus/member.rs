@@ -30,6 +30,11 @@ pub(crate) struct Member {
 impl Member {
     /// A member that leads and serves clients.
     pub(crate) fn started() -> Self {
+        Self::with_page(Ui::Read)
+    }
+
+    /// The same with this `--ui`.
+    pub(crate) fn with_page(ui: Ui) -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_123_456_789) };
         let urls = vec![PEER_URL.to_owned()];
         let id = MemberId::of_bootstrap(&urls, "etcd-cluster");
@@ -48,7 +53,7 @@ impl Member {
             panic!("an empty directory needs no read");
         };
         let mut member = Self {
-            host: Host::new(options(), *replica, now),
+            host: Host::new(options(ui), *replica, now),
             now,
             ready: false,
             connections: 0,
@@ -165,7 +170,7 @@ impl Member {
     }
 }
 
-fn options() -> Options {
+fn options(ui: Ui) -> Options {
     Options {
         name: "default".to_owned(),
         client_urls: vec![CLIENT_URL.to_owned()],
@@ -182,7 +187,7 @@ fn options() -> Options {
         extensive_metrics: false,
         sets_local_address: false,
         exposed_at: None,
-        ui: Ui::Read,
+        ui,
         quota_bytes: Some(limits::QUOTA_BYTES_DEFAULT),
     }
 }
