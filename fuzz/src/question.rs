@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorra_core::replica::{self, Asker, Replica};
 use quorra_core::store::command::{Body, Command, Identity};
 use quorra_core::time::{Instant, Now, WallTime};
-use quorra_net::api::{Outcome, Service, View};
+use quorra_net::api::{Backlog, Outcome, Service, View};
 use quorra_net::host::{Options, Statistics};
 use quorra_net::http::{Headers, Method, Request};
 
@@ -48,6 +48,7 @@ impl Asked {
             replica,
             options,
             statistics,
+            backlog: &Backlog::default(),
             identity: None,
             asker: Asker::default(),
             now: NOW,

@@ -4,6 +4,7 @@
 //! the replica beside an [`Exchange`] that waits for the reply. An exchange is given each reply
 //! to its questions and says what follows; it holds nothing of the connection.
 
+mod backlog;
 pub mod discovery;
 pub mod front;
 pub mod gateway;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use quorra_core::replica::{self, Asker, Replica};
 use quorra_core::time::{Instant, Now};
 
+pub use backlog::Backlog;
 pub use front::{Call, Service};
 
 use crate::http::Response;
@@ -38,6 +40,8 @@ pub struct View<'a> {
     pub options: &'a crate::options::Options,
     /// What the host counts.
     pub statistics: &'a crate::statistics::Statistics,
+    /// Long values that wait for watchers.
+    pub backlog: &'a Backlog,
     /// Whom the client's certificate names, where clients must show one (`--client-cert-auth`).
     pub identity: Option<&'a Identity>,
     /// The client's connection, as far as the order of password checks depends on it.

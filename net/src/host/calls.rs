@@ -75,6 +75,7 @@ impl Host {
             replica: &self.replica,
             options: &self.options,
             statistics: &self.statistics,
+            backlog: &self.backlog,
             identity: connection.security.identity(),
             asker: connection.asker(id),
             now,
@@ -131,6 +132,7 @@ impl Host {
             replica: &self.replica,
             options: &self.options,
             statistics: &self.statistics,
+            backlog: &self.backlog,
             identity: connection.security.identity(),
             asker,
             now,
@@ -213,7 +215,7 @@ impl Host {
     }
 
     /// Closes the connection of somebody who has not taken what he heard before.
-    fn give_up_watcher(&mut self, now: Now, id: ConnectionId) {
+    pub(super) fn give_up_watcher(&mut self, now: Now, id: ConnectionId) {
         let line = "closed the connection of a watcher that is too slow".to_owned();
         self.complain(now, "slow watchers", line);
         self.close_at_once(now, id);

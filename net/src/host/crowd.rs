@@ -3,9 +3,10 @@
 //! A watch may wait for ever, and nobody can ask it to move (see `budget`). So such calls have a bound
 //! of their own, in bytes, for all clients together. When it is reached, connections go whose watches
 //! hold more than half of an equal share, those that came last first. So whoever has few finds room at
-//! any time, and whoever has many keeps them when a greedy client comes.
+//! any time, and whoever has many keeps them when a greedy client comes. Long values, which watchers share,
+//! are no part of that: they have the [`Backlog`](crate::api::Backlog).
 
-use quorra_core::limits::OPEN_CALLS_BYTES_MAX;
+use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
 use quorra_core::time::Now;
 
 use super::waiting::Waiting;
@@ -45,6 +46,18 @@ impl Host {
         };
         call.stays = true;
         call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
+    }
+
+    /// Sends those away who do not take long values, if too many of these wait.
+    pub(super) fn limit_backlog(&mut self, now: Now) {
+        while self.backlog.bytes() > BACKLOG_BYTES_MAX {
+            let id = self.backlog.furthest_behind().expect("what waits, waits for somebody");
+            assert!(
+                self.clients.connections.contains_key(&id),
+                "a watcher goes with its connection"
+            );
+            self.give_up_watcher(now, id);
+        }
     }
 
     /// Sends greedy clients away if such calls hold too much.

@@ -44,6 +44,7 @@ impl Host {
             replica: &self.replica,
             options: &self.options,
             statistics: &self.statistics,
+            backlog: &self.backlog,
             identity: None,
             asker: Asker::default(),
             now,

@@ -61,7 +61,7 @@ use self::observing::Observer;
 use self::publish::Publish;
 use self::shortage::Shortage;
 use self::waiting::Waiting;
-use crate::api::{Call, Service};
+use crate::api::{Backlog, Call, Service};
 use crate::clients::{Clients, Connection, Server, Sniffed};
 use crate::http::{Limits, StreamId};
 use crate::id_map::IdMap;
@@ -92,6 +92,7 @@ pub struct Host {
     clients: Clients<Box<Waiting>>,
     /// What the calls of all connections hold that stay, or grow.
     calls_bytes: usize,
+    backlog: Backlog,
     owners: IdMap<RequestId, Owner>,
     /// Calls that are over and have something left to do, by what they wait for.
     left: BTreeMap<RequestId, Call>,
@@ -151,6 +152,7 @@ impl Host {
             effects: Effects::new(),
             links,
             calls_bytes: 0,
+            backlog: Backlog::default(),
             owners: IdMap::default(),
             left: BTreeMap::new(),
             requests: 0,
@@ -376,6 +378,7 @@ impl Host {
         self.pull_answers(now);
         self.drain(now);
         self.make_room(now, self.replica.state().v3().is_starved());
+        self.limit_backlog(now);
         self.limit_calls(now);
         if !self.links.has_key() {
             self.look_for_key(now);

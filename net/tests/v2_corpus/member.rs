@@ -13,7 +13,7 @@ use quorra_core::replica::{
 };
 use quorra_core::store::membership;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
-use quorra_net::api::{Call, Outcome, Service, View};
+use quorra_net::api::{Backlog, Call, Outcome, Service, View};
 use quorra_net::host;
 use quorra_net::http::{Body, Headers, Method, Request, Response};
 
@@ -33,6 +33,7 @@ pub(crate) struct Member {
     service: Service,
     options: host::Options,
     statistics: host::Statistics,
+    backlog: Backlog,
     files: BTreeMap<File, Vec<u8>>,
     calls: BTreeMap<RequestId, Call>,
     next: u64,
@@ -67,6 +68,7 @@ impl Member {
             service: Service::new(&options),
             options,
             statistics: host::Statistics::default(),
+            backlog: Backlog::default(),
             files: BTreeMap::new(),
             calls: BTreeMap::new(),
             next: 1,
@@ -114,6 +116,7 @@ impl Member {
             replica: &self.replica,
             options: &self.options,
             statistics: &self.statistics,
+            backlog: &self.backlog,
             identity: None,
             asker: Asker::default(),
             now: self.now,

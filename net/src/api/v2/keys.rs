@@ -178,7 +178,7 @@ impl Kind {
                 Outcome::Respond(Response { body: Body::Stream, ..fields })
             }
             (Ok(Content::V2Event(event)), Self::Watch { watcher, .. }) => {
-                watcher.on_event(&event, view.replica.time(view.now))
+                watcher.on_event(&event, view)
             }
             // A stream that hears no more stays open and silent, as in etcd.
             (Ok(Content::V2WatchEnd), Self::Watch { stream: true, .. }) => Outcome::Wait,

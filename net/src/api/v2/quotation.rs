@@ -28,11 +28,19 @@ impl Quotation {
     /// The body that shows an event: one line. A read is of the present: `now`.
     pub(super) fn of_event(event: &Event, without_nodes: bool, now: WallTime) -> Body {
         let mut quotation = Self::default();
-        let mut out = BytesMut::with_capacity(json::size_hint(event).min(LONG_BYTES));
+        let bytes = json::size_hint(event) - Self::long_bytes(event);
+        let mut out = BytesMut::with_capacity(bytes.min(LONG_BYTES));
         json::put_event(&mut out, event, without_nodes, now, &mut |out, value| {
             quotation.put_string(out, value);
         });
         quotation.end(out)
+    }
+
+    /// What the values of a change take that are put off: they stay the store's, and are not copied.
+    pub(super) fn long_bytes(event: &Event) -> usize {
+        let nodes = std::iter::once(&event.node).chain(event.previous.as_deref());
+        let lengths = nodes.filter_map(|node| node.value.as_ref()).map(Bytes::len);
+        lengths.filter(|length| *length >= LONG_BYTES).sum()
     }
 
     /// Writes a string with its quotes; if it is long, takes it and all of `out` for later.

@@ -10,11 +10,12 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::store::v2::Event;
-use quorra_core::time::WallTime;
 
 use super::quotation::Quotation;
-use crate::api::Outcome;
+use crate::api::backlog::Share;
+use crate::api::{Outcome, View};
 use crate::http::Body;
+use crate::machine::ConnectionId;
 
 /// How much of an event goes out whether or not there is room: with a piece more, less than
 /// `Limits::output_bytes`.
@@ -26,14 +27,24 @@ const WAITING_BYTES: usize = 128;
 
 /// # Invariants
 /// - Nothing waits unless it `is_pulled`.
-/// - `held_bytes` is the sum of what stands beside the events that wait.
+/// - `held_bytes` is the sum of the `bytes` of all that wait.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
-    waiting: VecDeque<(Body, usize)>,
+    waiting: VecDeque<Waiting>,
     held_bytes: usize,
     is_pulled: bool,
     /// No event comes behind those that wait.
     is_over: bool,
+}
+
+/// An event, as far as it is not printed yet.
+#[derive(Debug)]
+struct Waiting {
+    body: Body,
+    /// What it takes beside long values.
+    bytes: usize,
+    /// Those count here.
+    _share: Option<Share>,
 }
 
 impl Watcher {
@@ -41,18 +52,23 @@ impl Watcher {
         self.held_bytes
     }
 
-    pub(super) fn on_event(&mut self, event: &Event, now: WallTime) -> Outcome {
-        let body = Quotation::of_event(event, false, now);
+    pub(super) fn on_event(&mut self, event: &Event, view: View<'_>) -> Outcome {
+        let body = Quotation::of_event(event, false, view.replica.time(view.now));
+        let long_bytes = Quotation::long_bytes(event);
         let bytes = match &body {
             Body::Full(line) if !self.is_pulled && line.len() <= PUSHED_BYTES_MAX => {
                 return Outcome::Data(line.clone());
             }
             Body::Full(line) => WAITING_BYTES + line.len(),
-            Body::Lazy(lazy) => WAITING_BYTES + lazy.held_bytes(),
+            Body::Lazy(lazy) => WAITING_BYTES + lazy.held_bytes() - long_bytes,
             _ => unreachable!("an event is printed at once, or in pieces"),
         };
-        self.waiting.push_back((body, bytes));
+        let connection = ConnectionId(view.asker.connection);
+        let share =
+            (long_bytes > 0).then(|| view.backlog.share(connection, event.index, long_bytes));
+        self.waiting.push_back(Waiting { body, bytes, _share: share });
         self.held_bytes += bytes;
+        self.is_pulled |= long_bytes > PUSHED_BYTES_MAX;
         if self.is_pulled {
             return Outcome::Speak;
         }
@@ -86,7 +102,7 @@ impl Watcher {
     fn print(&mut self, wanted: usize) -> Bytes {
         let mut out = BytesMut::new();
         while out.len() < wanted
-            && let Some((body, bytes)) = self.waiting.front_mut()
+            && let Some(Waiting { body, bytes, .. }) = self.waiting.front_mut()
         {
             let piece = PIECE_BYTES.min(wanted - out.len());
             let more = match body {

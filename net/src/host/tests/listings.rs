@@ -166,3 +166,39 @@ fn events_of_any_length_are_printed_as_their_watchers_take_them() {
     assert!(unchunked(&(driver.text(stream) + "0\r\n\r\n")).0 == answers.concat());
     assert!(driver.closed.is_empty() && driver.host.calls_bytes < 2 << 10);
 }
+
+/// A long value counted in full for each of its watchers, and the newest were sent away for it, though they
+/// read: thirty could not watch five megabytes.
+#[test]
+fn a_long_value_counts_once_and_only_who_does_not_read_it_has_to_go() {
+    const VALUE_BYTES: usize = 4 << 20;
+    let mut driver = Driver::new();
+    driver.host.options.connections_max = 1_000;
+    let (stalled, reader, writer) = (0..100, ConnectionId(1_000), ConnectionId(1_002));
+    let stalled: Vec<_> = stalled.map(|id| ConnectionId(id * 2)).collect();
+    for id in stalled.iter().chain([&reader]) {
+        driver.open(*id);
+        driver.send(*id, get("/v2/keys/a?wait=true&stream=true").as_bytes());
+    }
+    driver.open(writer);
+    driver.settle();
+    driver.takes = false;
+    let mut puts = 0;
+    while driver.closed.is_empty() {
+        for piece in put("a", &"x".repeat(VALUE_BYTES)).as_bytes().chunks(64 << 10) {
+            driver.send(writer, piece);
+            driver.settle();
+        }
+        while [reader, writer].iter().any(|id| !driver.host.output(*id).is_empty()) {
+            [reader, writer].into_iter().for_each(|id| driver.take(id, usize::MAX));
+            driver.settle();
+        }
+        puts += 1;
+        assert!(driver.host.backlog.bytes() <= limits::BACKLOG_BYTES_MAX);
+        assert!(driver.text(reader).ends_with("}\n\r\n"), "event {puts} is whole");
+        driver.written.clear();
+    }
+    // All events but the first have the value before them, too.
+    assert_eq!(puts, limits::BACKLOG_BYTES_MAX / (2 * VALUE_BYTES) + 1);
+    assert!(driver.closed.keys().eq(&stalled) && driver.host.backlog.bytes() == 0);
+}
