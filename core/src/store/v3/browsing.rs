@@ -73,58 +73,44 @@ impl Store {
         visits: &mut usize,
     ) -> Result<Page<Row>, Error> {
         let at = self.readable(revision)?;
-        let finder = Finder::new(delimiter);
+        let (finder, is_present) = (Finder::new(delimiter), at == self.content.history.newest());
         let (mut rows, mut next, mut bytes) = (Vec::new(), prefix.max(from).clone(), 0);
-        while rows.len() < limit && bytes < PAGE_BYTES {
+        // Keys follow each other in the index; behind a folder the place is looked for anew.
+        'place: while rows.len() < limit && bytes < PAGE_BYTES {
             let Some(rest) = from_within(&next, prefix) else {
                 return Ok(Page { rows, next: None });
             };
-            let record = match self.first_alive(&rest, at, visits) {
-                Ok(None) => return Ok(Page { rows, next: None }),
-                Ok(Some(record)) => record,
-                Err(seen) => return Ok(Page { rows, next: Some(behind(seen.key())) }),
-            };
-            let name = &record.key()[prefix.len()..];
-            // The prefix is not told, but compared and copied for each row.
-            bytes += record.key().len();
-            *visits = visits.saturating_sub(record.key().len() / BYTES_OF_A_VISIT);
-            let end = name.get(1..).and_then(|rest| finder.find(rest));
-            let Some(end) = end else {
-                next = behind(record.key());
-                rows.push(Row::Key(record.clone(), self.since(record)));
-                continue;
-            };
-            let end = prefix.len() + 1 + end + delimiter.len();
-            let folder = Bytes::copy_from_slice(&record.key()[..end]);
-            rows.push(Row::Folder(folder.clone()));
-            match Interval::behind_prefix(&folder).filter(|key| key.starts_with(prefix)) {
-                Some(behind) => next = behind,
-                None => return Ok(Page { rows, next: None }),
+            for (key, versions) in self.content.index.range(&rest, None) {
+                let key = key.key();
+                let Some(place) = self.content.alive(key, versions, at) else {
+                    if *visits == 0 {
+                        return Ok(Page { rows, next: Some(behind(key)) });
+                    }
+                    *visits -= 1;
+                    continue;
+                };
+                // The prefix is not told, but compared and copied for each row.
+                bytes += key.len();
+                *visits = visits.saturating_sub(1 + key.len() / BYTES_OF_A_VISIT);
+                if let Some(end) = key.get(prefix.len() + 1..).and_then(|rest| finder.find(rest)) {
+                    let end = prefix.len() + 1 + end + delimiter.len();
+                    rows.push(Row::Folder(Bytes::copy_from_slice(&key[..end])));
+                    match Interval::behind_prefix(&key[..end]).filter(|it| it.starts_with(prefix)) {
+                        Some(behind) => next = behind,
+                        None => break,
+                    }
+                    continue 'place;
+                }
+                let record = self.content.history.record(place);
+                let since = if is_present { Since::Nothing } else { self.since(record) };
+                rows.push(Row::Key(record.clone(), since));
+                if rows.len() == limit || bytes >= PAGE_BYTES {
+                    return Ok(Page { rows, next: Some(behind(key)) });
+                }
             }
+            return Ok(Page { rows, next: None });
         }
         Ok(Page { rows, next: Some(next) })
-    }
-
-    /// The first key of an interval that is alive; or the last one that was looked at, if the visits are
-    /// used up.
-    fn first_alive<'a>(
-        &'a self,
-        interval: &'a Interval,
-        at: Revision,
-        visits: &mut usize,
-    ) -> Result<Option<&'a Record>, &'a Record> {
-        for (key, versions) in self.content.index.range(interval, None) {
-            let place = self.content.alive(key.key(), versions, at);
-            if let Some(place) = place {
-                *visits = visits.saturating_sub(1);
-                return Ok(Some(self.content.history.record(place)));
-            }
-            if *visits == 0 {
-                return Err(key);
-            }
-            *visits -= 1;
-        }
-        Ok(None)
     }
 
     fn since(&self, record: &Record) -> Since {
