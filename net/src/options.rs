@@ -13,7 +13,8 @@ pub struct Options {
     pub name: String,
     /// `--advertise-client-urls`
     pub client_urls: Vec<String>,
-    /// An address other than loopback at which it listens for clients, whatever it advertises.
+    /// An address other than loopback at which it takes clients without a certificate, whatever it
+    /// advertises.
     pub exposed_at: Option<String>,
     /// `--enable-v2`
     pub v2: bool,

@@ -18,8 +18,8 @@ export const loading = () => h('div', { 'aria-busy': 'true' }, h('h1.soft', 'Rea
 export const empty = {
   keys: () => say('No keys yet', 'The store is empty. The first write appears here when you come back.', command('etcdctl put /app/motd "Hello"')),
   leases: () => say('No leases', 'A lease lets keys vanish when their owner stops renewing it.', command('etcdctl lease grant 60')),
-  access: () => say('Anyone who reaches this port can read and change everything',
-    'Users and roles are switched off. Make a root user first, then switch them on.', command('etcdctl user add root && etcdctl user grant-role root root && etcdctl auth enable')),
+  access: () => say('Anyone who is let in at this port can read and change everything',
+    'Users and roles are switched off. Make a root user and one for each client first, then switch them on.', command('etcdctl user add root && etcdctl user grant-role root root && etcdctl auth enable')),
 };
 
 /** Name and password; `done` shows the page again. */

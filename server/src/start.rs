@@ -358,7 +358,9 @@ fn connections_max(config: &Config, descriptor_limit: u64) -> usize {
 
 fn exposed_at(config: &Config) -> Option<String> {
     let urls = config.listen_client_urls.iter().chain(&config.listen_http_urls);
-    let urls = urls.filter(|url| matches!(url.scheme, Scheme::Http | Scheme::Https));
+    let is_guarded = config.security.clients.demands_certificate();
+    let urls =
+        urls.filter(|url| url.scheme == Scheme::Http || url.scheme == Scheme::Https && !is_guarded);
     let mut addresses = urls.filter_map(|url| url.bind_address().ok());
     addresses.find(|address| !address.ip().is_loopback()).map(|address| address.to_string())
 }

@@ -72,6 +72,8 @@ fn how_a_cluster_is_set_up_gives_advice() {
     Cluster::with(&["a:1", "a:2", "b:1"], |_, _| {}).finds(0, &["same-host"]);
     Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["http://a:2".into()])
         .finds(0, &["open-access"]);
+    // Where certificates are demanded, users that are switched on would lock their owners out.
+    Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["https://a:2".into()]).finds(0, &[]);
     Cluster::with(&["a:1"], |host, _| host.exposed_at = Some("0.0.0.0:2".into()))
         .finds(0, &["open-access"]);
     Cluster::with(&["a:1"], |host, _| host.file_descriptor_limit = 1_024).finds(0, &["few-files"]);

@@ -333,11 +333,13 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     }
 }
 
-/// Each API has users of its own. Where a member listens, and whether it serves v2, only it knows.
+/// Each API has users of its own. Where a member listens, whether it demands a certificate there, and
+/// whether it serves v2, only it knows.
 fn open_access(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
     let (state, name) = (view.replica.state(), standing.name(view.replica.id()));
     let urls = standing.members.iter().flat_map(|seen| &seen.member.client_urls);
-    let (way, about) = match urls.filter_map(|url| host(url)).find(|host| !is_local(host)) {
+    let mut hosts = urls.filter(|url| url.starts_with("http://")).filter_map(|url| host(url));
+    let (way, about) = match hosts.find(|host| !is_local(host)) {
         Some(host) => (format!("clients come by {host}"), None),
         None => {
             (format!("{name} listens at {}", view.options.exposed_at.as_ref()?), Some(name.clone()))
