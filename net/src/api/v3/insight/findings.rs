@@ -151,7 +151,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: format!("{} {what}", standing.name(alarm.member)),
             evidence: "The alarm is raised.".into(),
             follows: follows.into(),
-            mend: "quorractl alarm disarm".into(),
+            mend: "quorractl doctor explain alarm".into(),
         });
     }
     let since = view.now.wall.0.saturating_sub(LATELY.as_nanos() as i64);
