@@ -66,6 +66,18 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
+/// A stranger's text for a terminal: what would act there, or cannot be seen, as an escape. Lines stay.
+pub(crate) fn visible(text: &str) -> String {
+    let mut shown = String::new();
+    for character in text.chars() {
+        match character {
+            '"' | '\\' | '\n' => shown.push(character),
+            _ => quote_character(character, &mut shown),
+        }
+    }
+    shown
+}
+
 fn quote_character(character: char, quoted: &mut String) {
     let code = u32::from(character);
     match character {

@@ -11,6 +11,7 @@ use super::survey::{ANSWER_TIME, Answers, Survey};
 use super::{ERROR, WARNING, stopped, wants_json};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, valued, verb};
+use crate::go;
 
 const ABOUT: &str = "\
 The first line says how the cluster is, and how many more members it can lose. Each finding has a name \
@@ -120,7 +121,7 @@ fn report(told: &Value) -> String {
             "\n{level:<7} {what} ({id})\n        {evidence} {follows}\n        $ {mend}\n"
         );
     }
-    report
+    go::visible(&report)
 }
 
 #[cfg(test)]
@@ -130,14 +131,14 @@ mod tests {
     #[test]
     fn a_finding_says_what_is_what_follows_and_what_to_do() {
         let told = json!({ "verdict": "Working without reserve: 2 of 3 members.", "findings": [{
-            "id": "member-down", "level": "warn", "what": "infra2 does not answer",
+            "id": "member-down", "level": "warn", "what": "infra\x1b2 does not answer",
             "evidence": "It has said nothing for 40 seconds.", "follows": "No further member may fail.",
             "mend": "systemctl start quorra",
         }]});
         let expected = "\
 Working without reserve: 2 of 3 members.
 
-SOON    infra2 does not answer (member-down)
+SOON    infra\\x1b2 does not answer (member-down)
         It has said nothing for 40 seconds. No further member may fail.
         $ systemctl start quorra
 ";

@@ -89,7 +89,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             }
             write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
             for (name, reason) in &silent {
-                writeln!(out, "{name} is not counted: {reason}")?;
+                writeln!(out, "{}", go::visible(&format!("{name} is not counted: {reason}")))?;
             }
         }
         match is_once {
@@ -160,7 +160,7 @@ fn table(top: &Value, by: &str) -> String {
 }
 
 fn screen(overview: &Value, rates: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let text = |value: &Value| go::visible(value.as_str().unwrap_or("-"));
     let figure = |value: &Value, digits: usize| match value.as_f64() {
         Some(figure) => format!("{figure:.digits$}"),
         None => "-".to_owned(),
