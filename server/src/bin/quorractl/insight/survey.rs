@@ -71,6 +71,11 @@ impl Survey {
         Ok(Self { overview: overview.clone(), sources })
     }
 
+    /// Where the members are reached.
+    pub(super) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.sources.iter().flatten().flat_map(Source::endpoints)
+    }
+
     /// What the members answer, and the names of those that do not, each with the reason. Fails if
     /// none answers.
     pub(super) fn ask(

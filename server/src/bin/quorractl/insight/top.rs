@@ -57,6 +57,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let asked = json!({ "by": by, "depth": flags.number("depth"), "seconds": seconds, "limit": ROWS_ASKED });
     loop {
         let mut survey = Survey::of(&source)?;
+        source.learn(survey.endpoints());
         let measured = if by == "size" {
             // Whoever answers this is asked first from now on, and worth the long wait.
             source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
