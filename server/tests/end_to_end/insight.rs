@@ -94,6 +94,7 @@ fn the_doctor_names_who_is_missing() {
     };
     let healthy = "Healthy: 3 of 3 members, survives the loss of 1.";
     let text = doctor("a healthy cluster", 0, &[healthy]);
+    assert!(said(&endpoints, "--api 2 doctor explain alarm", 0).contains("NOSPACE"), "either API");
     assert!(!text.contains("SOON") && !text.contains("NOW"), "{text}");
     let (top, code) = quorractl(&endpoints, &["top", "--once"]);
     assert!(

@@ -127,7 +127,7 @@ fn refusal(api: Api, error: &clap::Error) -> Failure {
     };
     let has = |commands: Vec<Command>| commands.iter().any(|it| it.get_name() == verb);
     match api {
-        Api::V2 if has(v3::commands()) => Failure::new(
+        Api::V2 if has(v3::commands()) || has(insight::commands(Api::V3)) => Failure::new(
             NO_HELP,
             format!("{verb} is a verb of the v3 API: quorractl --api 3 {verb}"),
         ),
@@ -199,11 +199,10 @@ fn perform(
             Ok(write!(out, "{}", options.help_template("{all-args}").render_help())?)
         }
         "cluster-health" => v2::run(&path, &flags, out),
-        _ if api == Api::V2 => v2::run(&path, &flags, out),
-        _ => match insight::run(verb, &flags, out) {
-            Some(outcome) => outcome,
-            None => v3::run(&path, &flags, out),
-        },
+        _ => insight::run(api, verb, &flags, out).unwrap_or_else(|| match api {
+            Api::V2 => v2::run(&path, &flags, out),
+            Api::V3 => v3::run(&path, &flags, out),
+        }),
     }
 }
 
@@ -211,11 +210,9 @@ fn perform(
 fn command(api: Api) -> Command {
     let mut verbs = match api {
         Api::V2 => v2::commands(),
-        Api::V3 => {
-            let own = insight::commands().into_iter().chain([v2::cluster_health()]);
-            v3::commands().into_iter().chain(own).collect()
-        }
+        Api::V3 => v3::commands().into_iter().chain([v2::cluster_health()]).collect(),
     };
+    verbs.extend(insight::commands(api));
     verbs.sort_by_key(|verb| verb.get_name().to_string());
     Command::new("quorractl")
         .version(env!("CARGO_PKG_VERSION"))
@@ -305,6 +302,7 @@ mod tests {
         let failure = said(&["--api", "2", "put", "a", "b"]);
         let text = "put is a verb of the v3 API: quorractl --api 3 put\n";
         assert_eq!((failure.code, failure.message.as_str()), (3, text));
+        assert!(said(&["--api", "2", "undo", "a"]).message.ends_with("quorractl --api 3 undo\n"));
     }
 
     #[test]

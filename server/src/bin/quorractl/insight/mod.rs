@@ -19,6 +19,7 @@ use std::io::Write;
 
 use clap::Command;
 
+use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 
@@ -30,24 +31,29 @@ const UNREACHABLE: u8 = 3;
 /// How a verb's command line looks, and what performs it.
 type Verb = (fn() -> Command, fn(&Flags<'_>, &mut dyn Write) -> Outcome);
 
-const VERBS: [Verb; 7] = [
-    (doctor::command, doctor::run),
+/// Verbs about the cluster, which has both APIs.
+const OF_CLUSTER: [Verb; 3] =
+    [(doctor::command, doctor::run), (top::command, top::run), (ui::command, ui::run)];
+/// Verbs about v3's keys.
+const OF_KEYS: [Verb; 4] = [
     (find::command, find::run),
     (history::command, history::run),
     (ls::command, ls::run),
-    (top::command, top::run),
-    (ui::command, ui::run),
     (undo::command, undo::run),
 ];
 
-/// The verbs.
-pub(crate) fn commands() -> Vec<Command> {
-    VERBS.iter().map(|(command, _)| command()).collect()
+fn verbs(api: Api) -> impl Iterator<Item = &'static Verb> {
+    OF_CLUSTER.iter().chain(OF_KEYS.iter().filter(move |_| api == Api::V3))
+}
+
+/// The verbs that go with an API.
+pub(crate) fn commands(api: Api) -> Vec<Command> {
+    verbs(api).map(|(command, _)| command()).collect()
 }
 
 /// Performs a verb, if it is one of these.
-pub(crate) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Option<Outcome> {
-    let (_, run) = VERBS.iter().find(|(command, _)| command().get_name() == verb)?;
+pub(crate) fn run(api: Api, verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Option<Outcome> {
+    let (_, run) = verbs(api).find(|(command, _)| command().get_name() == verb)?;
     Some(run(flags, out))
 }
 
