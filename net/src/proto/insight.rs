@@ -165,6 +165,8 @@ messages! {
     Point {
         1 time: i64,
         2 revision: i64,
+        /// The revision came from a snapshot, which has no times: it may have been made later.
+        3 undated: bool,
     }
 
     OverviewRequest {

@@ -197,6 +197,22 @@ fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
     assert_eq!(say("get /l", 0), "", "it has kept its lease");
 }
 
+/// Keys are read a range at a time, whether those that have changed lie together or far apart.
+#[test]
+fn undo_finds_what_has_changed_among_what_has_not() {
+    let cluster = Cluster::start("insight_ranges", 1);
+    let say = |line: &str, code| said(&cluster.endpoints(), line, code);
+    (10..50).for_each(|number| drop(say(&format!("put /{number} {number}"), 0)));
+    let before = say("get --prefix /", 0);
+    for line in ["del /12 /25", "put /27 x", "put /335 x", "put /34 34", "del /41", "put /49 x"] {
+        say(line, 0);
+    }
+    assert_eq!(say("undo --prefix / --rev 41", 0), "as of revision 41: 16 put back, 1 deleted\n");
+    assert_eq!(say("get --prefix /", 0), before);
+    say("compaction 48", 0);
+    assert!(say("undo /49", 2).contains("it is too long ago"));
+}
+
 #[test]
 fn history_goes_on_behind_a_full_answer() {
     let cluster = Cluster::start("insight_pages", 1);
@@ -216,6 +232,7 @@ fn history_and_ls_point_to_the_other_api() {
     assert_eq!(say("ls"), "");
     say("--api 2 set /d/x 1");
     assert!(say("history /d/x").ends_with("quorractl --api 2 get /d/x\n"));
+    assert!(said(&cluster.endpoints(), "undo /d/x", 2).contains("quorractl --api 2 get /d/x\n"));
     assert!(say("ls").ends_with("quorractl --api 2 ls /\n"));
     assert!(say("ls /d/").ends_with("quorractl --api 2 ls /d/\n"));
     say("put k v");

@@ -136,6 +136,9 @@ fn a_snapshot_of_one_cluster_is_the_beginning_of_another() {
     for member in &second.members {
         assert_eq!(facts(&member.client), expected, "{}", member.name);
     }
+    let undo = ["--endpoints", &second.endpoints(), "undo", "new", "--ago", "10m", "--dry-run"];
+    let said = quorractl(&undo).expect("there is nothing to do");
+    assert!(said.starts_with("revision 302 came from a snapshot"), "its time is not known: {said}");
     let put = read(&second.members[1].client, "kv/put", &key);
     let next = status["revision"].as_i64().expect("a number") + 1;
     assert_eq!(put["header"]["revision"], json!(next.to_string()));

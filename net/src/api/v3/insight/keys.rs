@@ -214,7 +214,9 @@ fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
     let now = view.now.wall.0;
     let point = |time: i64| {
         view.statistics.requests.looked.add(VISITS_OF_A_TIME);
-        Some(Point { time: time / MILLISECOND, revision: store.revision_at(WallTime(time))? })
+        let revision = store.revision_at(WallTime(time))?;
+        let undated = store.authorship(revision).is_some_and(|made| made.time.0 == 0);
+        Some(Point { time: time / MILLISECOND, revision, undated })
     };
     if asked.at > 0 {
         // Times are told without their fractions: a version is there at the time that it shows.
@@ -231,7 +233,7 @@ fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
     let first = made(oldest).filter(|first| *first > 0).unwrap_or(now).min(now);
     let step = (now - first) / (count - 1);
     // The last one is now, whatever the clock says.
-    let last = Point { time: now / MILLISECOND, revision: store.revision() };
+    let last = Point { time: now / MILLISECOND, revision: store.revision(), undated: false };
     (0..count - 1).filter_map(|place| point(first + step * place)).chain([last]).collect()
 }
 

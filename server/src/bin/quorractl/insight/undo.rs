@@ -10,8 +10,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use clap::{ArgGroup, Command};
 use serde_json::{Value, json};
 
-use super::source::{Source, decoded, encoded, number};
+use super::source::{Source, decoded, encoded, list, number};
 use super::{ERROR, WARNING, history, only, wants_json};
+use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
 use crate::go;
@@ -20,6 +21,7 @@ use crate::go;
 const BATCH: usize = 50;
 const BATCH_BYTES: usize = 512 << 10;
 const TOO_LONG_AGO: &str = "Error: that was compacted: it is too long ago";
+const UNDATED: &str = "came from a snapshot, which has no times: it may be later than";
 /// How long a member may take to know what the cluster knows.
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -67,8 +69,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let revision = target(&mut source, key, (present, flags), out)?;
     let (mut steps, mut leased) = (Vec::new(), Vec::new());
     let is_prefix = flags.is_set("prefix");
-    for key in changed_since(&mut source, key, is_prefix, (revision, present))? {
-        match step(&mut source, key.clone(), is_prefix, (revision, present))? {
+    let changed = Vec::from_iter(changed_since(&mut source, key, is_prefix, (revision, present))?);
+    let plans = plans(&mut source, &changed, is_prefix, (revision, present))?;
+    for (key, plan) in changed.into_iter().zip(plans) {
+        match plan {
             Plan::Write(step) => steps.push(step),
             Plan::Leased => leased.push((key, "it had a lease then that it does not have now")),
             Plan::Held => leased.push((key, "a live lease holds it")),
@@ -233,9 +237,12 @@ fn target(
         if point.is_null() {
             return Err(Failure::new(ERROR, TOO_LONG_AGO));
         }
-        let time = history::utc(number(&point["time"]));
-        writeln!(out, "revision {} was made at {time} UTC or before", number(&point["revision"]))?;
-        return Ok(number(&point["revision"]).min(present));
+        let (time, revision) = (history::utc(number(&point["time"])), number(&point["revision"]));
+        match point["undated"] == true {
+            true => writeln!(out, "revision {revision} {UNDATED} {time} UTC")?,
+            false => writeln!(out, "revision {revision} was made at {time} UTC or before")?,
+        }
+        return Ok(revision.min(present));
     }
     if flags.is_set("prefix") {
         return Err(Failure::usage("--prefix needs --ago, --to-time or --rev: back to when?"));
@@ -244,7 +251,10 @@ fn target(
     let asked = json!({ "key": encoded(key), "before": before, "limit": 1 });
     let told = look(source, "quorra/history", &asked, present)?;
     match number(&told["versions"][0]["mod_revision"]) {
-        0 => Err(Failure::new(ERROR, "Error: nothing is known of this key")),
+        0 => {
+            Api::V3.hint(&String::from_utf8_lossy(key), source.answering().1, flags);
+            Err(Failure::new(ERROR, "Error: nothing is known of this key"))
+        }
         newest => Ok(newest - 1),
     }
 }
@@ -305,18 +315,41 @@ enum Plan {
     Nothing,
 }
 
-fn step(
+/// A plan for each of these keys, which are in order.
+fn plans(
     source: &mut Source,
-    key: Vec<u8>,
+    keys: &[Vec<u8>],
     is_prefix: bool,
     (revision, present): (i64, i64),
-) -> Result<Plan, Failure> {
-    let mut at = |revision: i64| {
-        let asked = json!({ "key": encoded(&key), "revision": revision.to_string() });
-        source.call("kv/range", &asked).map(|told| told["kvs"][0].clone())
-    };
-    let (now, then) = (at(present)?, at(revision)?);
-    Ok(plan(key, is_prefix, &now, &then))
+) -> Result<Vec<Plan>, Failure> {
+    let (mut plans, mut count) = (Vec::new(), 1);
+    while plans.len() < keys.len() {
+        let rest = &keys[plans.len()..];
+        let now = read(source, &rest[..count.min(rest.len())], present)?;
+        let then = read(source, &rest[..now.len()], revision)?;
+        // Few are asked for at a time where others lie between them, which would be read in vain.
+        count = BATCH.min(2 * then.len());
+        let versions = rest.iter().zip(now.iter().zip(&then));
+        plans.extend(versions.map(|(key, (now, then))| plan(key.clone(), is_prefix, now, then)));
+    }
+    Ok(plans)
+}
+
+/// What the first of these keys were at a revision, null for nothing: as many as one range tells, at least one.
+fn read(source: &mut Source, keys: &[Vec<u8>], revision: i64) -> Result<Vec<Value>, Failure> {
+    let mut asked =
+        json!({ "key": encoded(&keys[0]), "revision": revision.to_string(), "limit": keys.len() });
+    if let [_, .., last] = keys {
+        asked["range_end"] = encoded(&[last, &[0][..]].concat()).into();
+    }
+    let told = source.call("kv/range", &asked).map_err(|failure| {
+        let is_compacted = failure.message.contains("has been compacted");
+        if is_compacted { Failure::new(ERROR, TOO_LONG_AGO) } else { failure }
+    })?;
+    let found = BTreeMap::from_iter(list(&told["kvs"]).iter().map(|it| (decoded(&it["key"]), it)));
+    let end = found.keys().next_back().filter(|_| told["more"] == true);
+    let covered = keys.iter().take_while(|key| end.is_none_or(|end| *key <= end));
+    Ok(covered.map(|key| found.get(key).copied().cloned().unwrap_or_default()).collect())
 }
 
 /// What it takes to make a key again what it was; each may be null.
