@@ -53,6 +53,9 @@ async function show(again) {
   }
   clearTimeout(late);
   if (current !== mine) return;
+  // A new page's first screen is drawn before the rows below it are given their places.
+  main.classList.toggle('fresh', again !== true);
+  requestAnimationFrame(() => requestAnimationFrame(() => main.classList.remove('fresh')));
   put(nodes);
   for (const link of document.querySelectorAll('nav a')) {
     link.ariaCurrent = link.hash.slice(2) === (name === 'key' ? 'keys' : name) ? 'page' : null;
