@@ -217,12 +217,13 @@ export async function keys(page) {
     }
   }
 
+  const hasPast = points.length > 1 && points.at(-1).revision > points[0].revision;
   if (find) search();
-  else if ((await fill()) === 0 && !prefix && !revision && !after) return empty.keys();
+  else if ((await fill()) === 0 && !(prefix || revision || after || given.tree || locked || hasPast)) return empty.keys();
   walk(body, open);
 
   let rests = 0;
-  const past = !find && points.length > 1 && points.at(-1).revision > points[0].revision && slider(points, compacted > 1, revision, (about, time) => {
+  const past = !find && hasPast && slider(points, compacted > 1, revision, (about, time) => {
     const show = (at) => {
       revision = at;
       page.note({ revision: at, time: null });
