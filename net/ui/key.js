@@ -236,7 +236,7 @@ export async function key(page) {
   walk(body, select);
   await draw();
   Object.assign(page.keys, { '[': () => step(1), ']': () => step(-1), h: () => body.children[versions.indexOf(chosen)].focus(),
-    Backspace: () => (location.hash = address('keys', { prefix: parent, tree: given.tree })), w: () => (location.hash = address('watch', { prefix: name })) });
+    Backspace: () => (location.hash = address('keys', { prefix: parent, tree: given.tree })), w: () => old || (location.hash = address('watch', { prefix: name })) });
 
   const folders = name.slice(0, name.lastIndexOf('/') + 1).split('/').slice(0, -1).map((part, i, all) =>
     h('a', { href: address('keys', { prefix: all.slice(0, i + 1).join('/') + '/' }) }, visible(part), '/'));

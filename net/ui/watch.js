@@ -73,7 +73,7 @@ export async function watch(page) {
   function tell() {
     pause.textContent = paused ? 'Go on' : 'Pause';
     const words = trouble || (held.length ? `${held.length === kept ? 'The last ' : ''}${many(held.length, 'change')} held back while you read`
-      : rate() > fast ? `${count(rate())} changes a second: the newest are listed, all are counted` : body.children.length ? 'Live' : 'Live. Nothing has changed yet; the next change appears here.');
+      : rate() > fast ? `${count(rate())} changes a second: the newest are listed, all are counted` : body.children.length ? 'Live, in v3' : 'Live. Nothing has changed in v3 yet; the next change appears here.');
     if (state.textContent !== words) state.textContent = words;
     if (announced.textContent !== trouble) announced.textContent = trouble;
   }
