@@ -78,11 +78,16 @@ export async function health(page) {
   const [led] = await Promise.all([timeline(page),
     every(5000, signal, draw),
     findings(signal, wrong, (found) => [found.length ? h('ol.findings', found.map(item)) : h('p.soft', 'Nothing needs you: no findings.')])]);
-  const self = (now.members ?? []).find((one) => one.name === now.answers);
+  const facts = h('dl.facts');
+  page.told = ({ members = [], answers, leader, term = 0, revision = 0 }) => {
+    const { disk } = members.find((one) => one.name === answers) ?? {};
+    facts.replaceChildren(...[['Leader', visible(leader || 'none')], ['Term', count(term)], ['Revision', count(revision)], ['Store', disk !== undefined && `${count(disk)} % of its quota`]]
+      .flatMap(([what, is]) => (is ? h('div', h('dt', what), h('dd', is)) : [])));
+  };
+  page.told(now);
   return [
     h('div.top', h('h1', 'Health'), copies(() => 'quorractl doctor', 'findings')),
-    h('dl.facts', [['Leader', visible(now.leader || 'none')], ['Term', count(now.term ?? 0)], ['Revision', count(now.revision ?? 0)], ['Store', self?.disk !== undefined && `${count(self.disk)} % of its quota`]]
-      .map(([what, is]) => is && h('div', h('dt', what), h('dd', is)))),
+    facts,
     wrong,
     h('section', h('div.top', h('h2', 'The last'), choice('Time', Object.keys(spans).map((one) => [one, one]), chosen(), choose)), plots),
     led,
