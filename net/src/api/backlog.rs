@@ -1,11 +1,10 @@
 //! Long values that wait for their watchers.
 //!
 //! All who watch a key share one value, however far each has read it. So it counts once, for as long as
-//! anybody waits for it; and if that is too much, it is for those to go who have waited longest.
+//! anybody waits for it; and if that is too much, it is for those to go who have most left to read.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use crate::machine::ConnectionId;
@@ -15,14 +14,14 @@ use crate::machine::ConnectionId;
 pub struct Backlog(Rc<RefCell<Ledger>>);
 
 /// # Invariants
-/// - Each [`Share`] is in `shares`, and counted among the watchers of its event.
+/// - Each [`Share`] is counted among the watchers of its event, and for its connection.
 /// - `bytes` is the sum over `events`.
 #[derive(Debug, Default)]
 struct Ledger {
     /// By their index.
     events: BTreeMap<u64, Event>,
-    /// By their numbers, which rise.
-    shares: BTreeMap<u64, ConnectionId>,
+    /// How many bytes wait for each; never none.
+    connections: BTreeMap<ConnectionId, usize>,
     bytes: usize,
 }
 
@@ -36,12 +35,13 @@ struct Event {
 #[derive(Debug)]
 pub(super) struct Share {
     ledger: Rc<RefCell<Ledger>>,
-    number: u64,
+    connection: ConnectionId,
     index: u64,
 }
 
 impl Backlog {
-    /// A watcher on that connection begins to wait for the event of an index, whose values take so much.
+    /// A watcher on that connection begins to wait for the event of an index, whose values take so much:
+    /// not nothing.
     pub(super) fn share(&self, connection: ConnectionId, index: u64, bytes: usize) -> Share {
         let ledger = &mut *self.0.borrow_mut();
         let event = ledger.events.entry(index).or_insert_with(|| {
@@ -49,9 +49,8 @@ impl Backlog {
             Event { bytes, watchers: 0 }
         });
         event.watchers += 1;
-        let number = ledger.shares.last_key_value().map_or(0, |(last, _)| last + 1);
-        ledger.shares.insert(number, connection);
-        Share { ledger: Rc::clone(&self.0), number, index }
+        *ledger.connections.entry(connection).or_default() += event.bytes;
+        Share { ledger: Rc::clone(&self.0), connection, index }
     }
 
     /// What the values take that wait.
@@ -59,22 +58,48 @@ impl Backlog {
         self.0.borrow().bytes
     }
 
-    /// The connection for which something has waited longest.
-    pub(crate) fn furthest_behind(&self) -> Option<ConnectionId> {
-        self.0.borrow().shares.values().next().copied()
+    /// The connections for which something waits: who has most left to read first, and of equals the newest.
+    pub(crate) fn laggards(&self) -> Vec<ConnectionId> {
+        let mut all =
+            Vec::from_iter(self.0.borrow().connections.iter().map(|(id, bytes)| (*bytes, *id)));
+        all.sort_unstable();
+        all.into_iter().rev().map(|(_, id)| id).collect()
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
         let ledger = &mut *self.ledger.borrow_mut();
-        ledger.shares.remove(&self.number);
-        let Entry::Occupied(mut event) = ledger.events.entry(self.index) else {
-            unreachable!("an event stays while it is shared");
-        };
-        event.get_mut().watchers -= 1;
-        if event.get().watchers == 0 {
-            ledger.bytes -= event.remove().bytes;
+        let event = ledger.events.get_mut(&self.index).expect("it stays while it is shared");
+        let unread = ledger.connections.get_mut(&self.connection).expect("it has a share");
+        *unread -= event.bytes;
+        if *unread == 0 {
+            ledger.connections.remove(&self.connection);
         }
+        event.watchers -= 1;
+        if event.watchers == 0 {
+            ledger.bytes -= event.bytes;
+            ledger.events.remove(&self.index);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// By the time of their waiting, whoever asked for many past events would have had all sent away who
+    /// were in the middle of one.
+    #[test]
+    fn who_has_most_left_to_read_goes_first() {
+        let backlog = Backlog::default();
+        let shares = [(0, 1, 5), (2, 1, 5), (4, 2, 4), (4, 3, 4), (6, 1, 5)]
+            .map(|(id, index, bytes)| backlog.share(ConnectionId(id), index, bytes));
+        assert_eq!(
+            (backlog.bytes(), backlog.laggards()),
+            (13, [4, 6, 2, 0].map(ConnectionId).into())
+        );
+        drop(shares);
+        assert_eq!((backlog.bytes(), backlog.laggards()), (0, Vec::new()));
     }
 }

@@ -17,8 +17,8 @@ impl Host {
         assert_eq!(held, self.clients.budget.bytes(), "what is held is counted");
         let calls = sum(|it| it.calls.values().map(|call| call.weight()).sum());
         assert_eq!((calls, calls), (sum(|it| it.calls_bytes), self.calls_bytes), "so are calls");
-        let behind = self.backlog.furthest_behind();
-        assert!(behind.is_none_or(|id| self.clients.connections.contains_key(&id)), "it is open");
+        let is_open = |id| self.clients.connections.contains_key(id);
+        assert!(self.backlog.laggards().iter().all(is_open), "a watcher goes with its connection");
         for (request, owner) in self.owners.iter() {
             let Owner::Call(connection, stream) = owner else { continue };
             let call = self.clients.connections.get(connection).and_then(|c| c.calls.get(stream));

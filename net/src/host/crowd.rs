@@ -50,13 +50,14 @@ impl Host {
 
     /// Sends those away who do not take long values, if too many of these wait.
     pub(super) fn limit_backlog(&mut self, now: Now) {
-        while self.backlog.bytes() > BACKLOG_BYTES_MAX {
-            let id = self.backlog.furthest_behind().expect("what waits, waits for somebody");
-            assert!(
-                self.clients.connections.contains_key(&id),
-                "a watcher goes with its connection"
-            );
+        if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
+            return;
+        }
+        for id in self.backlog.laggards() {
             self.give_up_watcher(now, id);
+            if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
+                return;
+            }
         }
     }
 
