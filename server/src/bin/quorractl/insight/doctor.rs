@@ -67,7 +67,7 @@ fn explain(ids: &[&str], is_json: bool, out: &mut dyn Write) -> Outcome {
 
 /// One report of all. A member that is cut off sees no leader though there is one: so the best view
 /// counts for the cluster, and each member adds what it knows of itself.
-fn merge(Answers { told, silent }: &Answers) -> Value {
+fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let views = told.iter().map(|(_, told)| told);
     let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();
     let mut findings = list(&best["findings"]).to_vec();

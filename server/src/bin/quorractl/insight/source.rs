@@ -123,15 +123,6 @@ impl Source {
         &self.endpoints
     }
 
-    /// Asks these too from now on, where the others do not answer.
-    pub(super) fn learn<'a>(&mut self, endpoints: impl Iterator<Item = &'a Endpoint>) {
-        for endpoint in endpoints {
-            if self.endpoints.iter().all(|known| known.url != endpoint.url) {
-                self.endpoints.push(endpoint.clone());
-            }
-        }
-    }
-
     /// Other endpoints, with the same certificates and token.
     pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
         let rpc = self.rpc.as_ref().map(Rpc::unconnected);

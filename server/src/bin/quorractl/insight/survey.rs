@@ -71,11 +71,6 @@ impl Survey {
         Ok(Self { overview: overview.clone(), sources })
     }
 
-    /// Where the members are reached.
-    pub(super) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
-        self.sources.iter().flatten().flat_map(Source::endpoints)
-    }
-
     /// What the members answer, and the names of those that do not, each with the reason. Fails if
     /// none answers.
     pub(super) fn ask(
@@ -90,13 +85,16 @@ impl Survey {
             Err(reason) => Err(nobody_answers(&format!("{reason}\n"))),
         });
         let (mut answers, mut failures) = (Answers::default(), Vec::new());
-        for (member, outcome) in members.iter().zip(outcomes) {
+        for ((member, source), outcome) in members.iter().zip(&self.sources).zip(outcomes) {
             let name = text(&member["name"]).to_owned();
             match outcome {
                 Ok(told) if told.get("member").is_some_and(|id| *id != member["id"]) => {
                     answers.silent.push((name, "its URL leads to another member".into()));
                 }
-                Ok(told) => answers.told.push((name, told)),
+                Ok(told) => {
+                    answers.told.push((name, told));
+                    answers.endpoints.extend(source.iter().map(|it| it.answering().1.clone()));
+                }
                 Err(failure) => {
                     answers.silent.push((name, reason(&failure)));
                     failures.push(failure);
@@ -116,6 +114,8 @@ impl Survey {
 pub(super) struct Answers {
     pub(super) told: Vec<(String, Value)>,
     pub(super) silent: Vec<(String, String)>,
+    /// Where those are who have answered.
+    pub(super) endpoints: Vec<Endpoint>,
 }
 
 /// The line of a failure that says why.

@@ -57,7 +57,6 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let asked = json!({ "by": by, "depth": flags.number("depth"), "seconds": seconds, "limit": ROWS_ASKED });
     loop {
         let mut survey = Survey::of(&source)?;
-        source.learn(survey.endpoints());
         let measured = if by == "size" {
             // Whoever answers this is asked first from now on, and worth the long wait.
             source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
@@ -65,7 +64,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         } else {
             let answers =
                 survey.ask("quorra/top", &asked, Duration::from_secs(seconds) + ANSWER_TIME);
-            answers.map(|answers| (sum(&answers), answers.silent))
+            answers.map(|answers| {
+                // So it goes on when the member that was named falls silent.
+                source = source.at(answers.endpoints.clone());
+                (sum(&answers), answers.silent)
+            })
         };
         let (top, silent) = match measured {
             Err(failure) if failure.message.contains(NO_TOKEN) => {
@@ -207,7 +210,7 @@ mod tests {
             { "name": "Gw==", "writes": 40, "error": 1 }, { "name": "YQ==", "writes": 20 },
         ]});
         let told = vec![("one".into(), one), ("other".into(), other)];
-        let table = table(&sum(&Answers { told, silent: Vec::new() }), "key");
+        let table = table(&sum(&Answers { told, ..Answers::default() }), "key");
         let rows: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).collect();
         assert_eq!(rows.join(" "), r#"20 30 0 0 0 50.0 % "a" 40 0 3 0 0 40.0 % "\x1b""#);
     }
