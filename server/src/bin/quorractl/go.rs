@@ -66,12 +66,12 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
-/// A stranger's text for a terminal: what would act there, or cannot be seen, as an escape. Lines stay.
+/// A stranger's text for a terminal: what would act there, or cannot be seen, as an escape.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
         match character {
-            '"' | '\\' | '\n' => shown.push(character),
+            '"' | '\\' => shown.push(character),
             _ => quote_character(character, &mut shown),
         }
     }

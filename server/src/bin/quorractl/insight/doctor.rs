@@ -108,20 +108,21 @@ fn severity(told: &Value) -> u8 {
 
 fn report(told: &Value) -> String {
     let lines = [&told["verdict"], &told["then"]].into_iter().filter_map(Value::as_str);
-    let mut report: String = lines.flat_map(|line| [line, "\n"]).collect();
+    let mut report: String = lines.map(|line| go::visible(line) + "\n").collect();
+    report.extend(list(&told["members"]).iter().map(|it| format!("  {}\n", go::visible(text(it)))));
     for finding in list(&told["findings"]) {
         let level = match finding["level"].as_str() {
             Some("bad") => "NOW",
             Some("warn") => "SOON",
             _ => "ADVICE",
         };
-        let [id, what, evidence, follows, mend] =
-            ["id", "what", "evidence", "follows", "mend"].map(|field| text(&finding[field]));
+        let [id, what, evidence, follows, mend] = ["id", "what", "evidence", "follows", "mend"]
+            .map(|field| go::visible(text(&finding[field])));
         report += &format!(
             "\n{level:<7} {what} ({id})\n        {evidence} {follows}\n        $ {mend}\n"
         );
     }
-    go::visible(&report)
+    report
 }
 
 #[cfg(test)]
@@ -131,14 +132,14 @@ mod tests {
     #[test]
     fn a_finding_says_what_is_what_follows_and_what_to_do() {
         let told = json!({ "verdict": "Working without reserve: 2 of 3 members.", "findings": [{
-            "id": "member-down", "level": "warn", "what": "infra\x1b2 does not answer",
+            "id": "member-down", "level": "warn", "what": "infra\x1b\n2 does not answer",
             "evidence": "It has said nothing for 40 seconds.", "follows": "No further member may fail.",
             "mend": "systemctl start quorra",
         }]});
         let expected = "\
 Working without reserve: 2 of 3 members.
 
-SOON    infra\\x1b2 does not answer (member-down)
+SOON    infra\\x1b\\n2 does not answer (member-down)
         It has said nothing for 40 seconds. No further member may fail.
         $ systemctl start quorra
 ";

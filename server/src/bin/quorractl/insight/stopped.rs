@@ -42,20 +42,27 @@ pub(super) fn findings(directory: &str) -> Result<Value, Failure> {
         })
     }));
     let verdict = "Whole: this member would start.";
-    Ok(
-        json!({ "level": level, "verdict": verdict, "then": contents(&replica), "findings": findings }),
-    )
+    Ok(json!({
+        "level": level, "verdict": verdict, "then": contents(&replica), "members": members(&replica),
+        "findings": findings,
+    }))
 }
 
 fn contents(replica: &Replica) -> String {
     let (status, header) = (replica.status(), replica.header());
-    let mut text = format!(
+    format!(
         "Cluster {}, term {}. Known to be committed: {} entries, v3 revision {}, v2 index {}.",
         status.cluster, status.term.0, status.commit_index.0, header.revision, header.v2_index
-    );
-    for member in replica.membership().members.values() {
-        let own = if member.id == status.member { " (this one)" } else { "" };
-        text += &format!("\n  {} {} {}{own}", member.id, member.peer_urls.join(","), member.name);
-    }
-    text
+    )
+}
+
+/// A line for each.
+fn members(replica: &Replica) -> Vec<String> {
+    let (own, members) = (replica.id(), replica.membership().members.values());
+    members
+        .map(|member| {
+            let own = if member.id == own { " (this one)" } else { "" };
+            format!("{} {} {}{own}", member.id, member.peer_urls.join(","), member.name)
+        })
+        .collect()
 }
