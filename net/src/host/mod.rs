@@ -373,6 +373,7 @@ impl Host {
         self.end_if_idle(now);
         self.has_asked = false;
         self.step(now, replica::Input::Flush);
+        self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());
         self.drain(now);
         self.pull_answers(now);

@@ -11,13 +11,15 @@ use std::rc::Rc;
 
 use quorra_core::replica::RequestId;
 use quorra_core::store::v3::Watcher;
+use quorra_core::time::Instant;
 
 const COUNTERS: usize = 256;
 /// Longer names are cut, so that all counters fit one answer.
 const NAME_BYTES_MAX: usize = 512;
-/// With every so many requests the sample becomes thinner: all, one of two, one of three.
-const REQUESTS_PER_WEIGHT: u64 = 4_096;
-const WEIGHT_MAX: u64 = 16;
+/// So many requests are counted at once, and about so many more each millisecond. One that is counted
+/// takes the slower way through the member.
+const SAMPLES_AT_ONCE: u64 = 256;
+const SAMPLES_PER_MILLISECOND: u64 = 3;
 /// Reads whose answers are waited for; of further ones the answer's bytes are not counted.
 const READS_MAX: usize = 4_096;
 const MEASUREMENTS_MAX: usize = 8;
@@ -36,11 +38,16 @@ impl Measurements {
     }
 
     /// Requests are counted from now on.
-    pub(crate) fn begin(&self, grouping: Grouping) -> Rc<RefCell<Traffic>> {
+    pub(crate) fn begin(&self, grouping: Grouping, began: Instant) -> Rc<RefCell<Traffic>> {
         self.forget_ended();
-        let traffic = Rc::new(RefCell::new(Traffic { grouping, ..Traffic::default() }));
+        let traffic = Rc::new(RefCell::new(Traffic { grouping, began, ..Traffic::default() }));
         self.traffic.borrow_mut().push(Rc::clone(&traffic));
         traffic
+    }
+
+    /// Fits each sample to the rate of requests until now; due each turn.
+    pub(crate) fn thin(&self, now: Instant) {
+        self.traffic.borrow().iter().for_each(|traffic| traffic.borrow_mut().thin(now));
     }
 
     pub(crate) fn forget_ended(&self) {
@@ -131,12 +138,21 @@ pub(crate) struct Traffic {
     /// No name without a counter had more operations.
     pub(crate) floor: u64,
     grouping: Grouping,
+    began: Instant,
     requests: u64,
+    /// How many requests are passed over for each that is counted.
+    passed_over: u64,
     /// Under which name, and with what weight, an answer will count.
     reads: BTreeMap<RequestId, (Vec<u8>, u64)>,
 }
 
 impl Traffic {
+    fn thin(&mut self, now: Instant) {
+        let milliseconds = now.since(self.began).as_millis() as u64;
+        self.passed_over =
+            self.requests / (SAMPLES_AT_ONCE + SAMPLES_PER_MILLISECOND * milliseconds);
+    }
+
     /// For how many requests the next one counts; none if it is passed over.
     pub(crate) fn sample(&mut self) -> Option<u64> {
         let weight = self.next_weight();
@@ -145,7 +161,7 @@ impl Traffic {
     }
 
     fn next_weight(&self) -> Option<u64> {
-        let weight = (1 + self.requests / REQUESTS_PER_WEIGHT).min(WEIGHT_MAX);
+        let weight = 1 + self.passed_over;
         // Scrambled, because every n-th request of clients that take turns is the same client's.
         let mixed = (self.requests + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
@@ -222,11 +238,28 @@ mod tests {
         }
     }
 
+    /// A sixth of a busy second's requests were counted, which cost reads 3 % of their rate.
+    #[test]
+    fn a_second_has_a_few_thousand_samples_and_light_load_is_counted_exactly() {
+        for (rate, expected) in
+            [(3_000, 3_000..=3_000), (100_000, 3_000..=5_500), (1_000_000, 3_000..=6_500)]
+        {
+            let mut traffic = Traffic::default();
+            let samples = (0..rate).filter_map(|number| {
+                traffic.thin(Instant(number * 1_000_000_000 / rate));
+                traffic.sample()
+            });
+            let samples = samples.count();
+            assert!(expected.contains(&samples), "{samples} of {rate}");
+        }
+    }
+
     #[test]
     fn heavy_names_stand_out_of_many_within_the_error_that_is_told() {
         let mut traffic = Traffic::default();
         // The period is the sample's own, which is the worst for it.
         for number in 0..320_000 {
+            traffic.thin(Instant(number * 17_000));
             let Some(weight) = traffic.sample() else { continue };
             let key = match number % 16 {
                 0..4 => "a".to_owned(),

@@ -82,7 +82,7 @@ impl Top {
         let from = view.now.monotonic;
         let to = from + Duration::from_secs(asked.seconds.clamp(1, SECONDS_MAX).unsigned_abs());
         let subject = match grouping(asked)? {
-            Some(by) => Subject::Traffic { traffic: view.statistics.top.begin(by), from, to },
+            Some(by) => Subject::Traffic { traffic: view.statistics.top.begin(by, from), from, to },
             None => Subject::Sizes(Sizes::new(depth(asked))),
         };
         Ok(Self { subject, _permit: permit })
