@@ -1,6 +1,6 @@
 //! The JSON gateway, and the v2 API, by HTTP/1.1 on connections that are kept.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Connection {
     /// Sets a key of the v2 store.
     pub(crate) fn set(&mut self, key: &str, value: &str) {
         self.send("PUT", &format!("/v2/keys/{key}"), &format!("value={value}"));
-        self.answer();
+        self.skip_answer();
     }
 
     /// Watches each of these keys, for as long as the connection is kept.
@@ -68,6 +68,30 @@ impl Connection {
         let lines = (&mut self.reader).lines().map(|line| line.expect("the member answers"));
         let created = lines.filter(|line| line.ends_with(r#""created":true}}"#));
         assert_eq!(created.take(keys.len()).count(), keys.len(), "every watch is created");
+    }
+
+    /// Reads an answer of any length and keeps nothing of it; how many bytes its body had.
+    fn skip_answer(&mut self) -> usize {
+        if let Some(length) = self.head() {
+            self.skip(length);
+            return length;
+        }
+        let mut whole = 0;
+        loop {
+            let mut size = String::new();
+            self.reader.read_line(&mut size).expect("a chunk has a size");
+            let length = usize::from_str_radix(size.trim_end(), 16).expect("a size is a number");
+            self.skip(length + "\r\n".len());
+            whole += length;
+            if length == 0 {
+                return whole;
+            }
+        }
+    }
+
+    fn skip(&mut self, bytes: usize) {
+        let skipped = io::copy(&mut (&mut self.reader).take(bytes as u64), &mut io::sink());
+        assert_eq!(skipped.expect("the member answers"), bytes as u64, "an answer is whole");
     }
 
     fn answer(&mut self) -> Vec<u8> {
@@ -83,7 +107,7 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Reads all keys; how many bytes that took, the ends of the chunks included.
+/// Reads all keys; how many bytes that took.
 pub(crate) fn range_of_all(address: &str) -> usize {
     let mut connection = Connection::open(address);
     let (key, end) = (bytes(b"bench/"), bytes(b"bench0"));
@@ -92,22 +116,7 @@ pub(crate) fn range_of_all(address: &str) -> usize {
         "/v3/kv/range",
         &format!("{{\"key\":\"{key}\",\"range_end\":\"{end}\"}}"),
     );
-    if let Some(length) = connection.head() {
-        return length;
-    }
-    let mut whole = 0;
-    let mut chunk = Vec::new();
-    loop {
-        let mut size = String::new();
-        connection.reader.read_line(&mut size).expect("a chunk has a size");
-        let length = usize::from_str_radix(size.trim_end(), 16).expect("a size is a number");
-        chunk.resize(length + 2, 0);
-        connection.reader.read_exact(&mut chunk).expect("a chunk is whole");
-        whole += length;
-        if length == 0 {
-            return whole;
-        }
-    }
+    connection.skip_answer()
 }
 
 /// Whether any of the keys is there.
