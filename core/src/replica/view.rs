@@ -1,6 +1,9 @@
 //! What a replica shows of itself: to answers, statistics and checkers. Nothing here changes it.
 
+use alloc::string::String;
+
 use super::clients::admission;
+use super::life::duties;
 use super::{Header, LeasesKept, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName};
@@ -155,6 +158,14 @@ impl Replica {
     #[must_use]
     pub fn cluster_version(&self) -> Option<&str> {
         self.machine.state().cluster_version()
+    }
+
+    /// The cluster's version; in the moment between a new cluster's first election and the decision, the one
+    /// that this member would propose.
+    #[must_use]
+    pub fn spoken_version(&self) -> String {
+        let own = || duties::cluster_version_of(&self.options.version);
+        self.cluster_version().map_or_else(own, String::from)
     }
 
     /// The highest entry that this peer ever acknowledged to this member; told in handshakes, so

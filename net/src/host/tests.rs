@@ -183,6 +183,25 @@ fn the_log_says_in_etcds_words_that_a_member_serves() {
     assert_eq!(told, ["enabled capabilities for version 3.7", published], "each is told once");
 }
 
+/// Asked between its election and the decision on the cluster's version, a member named no version.
+#[test]
+fn a_new_cluster_has_a_version_with_its_first_answer() {
+    let mut driver = Driver::starting(&[]);
+    let questions = watches::post("maintenance/downgrade", r#"{"version":"3.6"}"#)
+        + &watches::post("maintenance/status", "{}");
+    driver.open(C);
+    driver.send(C, questions.as_bytes());
+    let mut text = String::new();
+    while !text.contains("raftIndex") {
+        driver.now.monotonic = driver.now.monotonic + Duration::from_millis(1);
+        driver.turn();
+        text += &driver.text(C);
+    }
+    assert_eq!(driver.host.replica.cluster_version(), None, "this is that moment");
+    assert!(text.contains(r#""version":"3.7"}"#), "{text}");
+    assert!(text.contains(r#""storageVersion":"3.7.0""#), "{text}");
+}
+
 #[test]
 fn a_member_alone_serves_what_was_written() {
     let mut driver = Driver::new();

@@ -9,7 +9,6 @@ use super::reads::{AskedBy, Pending, Principal, Purpose};
 use super::{admission, watches};
 use crate::identity::MemberId;
 use crate::raft::RoleName;
-use crate::replica::life::duties;
 use crate::replica::{
     Credential, Effect, Effects, Failure, Job, JobId, JobResult, Read, Replica, Request, RequestId,
     Response,
@@ -298,10 +297,8 @@ impl Replica {
                 Outcome::Maintenance(Maintenance::Alarms(wanted.collect()))
             }
             Read::CheckDowngrade(target) => {
-                // A cluster that has just begun is about to be told its version: this one.
-                let own = duties::cluster_version_of(&self.options.version);
-                let version = state.cluster_version().unwrap_or(&own);
-                let checked = state.downgrade().check(Some(version), target);
+                let version = self.spoken_version();
+                let checked = self.machine.state().downgrade().check(Some(&version), target);
                 Outcome::Maintenance(Maintenance::Downgrade(checked))
             }
             Read::Barrier | Read::CaughtUp => Outcome::Done,

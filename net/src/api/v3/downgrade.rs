@@ -25,8 +25,8 @@ pub(super) fn downgrade(
     ask(question, |reply, call| {
         let Content::Maintenance(Maintenance::Downgrade(outcome)) = reply? else { unasked() };
         outcome.map_err(refused)?;
-        let version = call.view.replica.cluster_version().unwrap_or_default();
-        let version = version.rsplit_once('.').map_or(version, |(minor, _)| minor).to_string();
+        let version = call.view.replica.spoken_version();
+        let version = version.rsplit_once('.').map_or(&*version, |(minor, _)| minor).to_string();
         call.answer(proto::DowngradeResponse { header: call.header(), version })
     })
 }

@@ -45,7 +45,7 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
         errors: no_leader.into_iter().chain(alarms).collect(),
         db_size_in_use: bytes(in_use),
         is_learner: status.is_learner,
-        storage_version: view.replica.cluster_version().unwrap_or_default().to_string(),
+        storage_version: view.replica.spoken_version(),
         db_size_quota: quota,
         downgrade_info: Some(proto::DowngradeInfo {
             enabled: target.is_some(),

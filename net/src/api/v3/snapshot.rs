@@ -136,7 +136,7 @@ impl Exchange for Snapshot {
                 self.next_look = view.now.monotonic + LOOK_INTERVAL;
             }
         }
-        let version = view.replica.cluster_version().unwrap_or_default().to_string();
+        let version = view.replica.spoken_version();
         let part = |remaining_bytes, blob| SnapshotResponse {
             header: None,
             remaining_bytes,
