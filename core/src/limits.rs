@@ -122,8 +122,11 @@ pub const V2_HISTORY_EVENTS: usize = 1_000;
 pub const V2_HISTORY_BYTES_MAX: usize = 256 << 20;
 /// The same while a member is short of memory: or deleting would free nothing.
 pub const V2_SHORT_HISTORY_BYTES_MAX: usize = 4 << 20;
-/// Events that wait for one v2 watcher (etcd).
+/// Events that may wait for one v2 watcher in any case (etcd).
 pub const V2_WATCHER_EVENTS: usize = 100;
+/// More may, while all that wait take less than this, each event counted for each of its watchers: a turn
+/// applies many more writes than a hundred.
+pub const V2_QUEUED_BYTES_MAX: usize = 64 << 20;
 /// The most members that a discovery token is made for.
 pub const DISCOVERY_SIZE_MAX: usize = 1_000;
 /// What one discovery token holds: the registrations of the largest cluster.

@@ -325,11 +325,12 @@ pub enum Response {
     V2Watching,
     /// A v2 watch hears this. Long polls end with it.
     V2Event(Rc<v2::Event>),
-    /// Nothing will follow: the watcher was too slow, or had its one event from the history. The
-    /// connection of a stream stays open, silent (as in etcd).
+    /// Nothing will follow: the watcher has had its one event. The connection of a stream that had it
+    /// from the history stays open, silent (as in etcd).
     V2WatchEnd,
-    /// Nothing will follow, and whoever wants to know more asks anew: he may not read there any more, or
-    /// this member has taken over a newer state, and does not know what happened between.
+    /// Nothing will follow, and whoever wants to know more asks anew: he may not read there any more, too
+    /// much has waited for him, or this member has taken over a newer state and does not know what
+    /// happened between.
     V2WatchCut,
     /// To a change of v2 users and roles; a refusal for want of permission to any request of an
     /// administrator.

@@ -23,8 +23,6 @@ use crate::store::{v2, v3};
 
 /// v3 watches that are judged anew in one turn.
 const REVIEWED_PER_TURN: usize = 1_000;
-/// What telling an event costs beside the values that it shows.
-const TELLING_BYTES: usize = 256;
 
 /// # Invariants
 /// - `open` are the requests whose watch the store knows, under the request's own number.
@@ -107,11 +105,11 @@ impl Watches {
             {
                 let response = match heard {
                     v2::Heard::Event(event) => {
-                        bytes += telling_bytes(&event);
+                        bytes += event.telling_bytes();
                         Response::V2Event(event)
                     }
                     v2::Heard::End => Response::V2WatchEnd,
-                    v2::Heard::Denied => Response::V2WatchCut,
+                    v2::Heard::Denied | v2::Heard::Overflow => Response::V2WatchCut,
                 };
                 if !matches!(response, Response::V2Event(_)) {
                     self.open.remove(&id);
@@ -171,14 +169,6 @@ impl Watches {
     pub(crate) fn end_all(&mut self) -> Vec<RequestId> {
         core::mem::take(&mut self.open).into_iter().collect()
     }
-}
-
-/// What one client's copy of an event takes.
-fn telling_bytes(event: &v2::Event) -> usize {
-    let nodes = core::iter::once(&event.node).chain(event.previous.as_deref());
-    nodes.fold(TELLING_BYTES, |bytes, node| {
-        bytes + node.path.as_bytes().len() + node.value.as_ref().map_or(0, |value| value.len())
-    })
 }
 
 /// Tells v3 watches where they have something to read.

@@ -320,8 +320,7 @@ impl Store {
         self.watchers.ready()
     }
 
-    /// What a watch has to say next; none if nothing now. Behind [`Heard::End`] and
-    /// [`Heard::Denied`] it is forgotten.
+    /// What a watch has to say next; none if nothing now. Behind anything but an event it is forgotten.
     pub fn next_heard(&mut self, id: WatchId) -> Option<Heard> {
         self.watchers.next(id, &self.auth)
     }

@@ -288,6 +288,17 @@ impl Event {
     pub(super) fn new(action: Action, node: NodeView, index: u64, at: Option<WallTime>) -> Self {
         Self { action, node, previous: None, index, at, created: false, refresh: false }
     }
+
+    /// About what one client's copy of a change takes.
+    #[must_use]
+    pub fn telling_bytes(&self) -> usize {
+        /// Beside the paths and values that it shows.
+        const FRAME_BYTES: usize = 256;
+        let nodes = core::iter::once(&self.node).chain(self.previous.as_deref());
+        nodes.fold(FRAME_BYTES, |bytes, node| {
+            bytes + node.path.as_bytes().len() + node.value.as_ref().map_or(0, Bytes::len)
+        })
+    }
 }
 
 /// A refusal, with etcd's number (`etcd-v2` error table) and cause.

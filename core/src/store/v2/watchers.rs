@@ -5,6 +5,9 @@
 //! connection has room. The rules are etcd's, in the order of etcd's list walk; they cannot be
 //! said as a position in a history, which is why there are queues.
 //!
+//! **Whoever misses an event is told.** In etcd a stream that is a hundred events behind stays open and
+//! silent, and one batch of writes is enough for that.
+//!
 //! **Whoever may not read any more hears nothing more.** In etcd a watch outlives the rights that
 //! it was opened with. Here each change of users and roles has all watches judged anew, slice by
 //! slice, as if their readers asked again just then; one that was not judged yet is before it says
@@ -22,7 +25,7 @@ use super::auth::{Access, Auth, Claim};
 use super::history::is_below;
 use super::request::{Event, Watch};
 use super::{Path, Tree};
-use crate::limits::V2_WATCHER_EVENTS;
+use crate::limits::{V2_QUEUED_BYTES_MAX, V2_WATCHER_EVENTS};
 
 /// Names a watch. Chosen by the caller, growing, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,8 +37,10 @@ pub enum Heard {
     /// This happened. More may follow.
     Event(Rc<Event>),
     /// Nothing will follow: a long poll had its event, or the one event of a stream came from the
-    /// history, or the watcher was too slow. The watch is forgotten.
+    /// history. The watch is forgotten.
     End,
+    /// Nothing will follow, though more has happened: too much was waiting. The watch is forgotten.
+    Overflow,
     /// Nothing will follow: its reader may not read this any more. The watch is forgotten.
     Denied,
 }
@@ -57,6 +62,8 @@ struct Watcher {
     reader: Option<Box<Reader>>,
     /// Its reader may not read any more: that is all that is left to say.
     denied: bool,
+    /// An event has found its queue full.
+    overflowed: bool,
     /// Events before this index are not for it.
     since: u64,
     queue: VecDeque<Rc<Event>>,
@@ -72,6 +79,7 @@ struct Watcher {
 /// - A watcher is registered exactly if `places` has it under its path, which all who watch there
 ///   share.
 /// - A watcher with a queue, or without a registration, is in `ready` once; some there were cancelled.
+/// - `queued_bytes` is the sum of [`Event::telling_bytes`] over all queues.
 /// - Watches before `unjudged`, or all if there is none, were judged by the present rules.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
@@ -79,6 +87,7 @@ pub(super) struct Watchers {
     places: BTreeMap<Rc<[u8]>, BTreeSet<WatchId>>,
     ready: VecDeque<WatchId>,
     registered: u64,
+    queued_bytes: usize,
     unjudged: Option<WatchId>,
     /// See [`Self::take_visited`].
     visited: usize,
@@ -126,6 +135,7 @@ impl Watchers {
     fn deny(&mut self, id: WatchId) {
         self.unregister(id);
         if let Some(watcher) = self.watchers.get_mut(&id) {
+            self.queued_bytes -= watcher.queued_bytes();
             watcher.queue.clear();
             watcher.denied = true;
             self.list(id);
@@ -148,10 +158,19 @@ impl Watchers {
     ) {
         let (recursive, stream) = (watch.recursive, watch.stream);
         let registered = answer.is_none();
-        let queue = answer.into_iter().collect();
-        let (reader, denied, listed) = (None, false, false);
-        let watcher =
-            Watcher { path, recursive, stream, reader, denied, since, queue, registered, listed };
+        let watcher = Watcher {
+            path,
+            recursive,
+            stream,
+            reader: None,
+            denied: false,
+            overflowed: false,
+            since,
+            queue: answer.into_iter().collect(),
+            registered,
+            listed: false,
+        };
+        self.queued_bytes += watcher.queued_bytes();
         let old = self.watchers.insert(id, watcher);
         assert!(old.is_none(), "watch ids are never reused");
     }
@@ -194,19 +213,24 @@ impl Watchers {
             return Some(Heard::Denied);
         }
         if let Some(event) = watcher.queue.pop_front() {
+            self.queued_bytes -= event.telling_bytes();
+            if watcher.queue.is_empty() {
+                watcher.queue.shrink_to(V2_WATCHER_EVENTS);
+            }
             return Some(Heard::Event(event));
         }
         if watcher.registered {
             return None;
         }
+        let last = if watcher.overflowed { Heard::Overflow } else { Heard::End };
         self.cancel(id);
-        Some(Heard::End)
+        Some(last)
     }
 
     /// Forgets a watch.
     pub(super) fn cancel(&mut self, id: WatchId) {
         self.unregister(id);
-        self.watchers.remove(&id);
+        self.queued_bytes -= self.watchers.remove(&id).map_or(0, |gone| gone.queued_bytes());
     }
 
     /// A watch hears no more of what happens, if it did.
@@ -271,14 +295,21 @@ impl Watchers {
     fn notify_place(&mut self, place: &[u8], event: &Rc<Event>, concerns: bool) {
         let Some(ids) = self.places.get_mut(place) else { return };
         let (watchers, ready) = (&mut self.watchers, &mut self.ready);
-        let before = ids.len();
+        let (before, bytes) = (ids.len(), event.telling_bytes());
         self.visited += before;
         ids.retain(|id| {
             let watcher = watchers.get_mut(id).expect("who has a place is known");
             if !(watcher.recursive || concerns) || event.index < watcher.since {
                 return true;
             }
-            watcher.hear(event);
+            let is_full = watcher.queue.len() >= V2_WATCHER_EVENTS
+                && self.queued_bytes + bytes > V2_QUEUED_BYTES_MAX;
+            if !is_full {
+                watcher.queue.push_back(Rc::clone(event));
+                self.queued_bytes += bytes;
+            }
+            // A long poll is done with one event.
+            (watcher.registered, watcher.overflowed) = (watcher.stream && !is_full, is_full);
             if !watcher.listed {
                 watcher.listed = true;
                 ready.push_back(*id);
@@ -303,11 +334,12 @@ impl Watchers {
     pub(super) fn check(&self) {
         let placed: usize = self.places.values().map(BTreeSet::len).sum();
         assert_eq!(placed as u64, self.registered, "the count is of those with a place");
+        let queued_bytes: usize = self.watchers.values().map(Watcher::queued_bytes).sum();
+        assert_eq!(queued_bytes, self.queued_bytes, "what waits is counted");
         for (id, watcher) in &self.watchers {
             let place = self.places.get(&watcher.path);
             let has_place = place.is_some_and(|ids| ids.contains(id));
             assert_eq!(has_place, watcher.registered, "registered is who has a place");
-            assert!(watcher.queue.len() <= V2_WATCHER_EVENTS, "queues are bounded");
             let listed = self.ready.iter().filter(|ready| *ready == id).count();
             assert_eq!(listed, usize::from(watcher.listed), "ready names each watch once");
         }
@@ -315,15 +347,8 @@ impl Watchers {
 }
 
 impl Watcher {
-    /// Takes an event. A long poll is done with it; a stream whose queue is full loses it, and
-    /// with it its registration.
-    fn hear(&mut self, event: &Rc<Event>) {
-        if self.queue.len() == V2_WATCHER_EVENTS {
-            self.registered = false;
-            return;
-        }
-        self.queue.push_back(Rc::clone(event));
-        self.registered = self.stream;
+    fn queued_bytes(&self) -> usize {
+        self.queue.iter().map(|event| event.telling_bytes()).sum()
     }
 
     /// Whether its reader could open it now.

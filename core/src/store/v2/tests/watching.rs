@@ -1,6 +1,7 @@
 //! Who hears what, and when.
 
 use super::*;
+use crate::limits;
 
 pub(super) fn watch(key: &str, recursive: bool, stream: bool, since: u64) -> Watch {
     Watch { path: path(key), recursive, stream, wait_index: (since > 0).then_some(since) }
@@ -12,12 +13,8 @@ pub(super) fn pull(store: &mut Store, id: u64) -> Vec<String> {
     while let Some(heard) = store.next_heard(WatchId(id)) {
         match heard {
             Heard::Event(event) => told.push(tell(&Ok(event))),
-            Heard::End => {
-                told.push("End".into());
-                break;
-            }
-            Heard::Denied => {
-                told.push("Denied".into());
+            last => {
+                told.push(format!("{last:?}"));
                 break;
             }
         }
@@ -145,11 +142,12 @@ fn the_window_is_of_a_thousand_indices() {
 }
 
 #[test]
-fn a_slow_stream_gets_what_was_queued_and_then_its_end() {
+fn a_slow_stream_gets_what_was_queued_and_is_told_that_there_was_more() {
     let mut store = Store::new();
     store.watch(WatchId(1), &watch("/a", false, true, 0), None).expect("from now on");
+    let large = set(&format!("/a={}", "x".repeat(limits::V2_QUEUED_BYTES_MAX / 150)), None);
     for _ in 0..150 {
-        store.apply(&set("/a=1", None), NOON).expect("a set succeeds");
+        store.apply(&large, NOON).expect("a set succeeds");
         store.check();
     }
     assert_eq!(store.statistics().watchers, 0);
@@ -159,5 +157,18 @@ fn a_slow_stream_gets_what_was_queued_and_then_its_end() {
     assert_eq!(store.ready(), Some(WatchId(1)));
     let told = pull(&mut store, 1);
     assert_eq!(told.len(), 101);
-    assert_eq!(told.last().map(String::as_str), Some("End"));
+    assert_eq!(told.last().map(String::as_str), Some("Overflow"));
+}
+
+/// Of 256 writes that were applied in one turn a stream heard a hundred, and then nothing ever again.
+#[test]
+fn a_stream_hears_a_whole_batch() {
+    let mut store = Store::new();
+    store.watch(WatchId(1), &watch("/a", false, true, 0), None).expect("from now on");
+    for _ in 0..limits::APPLY_ENTRIES_PER_TURN {
+        store.apply(&set("/a=1", None), NOON).expect("a set succeeds");
+    }
+    assert_eq!(pull(&mut store, 1).len(), limits::APPLY_ENTRIES_PER_TURN);
+    assert_eq!(store.statistics().watchers, 1);
+    store.check();
 }
