@@ -83,7 +83,7 @@ pub const CONNECTIONS_BYTES_MAX: usize = 128 << 20;
 /// What the calls of all clients hold that wait, as watches do: room for more than 100,000 of them.
 /// Beyond it greedy clients have to go.
 pub const OPEN_CALLS_BYTES_MAX: usize = 128 << 20;
-/// What the long values of v2 events take that their watchers have not read yet, each event counted once.
+/// What v2 events take that wait for room in their watchers' connections, each event counted once.
 /// Beyond it those have to go who have most left to read.
 pub const BACKLOG_BYTES_MAX: usize = 128 << 20;
 /// What v2 watches are told in one turn of the driver's loop: each event counts for each of them.

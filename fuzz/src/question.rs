@@ -51,6 +51,7 @@ impl Asked {
             backlog: &Backlog::default(),
             identity: None,
             asker: Asker::default(),
+            has_room: true,
             now: NOW,
         };
         match service.begin(request, view) {

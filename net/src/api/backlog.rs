@@ -1,6 +1,6 @@
-//! Long values that wait for their watchers.
+//! v2 events that wait for their watchers.
 //!
-//! All who watch a key share one value, however far each has read it. So it counts once, for as long as
+//! All who watch a key share one event, however far each has read it. So it counts once, for as long as
 //! anybody waits for it; and if that is too much, it is for those to go who have most left to read.
 
 use std::cell::RefCell;
@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use crate::machine::ConnectionId;
 
-/// The v2 events whose values wait for somebody.
+/// The events that wait for somebody.
 #[derive(Debug, Default)]
 pub struct Backlog(Rc<RefCell<Ledger>>);
 
@@ -31,7 +31,7 @@ struct Event {
     watchers: usize,
 }
 
-/// One watcher waits for the values of an event, until this is dropped.
+/// One watcher waits for an event, until this is dropped.
 #[derive(Debug)]
 pub(super) struct Share {
     ledger: Rc<RefCell<Ledger>>,
@@ -40,8 +40,8 @@ pub(super) struct Share {
 }
 
 impl Backlog {
-    /// A watcher on that connection begins to wait for the event of an index, whose values take so much:
-    /// not nothing.
+    /// A watcher on that connection begins to wait for the event of an index, which takes so much: not
+    /// nothing.
     pub(super) fn share(&self, connection: ConnectionId, index: u64, bytes: usize) -> Share {
         let ledger = &mut *self.0.borrow_mut();
         let event = ledger.events.entry(index).or_insert_with(|| {
@@ -53,7 +53,7 @@ impl Backlog {
         Share { ledger: Rc::clone(&self.0), connection, index }
     }
 
-    /// What the values take that wait.
+    /// What the events take that wait.
     pub(crate) fn bytes(&self) -> usize {
         self.0.borrow().bytes
     }

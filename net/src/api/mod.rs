@@ -40,12 +40,14 @@ pub struct View<'a> {
     pub options: &'a crate::options::Options,
     /// What the host counts.
     pub statistics: &'a crate::statistics::Statistics,
-    /// Long values that wait for watchers.
+    /// v2 events that wait for watchers.
     pub backlog: &'a Backlog,
     /// Whom the client's certificate names, where clients must show one (`--client-cert-auth`).
     pub identity: Option<&'a Identity>,
     /// The client's connection, as far as the order of password checks depends on it.
     pub asker: Asker,
+    /// Whether that connection may be given a little that its reader has not made room for.
+    pub has_room: bool,
     /// The present turn's time.
     pub now: Now,
 }
@@ -59,7 +61,7 @@ pub enum Outcome {
     /// [`Body::Stream`]: crate::http::Body::Stream
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     Respond(Response),
-    /// More of the body; sent at once.
+    /// More of the body; sent at once. Unless it was pulled, only while [`View::has_room`].
     Data(Bytes),
     /// The same of a [`Body::Pulled`], and nothing behind it for now.
     ///
@@ -71,6 +73,8 @@ pub enum Outcome {
     End(Vec<(&'static str, Bytes)>),
     /// The body cannot be completed, and nobody shall take it for whole. The exchange is over.
     Abort,
+    /// Its reader is too far behind: the connection is closed, with all that waits in it.
+    GiveUp,
     /// The body of a [`Body::Pulled`] that had nothing to say ([`Exchange::on_pull`] said
     /// [`Self::Wait`]) has something to say now: it is pulled again, once there is room. A
     /// [`Body::Stream`] becomes such a body.

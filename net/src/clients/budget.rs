@@ -19,7 +19,7 @@ use crate::http::Standing;
 use crate::machine::ConnectionId;
 
 /// Who holds less is never asked to go, and may always hold so much.
-pub(crate) const LITTLE_BYTES: usize = 16 << 10;
+pub(super) const LITTLE_BYTES: usize = 16 << 10;
 /// What everybody may hold of a request, however many there are.
 const ROOM_MIN: usize = 64 << 10;
 /// Whoever moves less than this part of what it holds is not moving.

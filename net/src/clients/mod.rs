@@ -16,7 +16,8 @@ use std::collections::{BTreeSet, VecDeque};
 use quorra_core::limits::CONNECTIONS_BYTES_MAX;
 use quorra_core::time::{Instant, Now};
 
-pub(crate) use self::budget::{Budget, LITTLE_BYTES};
+pub(crate) use self::budget::Budget;
+use self::budget::LITTLE_BYTES;
 pub(crate) use self::connection::{Connection, Sniffed};
 use crate::http::{Event, Limits, StreamId};
 use crate::id_map::IdMap;
@@ -68,6 +69,11 @@ impl<C> Clients<C> {
     pub(crate) fn accept(&mut self, id: ConnectionId, mut connection: Connection<C>) {
         set_timer(&mut self.timers, id, &mut connection);
         self.connections.insert(id, connection);
+    }
+
+    /// Up to how much a connection may hold of what its reader has not made room for.
+    pub(crate) fn unasked_bytes(&self) -> usize {
+        if self.budget.is_exceeded() { LITTLE_BYTES } else { self.limits.output_bytes }
     }
 
     /// Bytes came in; [`Server::advance`] is due. None if they are no client's.

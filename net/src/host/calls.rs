@@ -10,7 +10,7 @@ use super::crowd::CALL_BYTES;
 use super::waiting::{Questions, Waiting};
 use super::{Action, ConnectionId, Host, Level, Listener, Measured, Owner};
 use crate::api::{Errand, Outcome, View};
-use crate::clients::{Clients, Connection, LITTLE_BYTES, Server};
+use crate::clients::{Clients, Connection, Server};
 use crate::http::{Body, Event, Request, StreamId};
 
 /// For how many bytes a key counts that a read has looked at.
@@ -70,6 +70,7 @@ impl Host {
     }
 
     fn begin(&mut self, now: Now, id: ConnectionId, stream: StreamId, request: &Request) {
+        let unasked_bytes = self.clients.unasked_bytes();
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let view = View {
             replica: &self.replica,
@@ -78,6 +79,7 @@ impl Host {
             backlog: &self.backlog,
             identity: connection.security.identity(),
             asker: connection.asker(id),
+            has_room: connection.held_bytes < unasked_bytes,
             now,
         };
         let (outcome, call) = match connection.listener {
@@ -125,6 +127,7 @@ impl Host {
         stream: StreamId,
         tell: impl FnOnce(&mut Waiting, View<'_>) -> Outcome,
     ) {
+        let unasked_bytes = self.clients.unasked_bytes();
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let asker = connection.asker(id);
         let Some(call) = connection.calls.get_mut(&stream) else { return };
@@ -135,6 +138,7 @@ impl Host {
             backlog: &self.backlog,
             identity: connection.security.identity(),
             asker,
+            has_room: connection.held_bytes < unasked_bytes,
             now,
         };
         let was_held = call.is_held;
@@ -166,12 +170,7 @@ impl Host {
                     self.end_call(now, id, stream);
                 }
             }
-            Outcome::Data(bytes) => {
-                protocol.data(stream, bytes);
-                if protocol.backlog(stream) > self.clients.limits.output_bytes {
-                    self.give_up_watcher(now, id);
-                }
-            }
+            Outcome::Data(bytes) => protocol.data(stream, bytes),
             Outcome::Said(bytes) => {
                 protocol.sleep(stream);
                 protocol.data(stream, bytes);
@@ -190,6 +189,7 @@ impl Host {
                 protocol.abort(stream);
                 self.end_call(now, id, stream);
             }
+            Outcome::GiveUp => self.give_up_watcher(now, id),
             Outcome::Speak => protocol.wake(stream),
             Outcome::Ask(request) => {
                 let reads_since = request.is_linearizable().then_some(now.monotonic);
@@ -311,10 +311,6 @@ impl Host {
             return self.close(now, id);
         }
         let (is_watch, reads_since) = (question.is_watch, question.reads_since);
-        let is_event = matches!(reply.outcome, Ok(Response::V2Event(_)));
-        if is_event && connection.held_bytes > LITTLE_BYTES && self.clients.budget.is_exceeded() {
-            return self.give_up_watcher(now, id);
-        }
         match (reads_since, reply.outcome.is_err()) {
             // What is refused was never proposed.
             (None, true) => {

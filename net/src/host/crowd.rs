@@ -3,7 +3,7 @@
 //! A watch may wait for ever, and nobody can ask it to move (see `budget`). So such calls have a bound
 //! of their own, in bytes, for all clients together. When it is reached, connections go whose watches
 //! hold more than half of an equal share, those that came last first. So whoever has few finds room at
-//! any time, and whoever has many keeps them when a greedy client comes. Long values, which watchers share,
+//! any time, and whoever has many keeps them when a greedy client comes. v2 events, which watchers share,
 //! are no part of that: they have the [`Backlog`](crate::api::Backlog).
 
 use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
@@ -48,7 +48,7 @@ impl Host {
         call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
     }
 
-    /// Sends those away who do not take long values, if too many of these wait.
+    /// Sends those away who do not take their events, if too many of these wait.
     pub(super) fn limit_backlog(&mut self, now: Now) {
         if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
             return;

@@ -286,7 +286,7 @@ impl Protocol for Connection {
     }
 
     fn wake(&mut self, _stream: StreamId) {
-        if let Sending::Asleep = self.answer {
+        if let Sending::Asleep | Sending::Stream = self.answer {
             self.answer = Sending::Pulled;
         }
     }

@@ -119,6 +119,7 @@ impl Member {
             backlog: &self.backlog,
             identity: None,
             asker: Asker::default(),
+            has_room: true,
             now: self.now,
         }
     }
@@ -147,7 +148,10 @@ impl Member {
                 let outcome = call.on_errand(self.view());
                 self.follow(id, outcome);
             }
-            Outcome::Speak | Outcome::Said(_) | Outcome::Add(_) | Outcome::All(_) => {
+            Outcome::Speak | Outcome::Said(_) | Outcome::GiveUp => {
+                unreachable!("recorded events are short, and there is room")
+            }
+            Outcome::Add(_) | Outcome::All(_) => {
                 unreachable!("v2 has no such calls")
             }
             Outcome::Wait => {}

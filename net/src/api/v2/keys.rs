@@ -136,7 +136,7 @@ impl Exchange for KeysExchange {
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         match &mut self.kind {
             Kind::Listing(printer) => printer.next(view.replica.state().v2(), bytes),
-            Kind::Watch { watcher, .. } => watcher.on_pull(bytes),
+            Kind::Watch { watcher, .. } => watcher.on_pull(bytes, view),
             Kind::Answer { .. } => unreachable!("its answer is not asked for in pieces"),
         }
     }
@@ -178,7 +178,7 @@ impl Kind {
                 Outcome::Respond(Response { body: Body::Stream, ..fields })
             }
             (Ok(Content::V2Event(event)), Self::Watch { watcher, .. }) => {
-                watcher.on_event(&event, view)
+                watcher.on_event(event, view)
             }
             // A stream that hears no more stays open and silent, as in etcd.
             (Ok(Content::V2WatchEnd), Self::Watch { stream: true, .. }) => Outcome::Wait,

@@ -13,7 +13,7 @@ use super::json;
 use crate::http::{Body, LazyBody};
 
 /// Shorter texts are escaped at once: in under 2 ms, whatever they hold.
-const LONG_BYTES: usize = 64 << 10;
+pub(super) const LONG_BYTES: usize = 64 << 10;
 
 /// JSON whose long strings are put off.
 #[derive(Debug, Default)]

@@ -56,33 +56,38 @@ fn greedy_watchers_go_and_everybody_else_finds_room() {
     assert!(driver.text(late).contains("\"value\":\"1\""));
 }
 
-/// Each watcher gets a copy of what he hears: one change of a large value, watched often on one
+/// Each watcher got a copy of what he heard: one change of a large value, watched often on one
 /// connection that nobody read, filled the memory.
 #[test]
-fn who_does_not_take_what_he_hears_hears_no_more() {
-    let mut driver = Driver::new();
-    driver.host.clients.budget = Budget::new(8 << 20);
-    let path = b"/v2/keys/a?wait=true&stream=true";
-    let length = u8::try_from(path.len()).expect("it is short");
-    let head = [&[0x82, 0x86, 0x04, length], &path[..], b"\x01\x01h"].concat();
-    let watches = (0..100).flat_map(|watch| frame(1, 5, watch * 2 + 1, &head));
-    driver.open(C);
-    driver.send(C, &greeting().into_iter().chain(watches).collect::<Vec<_>>());
-    driver.settle();
-    assert_eq!(driver.host.clients.connections[&C].calls.len(), 100);
-    driver.takes = false;
-    let writer = ConnectionId(2);
-    driver.open(writer);
-    driver.send(writer, put("a", &"x".repeat(300_000)).as_bytes());
-    while driver.turn() {
-        assert!(
-            driver.host.clients.budget.bytes().0 < 9 << 20,
-            "{:?}",
-            driver.host.clients.budget.bytes()
-        );
+fn who_does_not_take_what_he_hears_gets_no_copies_and_goes() {
+    for (value_bytes, puts_max) in [(300_000, 250), (30_000, 2_500)] {
+        let mut driver = Driver::new();
+        driver.host.clients.budget = Budget::new(8 << 20);
+        let path = b"/v2/keys/a?wait=true&stream=true";
+        let length = u8::try_from(path.len()).expect("it is short");
+        let head = [&[0x82, 0x86, 0x04, length], &path[..], b"\x01\x01h"].concat();
+        let watches = (0..100).flat_map(|watch| frame(1, 5, watch * 2 + 1, &head));
+        driver.open(C);
+        driver.send(C, &greeting().into_iter().chain(watches).collect::<Vec<_>>());
+        driver.settle();
+        assert_eq!(driver.host.clients.connections[&C].calls.len(), 100);
+        driver.takes = false;
+        let (writer, change) =
+            (ConnectionId(2), put("a?noValueOnSuccess=true", &"x".repeat(value_bytes)));
+        driver.open(writer);
+        let is_gone = (0..puts_max).any(|_| {
+            driver.send(writer, change.as_bytes());
+            driver.settle();
+            let (bytes, _) = driver.host.clients.budget.bytes();
+            assert!(bytes < 2 << 20, "{bytes}");
+            assert!(driver.host.backlog.bytes() <= limits::BACKLOG_BYTES_MAX);
+            driver.take(writer, usize::MAX);
+            assert!(driver.text(writer).starts_with("HTTP/1.1 20"));
+            !driver.closed.is_empty()
+        });
+        assert!(is_gone && driver.closed == [(C, true)].into(), "{:?}", driver.closed);
+        assert_eq!((driver.host.backlog.bytes(), driver.host.calls_bytes), (0, 0));
     }
-    assert_eq!(driver.closed, [(C, true)].into());
-    assert!(driver.host.output(writer).starts_with(b"HTTP/1.1 201 "));
 }
 
 /// A request counted until it was whole, and then no more: what waited for a password to be

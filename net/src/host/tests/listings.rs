@@ -167,6 +167,60 @@ fn events_of_any_length_are_printed_as_their_watchers_take_them() {
     assert!(driver.closed.is_empty() && driver.host.calls_bytes < 2 << 10);
 }
 
+/// Whoever was told more than a megabyte at once was taken for slow: eight puts of 300 KB closed a watcher who read.
+#[test]
+fn a_burst_reaches_who_reads_in_its_order() {
+    for (writers, value_bytes) in [(8, 300_000), (100, 20_000), (500, 1)] {
+        let mut driver = Driver::new();
+        driver.host.options.connections_max = 1_000;
+        driver.open(C);
+        driver.send(C, get("/v2/keys/a?wait=true&stream=true").as_bytes());
+        driver.settle();
+        let change = put("a?noValueOnSuccess=true", &"x".repeat(value_bytes));
+        // The second burst meets a reader who had been behind, and is no more.
+        for _ in 0..2 {
+            driver.takes = false;
+            for writer in (1..=writers).map(|id| ConnectionId(id * 2)) {
+                if !driver.host.clients.connections.contains_key(&writer) {
+                    driver.open(writer);
+                }
+                driver.send(writer, change.as_bytes());
+            }
+            driver.settle();
+            assert!(driver.host.output(C).len() < 2 << 20);
+            driver.takes = true;
+            driver.take(C, usize::MAX);
+            driver.settle();
+        }
+        let (heard, _) = unchunked(&(driver.text(C) + "0\r\n\r\n"));
+        let index = |line: &str| {
+            let event: serde_json::Value = serde_json::from_str(line).expect("a line is an event");
+            event["node"]["modifiedIndex"].as_u64().expect("it has an index")
+        };
+        let indexes: Vec<u64> = heard.lines().map(index).collect();
+        assert_eq!(indexes, Vec::from_iter(indexes[0]..indexes[0] + 2 * writers));
+        assert!(driver.closed.is_empty() && driver.host.backlog.bytes() == 0);
+    }
+}
+
+#[test]
+fn who_reads_none_of_many_small_events_goes_long_before_they_fill_the_backlog() {
+    let mut driver = Driver::new();
+    let writer = ConnectionId(2);
+    [C, writer].into_iter().for_each(|id| driver.open(id));
+    driver.send(C, get("/v2/keys/a?wait=true&stream=true").as_bytes());
+    driver.settle();
+    driver.takes = false;
+    let is_gone = (0..400).any(|_| {
+        driver.send(writer, put("a", "1").repeat(50).as_bytes());
+        driver.settle();
+        driver.take(writer, usize::MAX);
+        assert!(driver.host.backlog.bytes() < 4 << 20 && driver.host.calls_bytes < 1 << 20);
+        !driver.closed.is_empty()
+    });
+    assert!(is_gone && driver.closed == [(C, true)].into(), "{:?}", driver.closed);
+}
+
 /// A long value counted in full for each of its watchers, and the newest were sent away for it, though they
 /// read: thirty could not watch five megabytes.
 #[test]
