@@ -111,11 +111,6 @@ impl Load {
     pub(crate) fn operations(&self) -> u64 {
         self.writes + self.reads
     }
-
-    /// How far the operations may be off: the sketch's bound, and three standard deviations.
-    pub(crate) fn error(&self) -> u64 {
-        self.missed + 3 * self.variance.isqrt()
-    }
 }
 
 /// How far a measurement is.
@@ -135,22 +130,33 @@ pub(crate) struct Traffic {
     pub(crate) loads: BTreeMap<Vec<u8>, Load>,
     /// Of all names, with a counter or without.
     pub(crate) operations: u64,
-    /// No name without a counter had more operations.
-    pub(crate) floor: u64,
+    /// No name without a counter was counted more operations.
+    floor: u64,
     grouping: Grouping,
     began: Instant,
     requests: u64,
     /// How many requests are passed over for each that is counted.
     passed_over: u64,
+    /// The most that this ever was.
+    passed_over_max: u64,
     /// Under which name, and with what weight, an answer will count.
     reads: BTreeMap<RequestId, (Vec<u8>, u64)>,
 }
 
 impl Traffic {
+    /// How far a name's operations may be off; without a counter, how many it may have had. That is the
+    /// sketch's bound and three standard deviations of the sample. These are of the true count, which is
+    /// not known: the upper end of Wilson's interval is at most nine samples further.
+    pub(crate) fn error(&self, load: Option<&Load>) -> u64 {
+        let (missed, variance) = load.map_or((self.floor, 0), |load| (load.missed, load.variance));
+        missed + 3 * (variance + missed * self.passed_over_max).isqrt() + 9 * self.passed_over_max
+    }
+
     fn thin(&mut self, now: Instant) {
         let milliseconds = now.since(self.began).as_millis() as u64;
         self.passed_over =
             self.requests / (SAMPLES_AT_ONCE + SAMPLES_PER_MILLISECOND * milliseconds);
+        self.passed_over_max = self.passed_over_max.max(self.passed_over);
     }
 
     /// For how many requests the next one counts; none if it is passed over.
@@ -251,6 +257,7 @@ mod tests {
             });
             let samples = samples.count();
             assert!(expected.contains(&samples), "{samples} of {rate}");
+            assert_eq!(traffic.error(None) == 0, rate == 3_000);
         }
     }
 
@@ -274,9 +281,32 @@ mod tests {
         assert!((1..=traffic.operations / 128).contains(&traffic.floor));
         for (name, expected) in [("a", 80_000), ("b", 40_000), ("c", 20_000)] {
             let load = traffic.loads[name.as_bytes()];
-            println!("{name}: {} of {expected}, +-{}", load.reads, load.error());
-            assert!(load.reads.abs_diff(expected) <= load.error(), "{name}: {load:?}");
-            assert!(load.error() <= expected / 10, "{name}: {load:?}");
+            let error = traffic.error(Some(&load));
+            assert!(load.reads.abs_diff(expected) <= error, "{name}: {load:?}");
+            assert!(error <= expected / 8, "{name}: {load:?}");
+        }
+    }
+
+    /// A name that was counted before the sample began and then passed over was told with no error at all, and
+    /// one that was never met could have had nothing.
+    #[test]
+    fn light_names_are_within_the_error_too() {
+        let (mut traffic, mut truth) = (Traffic::default(), BTreeMap::<_, u64>::new());
+        for number in 0..100_000 {
+            traffic.thin(Instant(number * 10_000));
+            let is_light = number < 50 || number % 100 == 0;
+            let key = if is_light { (number % 199).to_string() } else { "heavy".to_owned() };
+            if let Some(weight) = traffic.sample() {
+                let access = Access { key: key.as_bytes(), written: None };
+                traffic.count(RequestId(number), "", access, weight);
+            }
+            *truth.entry(key).or_default() += 1;
+        }
+        assert!(traffic.loads.len() < truth.len(), "some were never met");
+        for (name, expected) in truth {
+            let load = traffic.loads.get(name.as_bytes());
+            let counted = load.map_or(0, Load::operations);
+            assert!(counted.abs_diff(expected) <= traffic.error(load), "{name}: {load:?}");
         }
     }
 }

@@ -116,14 +116,14 @@ fn heaviest(traffic: &Traffic, took: Duration, rows: usize, view: View<'_>) -> T
         bytes: rate(load.bytes),
         writes: Some(rate(load.writes)),
         reads: Some(rate(load.reads)),
-        error: Some(rate(load.error())),
+        error: Some(rate(traffic.error(Some(load)))),
         watchers: Some(load.watchers),
         keys: None,
     });
     TopResponse {
         member: view.replica.id().to_string(),
         total: rate(traffic.operations),
-        error: Some(rate(traffic.floor)),
+        error: Some(rate(traffic.error(None))),
         rows: rows.collect(),
     }
 }
