@@ -260,7 +260,7 @@ impl Host {
     }
 
     pub(super) fn on_reply(&mut self, now: Now, request: RequestId, reply: Reply) {
-        if self.statistics.top.is_counting() {
+        if self.statistics.top.may_wait_for(request) {
             self.count_reply(request, &reply);
         }
         match self.owners.get(&request).copied() {

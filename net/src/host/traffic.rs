@@ -18,12 +18,12 @@ impl Host {
     #[cold]
     pub(super) fn count_request(&self, id: RequestId, request: &Request) {
         for traffic in self.statistics.top.traffic.borrow().iter() {
-            let mut traffic = traffic.borrow_mut();
-            let Some(weight) = traffic.sample() else { continue };
+            let Some(weight) = traffic.borrow_mut().sample() else { continue };
             let client = self.client_of(id);
             for access in accesses(request) {
-                traffic.count(id, client, access, weight);
+                traffic.borrow_mut().count(id, client, access, weight);
             }
+            self.statistics.top.note_reads();
         }
     }
 
@@ -36,6 +36,7 @@ impl Host {
                 _ => 0,
             });
         }
+        self.statistics.top.note_reads();
     }
 
     /// Counts a slice of the watchers for each measurement whose time is over.

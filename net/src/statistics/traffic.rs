@@ -5,7 +5,7 @@
 //! Under heavy load only a sample of the requests is counted, each with the weight of those passed
 //! over, so that measuring does not slow down what is measured.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -28,6 +28,8 @@ const MEASUREMENTS_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Measurements {
     pub(crate) traffic: RefCell<Vec<Rc<RefCell<Traffic>>>>,
+    /// No answer to a request before this one is waited for.
+    first_read: Cell<Option<RequestId>>,
     permits: Rc<()>,
 }
 
@@ -61,6 +63,18 @@ impl Measurements {
         let served = if is_sampled { None } else { serve() }?;
         all.iter().for_each(|traffic| traffic.borrow_mut().requests += 1);
         Some(served)
+    }
+
+    /// Due when reads were counted, or their answers.
+    pub(crate) fn note_reads(&self) {
+        let all = self.traffic.borrow();
+        let firsts = all.iter().filter_map(|traffic| traffic.borrow().reads.keys().next().copied());
+        self.first_read.set(firsts.min());
+    }
+
+    /// All that most answers cost: they come in about the order of their requests, of which few are counted.
+    pub(crate) fn may_wait_for(&self, id: RequestId) -> bool {
+        self.first_read.get().is_some_and(|first| first <= id)
     }
 
     /// All that a request costs while nobody measures.
