@@ -3,8 +3,8 @@
 //! A watch may wait for ever, and nobody can ask it to move (see `budget`). So such calls have a bound
 //! of their own, in bytes, for all clients together. When it is reached, connections go whose watches
 //! hold more than half of an equal share, those that came last first. So whoever has few finds room at
-//! any time, and whoever has many keeps them when a greedy client comes. v2 events, which watchers share,
-//! are no part of that: they have the [`Backlog`](crate::api::Backlog).
+//! any time, and whoever has many keeps them when a greedy client comes. Of a v2 event, which watchers
+//! share, only its place in a queue counts here: the rest does in the [`Backlog`](crate::api::Backlog).
 
 use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
 use quorra_core::time::Now;

@@ -1,11 +1,11 @@
 //! Who hears of a change while it happens.
 //!
 //! A watcher is registered at a path, whether or not a node is there. Events are put into its
-//! queue when they are applied, as one shared pointer each, and pulled from there while its
-//! connection has room. The rules are etcd's, in the order of etcd's list walk; they cannot be
+//! queue when they are applied, as one shared pointer each, and pulled from there as far as
+//! a turn allows. The rules are etcd's, in the order of etcd's list walk; they cannot be
 //! said as a position in a history, which is why there are queues.
 //!
-//! **Whoever misses an event is told.** In etcd a stream that is a hundred events behind stays open and
+//! **A stream whose queue overflows is ended.** In etcd a stream that is a hundred events behind stays open and
 //! silent, and one batch of writes is enough for that.
 //!
 //! **Whoever may not read any more hears nothing more.** In etcd a watch outlives the rights that
@@ -197,7 +197,7 @@ impl Watchers {
         None
     }
 
-    /// Puts a watch back among the ready ones: its connection had no room for all of it.
+    /// Puts a watch back among the ready ones: the turn had no time for all of it.
     pub(super) fn defer(&mut self, id: WatchId) {
         if self.watchers.get(&id).is_some_and(|watcher| !watcher.is_silent()) {
             self.list(id);

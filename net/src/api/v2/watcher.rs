@@ -20,7 +20,9 @@ use crate::http::{Body, LazyBody};
 use crate::machine::ConnectionId;
 
 /// How many events may wait for one watcher. Their bytes are bounded by the backlog.
-const WAITING_MAX: usize = 10_000;
+const WAITING_MAX: usize = 8_192;
+/// How much of what waits is printed at most because another event comes.
+const PUSHED_BYTES_MAX: usize = 768 << 10;
 /// How much of a value is escaped at a time; it may become six times that.
 const PIECE_BYTES: usize = 32 << 10;
 
@@ -40,14 +42,13 @@ impl Watcher {
         let begun = self.rest.as_ref().zip(self.waiting.front());
         let printed =
             begun.map_or(0, |(rest, (event, _))| rest.held_bytes() - Quotation::long_bytes(event));
-        printed + self.waiting.len() * size_of::<(Rc<Event>, Share)>()
+        printed + self.waiting.capacity() * size_of::<(Rc<Event>, Share)>()
     }
 
     pub(super) fn on_event(&mut self, event: Rc<Event>, view: View<'_>) -> Outcome {
-        let bytes = event.telling_bytes();
+        let (bytes, now) = (event.telling_bytes(), view.replica.time(view.now));
         if self.waiting.is_empty() && view.has_room && bytes <= LONG_BYTES {
-            let Body::Full(line) = Quotation::of_event(&event, false, view.replica.time(view.now))
-            else {
+            let Body::Full(line) = Quotation::of_event(&event, false, now) else {
                 unreachable!("a short event has no long value")
             };
             return Outcome::Data(line);
@@ -57,7 +58,12 @@ impl Watcher {
         }
         let share = view.backlog.share(ConnectionId(view.asker.connection), event.index, bytes);
         self.waiting.push_back((event, share));
-        Outcome::Speak
+        match self.waiting.len() {
+            1 => Outcome::Speak,
+            // A turn may bring much more than it pulls: who reads has to gain on what comes.
+            _ if view.has_room => Outcome::Data(self.print(PUSHED_BYTES_MAX.min(2 * bytes), now)),
+            _ => Outcome::Wait,
+        }
     }
 
     /// The answer ends with what was heard until now.

@@ -203,6 +203,26 @@ fn a_burst_reaches_who_reads_in_its_order() {
     }
 }
 
+/// Behind one long event all others waited, and a busy turn brought more of them than it pulled.
+#[test]
+fn who_reads_catches_up_while_every_turn_brings_a_burst() {
+    const WRITERS: u64 = 50;
+    let mut driver = Driver::new();
+    driver.host.options.connections_max = 1_000;
+    (0..=WRITERS).for_each(|id| driver.open(ConnectionId(id * 2)));
+    driver.send(C, get("/v2/keys/?wait=true&stream=true&recursive=true").as_bytes());
+    driver.settle();
+    driver.send(ConnectionId(2), put("long", &"x".repeat(100_000)).as_bytes());
+    for _ in 0..40 {
+        for id in 1..=WRITERS {
+            driver.send(ConnectionId(id * 2), put("a", &"x".repeat(4_000)).as_bytes());
+        }
+        driver.turn();
+        driver.turn();
+        assert!(driver.host.backlog.bytes() < 1 << 20, "{}", driver.host.backlog.bytes());
+    }
+}
+
 #[test]
 fn who_reads_none_of_many_small_events_goes_long_before_they_fill_the_backlog() {
     let mut driver = Driver::new();
