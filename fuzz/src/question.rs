@@ -51,7 +51,7 @@ impl Asked {
             backlog: &Backlog::default(),
             identity: None,
             asker: Asker::default(),
-            has_room: true,
+            room: usize::MAX,
             now: NOW,
         };
         match service.begin(request, view) {

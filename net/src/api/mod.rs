@@ -46,8 +46,8 @@ pub struct View<'a> {
     pub identity: Option<&'a Identity>,
     /// The client's connection, as far as the order of password checks depends on it.
     pub asker: Asker,
-    /// Whether that connection may be given a little that its reader has not made room for.
-    pub has_room: bool,
+    /// About how many bytes that connection may be given without being pulled.
+    pub room: usize,
     /// The present turn's time.
     pub now: Now,
 }
@@ -61,7 +61,7 @@ pub enum Outcome {
     /// [`Body::Stream`]: crate::http::Body::Stream
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     Respond(Response),
-    /// More of the body; sent at once. Unless it was pulled, only while [`View::has_room`].
+    /// More of the body; sent at once. Unless it was pulled, only as far as there is [`View::room`].
     Data(Bytes),
     /// The same of a [`Body::Pulled`], and nothing behind it for now.
     ///

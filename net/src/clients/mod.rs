@@ -71,9 +71,9 @@ impl<C> Clients<C> {
         self.connections.insert(id, connection);
     }
 
-    /// Up to how much a connection may hold of what its reader has not made room for.
-    pub(crate) fn unasked_bytes(&self) -> usize {
-        if self.budget.is_exceeded() { LITTLE_BYTES } else { self.limits.output_bytes }
+    /// Up to how much a connection is filled without being pulled. The rest of its limit is for the last piece.
+    pub(crate) fn pushed_bytes_max(&self) -> usize {
+        if self.budget.is_exceeded() { LITTLE_BYTES } else { self.limits.output_bytes / 4 * 3 }
     }
 
     /// Bytes came in; [`Server::advance`] is due. None if they are no client's.

@@ -70,7 +70,7 @@ impl Host {
     }
 
     fn begin(&mut self, now: Now, id: ConnectionId, stream: StreamId, request: &Request) {
-        let unasked_bytes = self.clients.unasked_bytes();
+        let pushed_bytes_max = self.clients.pushed_bytes_max();
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let view = View {
             replica: &self.replica,
@@ -79,7 +79,7 @@ impl Host {
             backlog: &self.backlog,
             identity: connection.security.identity(),
             asker: connection.asker(id),
-            has_room: connection.held_bytes < unasked_bytes,
+            room: pushed_bytes_max.saturating_sub(connection.held_bytes),
             now,
         };
         let (outcome, call) = match connection.listener {
@@ -127,7 +127,7 @@ impl Host {
         stream: StreamId,
         tell: impl FnOnce(&mut Waiting, View<'_>) -> Outcome,
     ) {
-        let unasked_bytes = self.clients.unasked_bytes();
+        let pushed_bytes_max = self.clients.pushed_bytes_max();
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let asker = connection.asker(id);
         let Some(call) = connection.calls.get_mut(&stream) else { return };
@@ -138,7 +138,7 @@ impl Host {
             backlog: &self.backlog,
             identity: connection.security.identity(),
             asker,
-            has_room: connection.held_bytes < unasked_bytes,
+            room: pushed_bytes_max.saturating_sub(connection.held_bytes),
             now,
         };
         let was_held = call.is_held;

@@ -47,7 +47,7 @@ impl Host {
             backlog: &self.backlog,
             identity: None,
             asker: Asker::default(),
-            has_room: false,
+            room: 0,
             now,
         }
     }

@@ -119,7 +119,7 @@ impl Member {
             backlog: &self.backlog,
             identity: None,
             asker: Asker::default(),
-            has_room: true,
+            room: usize::MAX,
             now: self.now,
         }
     }

@@ -21,8 +21,6 @@ use crate::machine::ConnectionId;
 
 /// How many events may wait for one watcher. Their bytes are bounded by the backlog.
 const WAITING_MAX: usize = 8_192;
-/// How much of what waits is printed at most because another event comes.
-const PUSHED_BYTES_MAX: usize = 768 << 10;
 /// How much of a value is escaped at a time; it may become six times that.
 const PIECE_BYTES: usize = 32 << 10;
 
@@ -47,7 +45,7 @@ impl Watcher {
 
     pub(super) fn on_event(&mut self, event: Rc<Event>, view: View<'_>) -> Outcome {
         let (bytes, now) = (event.telling_bytes(), view.replica.time(view.now));
-        if self.waiting.is_empty() && view.has_room && bytes <= LONG_BYTES {
+        if self.waiting.is_empty() && view.room > 0 && bytes <= LONG_BYTES {
             let Body::Full(line) = Quotation::of_event(&event, false, now) else {
                 unreachable!("a short event has no long value")
             };
@@ -61,7 +59,7 @@ impl Watcher {
         match self.waiting.len() {
             1 => Outcome::Speak,
             // A turn may bring much more than it pulls: who reads has to gain on what comes.
-            _ if view.has_room => Outcome::Data(self.print(PUSHED_BYTES_MAX.min(2 * bytes), now)),
+            _ if view.room > 0 => Outcome::Data(self.print(view.room.min(2 * bytes), now)),
             _ => Outcome::Wait,
         }
     }
