@@ -202,6 +202,28 @@ fn a_new_cluster_has_a_version_with_its_first_answer() {
     assert!(text.contains(r#""storageVersion":"3.7.0""#), "{text}");
 }
 
+/// With a slow disk, whoever had just read a key was told that the member was unhealthy, and its version not decided.
+#[test]
+fn health_and_version_wait_for_the_end_of_a_start() {
+    let mut driver = Driver::starting(&[]);
+    let turn = |driver: &mut Driver| {
+        driver.now.monotonic = driver.now.monotonic + Duration::from_millis(1);
+        driver.turn();
+    };
+    while driver.host.replica.raft().leader().is_none() {
+        turn(&mut driver);
+    }
+    assert!(!driver.ready && driver.host.replica.cluster_version().is_none());
+    let other = ConnectionId(2);
+    for (id, path) in [(C, "/health"), (other, "/version")] {
+        driver.open(id);
+        driver.send(id, get(path).as_bytes());
+    }
+    (0..100).for_each(|_| turn(&mut driver));
+    assert!(driver.text(C).ends_with(r#"{"health":"true"}"#));
+    assert!(driver.text(other).ends_with(r#""etcdcluster":"3.7.0"}"#));
+}
+
 #[test]
 fn a_member_alone_serves_what_was_written() {
     let mut driver = Driver::new();
