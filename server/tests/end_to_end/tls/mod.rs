@@ -96,7 +96,7 @@ fn three_members_with_certificates_survive_the_loss_of_their_leader() {
     fortress.cluster.members[leader].kill();
     let next = fortress.cluster.wait_for_leader();
     let url = fortress.cluster.members[next].client.clone();
-    let answer = get(&fortress.tls, &url, "/v2/keys/a").expect("an answer");
+    let answer = get(&fortress.tls, &url, "/v2/keys/a?quorum=true").expect("an answer");
     assert!(answer.text().contains("\"value\":\"1\""), "{}", answer.text());
     fortress.cluster.members[leader].start();
     fortress.cluster.members[leader].wait_until_healthy();
