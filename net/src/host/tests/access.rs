@@ -137,7 +137,7 @@ fn a_member_is_not_healthy_before_the_cluster_knows_its_name() {
         (0..200).for_each(|_| driver.run(Duration::from_millis(10)));
         assert!(driver.host.replica.raft().leader().is_some());
         driver.send(C, b"GET /health HTTP/1.1\r\nHost: h\r\n\r\n");
-        driver.run(Duration::from_secs(1));
+        (0..100).for_each(|_| driver.run(Duration::from_millis(10)));
         assert!(driver.text(C).starts_with(expected), "{expected}");
         driver.host.publish = Publish::Waiting(driver.now.monotonic);
     }
