@@ -81,6 +81,11 @@ fn who_logs_in_at_one_member_is_known_by_all_until_they_are_started_anew() {
     }
     let ann = log_in(&cluster.members[0], "ann", "pass").expect("it is her password");
     let last = cluster.members.last_mut().expect("there are three");
+    assert_eq!(
+        put(last, &ann, "YQ=="),
+        200,
+        "it has the login on its disk, and will not hear it anew"
+    );
     last.kill();
     last.start();
     last.wait_until_healthy();
