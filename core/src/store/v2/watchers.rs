@@ -336,6 +336,9 @@ impl Watchers {
         assert_eq!(placed as u64, self.registered, "the count is of those with a place");
         let queued_bytes: usize = self.watchers.values().map(Watcher::queued_bytes).sum();
         assert_eq!(queued_bytes, self.queued_bytes, "what waits is counted");
+        let beyond = self.watchers.values().flat_map(|it| it.queue.iter().skip(V2_WATCHER_EVENTS));
+        let beyond_bytes: usize = beyond.map(|event| event.telling_bytes()).sum();
+        assert!(beyond_bytes <= V2_QUEUED_BYTES_MAX, "queues are bounded");
         for (id, watcher) in &self.watchers {
             let place = self.places.get(&watcher.path);
             let has_place = place.is_some_and(|ids| ids.contains(id));
