@@ -297,7 +297,7 @@ mod tests {
             let load = traffic.loads[name.as_bytes()];
             let error = traffic.error(Some(&load));
             assert!(load.reads.abs_diff(expected) <= error, "{name}: {load:?}");
-            assert!(error <= expected / 8, "{name}: {load:?}");
+            assert!(error <= expected / 10, "{name}: {load:?}");
         }
     }
 
