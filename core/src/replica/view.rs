@@ -154,6 +154,12 @@ impl Replica {
         &self.raft
     }
 
+    /// Whether the member list has this member's name.
+    #[must_use]
+    pub fn is_published(&self) -> bool {
+        self.member().is_some_and(|member| !member.name.is_empty())
+    }
+
     /// The replicated cluster version (`3.5.0`), once decided.
     #[must_use]
     pub fn cluster_version(&self) -> Option<&str> {

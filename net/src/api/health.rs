@@ -5,7 +5,7 @@ use quorra_core::replica::{Read, Reply, Request as Question};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::{Duration, Instant};
 
-use super::{Begun, Exchange, Outcome, View, debut, v3};
+use super::{Begun, Exchange, Outcome, View, v3};
 use crate::api::respond;
 use crate::go::http::{method_not_allowed, not_found, plain_error};
 use crate::http::{Method, Request, Response};
@@ -48,10 +48,6 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(reasons, view));
     }
-    debut::after(view, move |view| confirm(reasons, view))
-}
-
-fn confirm(reasons: Reasons, view: View<'_>) -> Begun {
     if view.replica.raft().leader().is_none() {
         return respond(unhealthy("RAFT NO LEADER", reasons, view));
     }
@@ -88,7 +84,7 @@ struct HealthCheck {
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         Outcome::Respond(match reply.outcome {
-            Ok(_) if debut::is_published(view) => healthy(self.reasons, view),
+            Ok(_) if view.replica.is_published() => healthy(self.reasons, view),
             Ok(_) => unhealthy("MEMBER NOT PUBLISHED", self.reasons, view),
             Err(failure) => {
                 let reason = format!("RANGE ERROR:{}", v3::text_of(failure));

@@ -5,7 +5,6 @@
 //! to its questions and says what follows; it holds nothing of the connection.
 
 mod backlog;
-mod debut;
 pub mod discovery;
 pub mod front;
 pub mod gateway;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use quorra_core::raft::RoleName;
 use quorra_core::replica::{Reply, Status};
 
-use super::{Begun, Errand, Exchange, Outcome, View, debut, health, metrics, v2, v3};
+use super::{Begun, Errand, Exchange, Outcome, View, health, metrics, v2, v3};
 use crate::api::{VERSION, respond};
 use crate::go::http::{method_not_allowed, not_found, plain_error};
 use crate::http::{Method, Request, Response};
@@ -18,7 +18,7 @@ const LEVEL_BYTES_MAX: usize = 4 << 10;
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let answer: fn(&Request, View<'_>) -> Begun = match path {
         b"/health" => |request, view| health::begin(request, health::Reasons::Rarely, view),
-        b"/version" => |_, view| debut::after(view, |view| respond(version(view))),
+        b"/version" => |_, view| respond(version(view)),
         b"/metrics" => return metrics::begin(),
         b"/debug/vars" => |_, _| (Outcome::Run(Errand::Measure), Some(Box::new(Variables))),
         b"/config/local/log" => return log_level(request, view),

@@ -37,6 +37,7 @@ mod calls;
 mod check;
 mod complaints;
 mod crowd;
+mod debut;
 mod ending;
 mod key;
 mod leaving;
@@ -56,6 +57,7 @@ use quorra_core::time::{Instant, Now};
 
 use self::anteroom::Anteroom;
 use self::complaints::Complaints;
+use self::debut::Debut;
 use self::ending::Ending;
 use self::observing::Observer;
 use self::publish::Publish;
@@ -101,6 +103,7 @@ pub struct Host {
     has_asked: bool,
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
+    debut: Debut,
     anteroom: Anteroom,
     complaints: Complaints,
     observer: Observer,
@@ -159,6 +162,7 @@ impl Host {
             has_asked: false,
             call_deadlines: BTreeSet::new(),
             publish: Publish::Waiting(now.monotonic),
+            debut: Debut::Ahead,
             anteroom: Anteroom::default(),
             complaints: Complaints::default(),
             observer: Observer::new(now.monotonic),
@@ -285,6 +289,7 @@ impl Host {
             timer,
             call,
             self.publish.deadline(),
+            self.debut.deadline(),
             self.ending.deadline(),
         ])
     }
@@ -376,6 +381,7 @@ impl Host {
         self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());
         self.drain(now);
+        self.end_debut_if_due(now);
         self.pull_answers(now);
         self.drain(now);
         self.make_room(now, self.replica.state().v3().is_starved());

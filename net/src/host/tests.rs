@@ -202,26 +202,39 @@ fn a_new_cluster_has_a_version_with_its_first_answer() {
     assert!(text.contains(r#""storageVersion":"3.7.0""#), "{text}");
 }
 
-/// With a slow disk, whoever had just read a key was told that the member was unhealthy, and its version not decided.
+/// With a slow disk, whoever had just read a key was told that the member was unhealthy, had no name, and that
+/// its version was not decided.
 #[test]
-fn health_and_version_wait_for_the_end_of_a_start() {
+fn the_first_read_is_answered_when_the_start_is_complete() {
+    for first in [get("/health"), watches::post("kv/range", r#"{"key":"YQ=="}"#)] {
+        let mut driver = Driver::starting(&[]);
+        driver.host.publish = Publish::Asked;
+        driver.open(C);
+        (0..200).for_each(|_| driver.run(Duration::from_millis(10)));
+        driver.host.publish = Publish::Waiting(driver.now.monotonic + Duration::from_millis(500));
+        assert!(!driver.ready);
+        driver.send(C, (first + &get("/v2/members")).as_bytes());
+        driver.run(Duration::from_millis(499));
+        assert_eq!(driver.text(C), "");
+        driver.run(Duration::from_millis(1));
+        let text = driver.text(C);
+        assert!(text.starts_with("HTTP/1.1 200") && !text.contains(r#""name":"""#), "{text}");
+        assert!(text.contains(r#""members":["#), "{text}");
+    }
+}
+
+#[test]
+fn a_start_that_is_never_complete_holds_up_reads_once() {
     let mut driver = Driver::starting(&[]);
-    let turn = |driver: &mut Driver| {
-        driver.now.monotonic = driver.now.monotonic + Duration::from_millis(1);
-        driver.turn();
-    };
-    while driver.host.replica.raft().leader().is_none() {
-        turn(&mut driver);
+    driver.host.publish = Publish::Asked;
+    driver.open(C);
+    (0..200).for_each(|_| driver.run(Duration::from_millis(10)));
+    for wait in [Duration::from_secs(1), Duration::ZERO] {
+        driver.send(C, watches::post("kv/range", r#"{"key":"YQ=="}"#).as_bytes());
+        driver.settle();
+        driver.run(wait);
+        assert!(driver.text(C).starts_with("HTTP/1.1 200"), "after {wait:?}");
     }
-    assert!(!driver.ready && driver.host.replica.cluster_version().is_none());
-    let other = ConnectionId(2);
-    for (id, path) in [(C, "/health"), (other, "/version")] {
-        driver.open(id);
-        driver.send(id, get(path).as_bytes());
-    }
-    (0..100).for_each(|_| turn(&mut driver));
-    assert!(driver.text(C).ends_with(r#"{"health":"true"}"#));
-    assert!(driver.text(other).ends_with(r#""etcdcluster":"3.7.0"}"#));
 }
 
 #[test]
