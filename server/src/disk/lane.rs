@@ -8,7 +8,7 @@ use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorra_core::disk::{DiskFailure, DiskOp, File, Lane};
+use quorra_core::disk::{DiskFailure, DiskOp, File, Lane, Ticket};
 
 use super::files::{Files, ZEROS, failure_of};
 use super::tray::Tray;
@@ -98,9 +98,10 @@ pub(super) fn run_bulk(
     let wanting = BTreeSet::new();
     let mut lane = BulkLane { files, tally, wanting, unsynced: 0, paced: Instant::now() };
     let mut is_full = false;
-    for work in queue {
-        let asks = work.operations.iter().any(|operation| matches!(operation, DiskOp::Room(_)));
-        let performed = lane.perform_all(work.operations);
+    let mut queue = BulkQueue { channel: queue, ahead: None };
+    while let Some((tickets, operations)) = queue.gather() {
+        let asks = operations.iter().any(|operation| matches!(operation, DiskOp::Room(_)));
+        let performed = lane.perform_all(operations);
         match (is_full, &performed) {
             (false, Err(DiskFailure::Full)) => {
                 is_full = true;
@@ -112,15 +113,44 @@ pub(super) fn run_bulk(
             }
             _ => {}
         }
-        match performed {
-            Ok(()) => completions.give(Completion::Durable(Lane::Bulk, work.ticket)),
-            Err(failure) => {
-                completions.give(Completion::Failed(Lane::Bulk, work.ticket, failure));
-                if failure == DiskFailure::Io {
-                    return;
-                }
+        for ticket in tickets {
+            completions.give(match performed {
+                Ok(()) => Completion::Durable(Lane::Bulk, ticket),
+                Err(failure) => Completion::Failed(Lane::Bulk, ticket, failure),
+            });
+            if performed == Err(DiskFailure::Io) {
+                return;
             }
         }
+    }
+}
+
+/// The bulk lane's batches, in their order.
+struct BulkQueue<'a> {
+    channel: &'a Receiver<Work>,
+    /// Taken from the channel, and not given out yet.
+    ahead: Option<Work>,
+}
+
+impl BulkQueue<'_> {
+    /// Waits for the next batch. If that is one write, those that wait behind it for the same file come
+    /// along: the parts of a snapshot share a sync, and its outcome.
+    fn gather(&mut self) -> Option<(Vec<Ticket>, Vec<DiskOp>)> {
+        let written = |work: &Work| match work.operations[..] {
+            [DiskOp::Write { file, .. }] => Some(file),
+            _ => None,
+        };
+        let first = self.ahead.take().or_else(|| self.channel.recv().ok())?;
+        let (file, mut bytes) = (written(&first), first.bytes());
+        let (mut tickets, mut operations) = (vec![first.ticket], first.operations);
+        while file.is_some() && (bytes as u64) < BULK_SYNC_BYTES {
+            self.ahead = self.channel.try_recv().ok();
+            let Some(next) = self.ahead.take_if(|next| written(next) == file) else { break };
+            bytes += next.bytes();
+            tickets.push(next.ticket);
+            operations.extend(next.operations);
+        }
+        Some((tickets, operations))
     }
 }
 
@@ -212,6 +242,27 @@ mod tests {
     use crate::data_dir::{DataDir, tests::Scratch};
     use bytes::Bytes;
     use quorra_core::identity::Incarnation;
+
+    /// A follower synced each 128 KiB of a snapshot: 6 MB/s where a sync takes 20 ms.
+    #[test]
+    fn writes_that_wait_for_one_file_share_a_sync() {
+        let (one, other) = (File::Checkpoint(7), File::Checkpoint(8));
+        let write = |file| DiskOp::Write { file, offset: 0, bytes: vec![0; 400 << 10].into() };
+        let (sender, channel) = std::sync::mpsc::channel();
+        let operations = std::iter::once(DiskOp::Create(one))
+            .chain([one, one, one, one, other, other].map(write))
+            .chain([DiskOp::Publish(other), DiskOp::Remove(one)]);
+        for (ticket, operation) in (0..).map(Ticket).zip(operations) {
+            sender.send(Work { ticket, operations: vec![operation] }).expect("it is open");
+        }
+        drop(sender);
+        let mut queue = BulkQueue { channel: &channel, ahead: None };
+        let groups = std::iter::from_fn(|| queue.gather()).map(|(tickets, operations)| {
+            assert_eq!(tickets.len(), operations.len());
+            Vec::from_iter(tickets.into_iter().map(|ticket| ticket.0))
+        });
+        assert_eq!(Vec::from_iter(groups), [&[0][..], &[1, 2, 3], &[4], &[5, 6], &[7], &[8]]);
+    }
 
     /// A checkpoint's chunks were queued behind its creation, which met a full disk: they must not
     /// look like a broken disk, which would end the member.
