@@ -1,10 +1,11 @@
 //! Writes any message by its declaration. Fields that are zero are left out, in etcd's dialects.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::proto::schema::{Declared, Descriptor, Field, FieldKind, Value};
@@ -62,7 +63,26 @@ pub struct Json<'a>(pub &'a dyn Declared, pub Dialect);
 /// Appends a message as the gateway writes it.
 pub fn put(out: &mut BytesMut, message: &dyn Declared) {
     let dialect = Dialect::of(message.descriptor());
-    serde_json::to_writer(out.writer(), &Json(message, dialect)).expect("a buffer grows");
+    serde_json::to_writer(Appender(out), &Json(message, dialect)).expect("a buffer grows");
+}
+
+/// JSON comes a few bytes at a time, and `BufMut::writer` is a call and a loop for each.
+struct Appender<'a>(&'a mut BytesMut);
+
+impl io::Write for Appender<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Serialize for Json<'_> {
