@@ -69,6 +69,9 @@ async function meant(key, tree, signal) {
   return address('keys', { tree, prefix: isOld(folder) || found.startsWith(folder) ? folder : key });
 }
 
+/** What "Show more" takes along, so that a further part of a list is one question: its times, and that v2 has no more. */
+let carried = null;
+
 export async function keys(page) {
   const { given, signal } = page;
   const { find, after = '' } = given;
@@ -88,20 +91,24 @@ export async function keys(page) {
   // What can be asked at once is: on a long way each question costs more than its answer.
   let early = !find && !revision && !given.time && given.tree !== 'v2' ? ask() : null;
   early?.catch(() => {});
-  const asked = call('times', { count: 53 }, signal);
-  const other = find || stem ? { on: false, rows: [] } : side(prefix, after, signal);
-  const { points: raw = [], header = {} } = await asked;
+  const known = carried?.prefix === prefix && carried.after === after ? carried : {};
+  carried = null;
+  const asked = known.times ?? call('times', { count: 53 }, signal);
+  const other = find || stem ? { on: false, rows: [] } : known.other ?? side(prefix, after, signal);
+  const times = await asked;
+  const { points: raw = [], header = {} } = times;
   const compacted = Number(header.compact_revision ?? 0);
   const points = raw.map((point) => ({ time: Number(point.time), revision: Number(point.revision ?? 0) }));
   /** Points lie far apart where much is kept; what a colleague is sent has to be true. */
-  const loaded = Date.now();
+  const loaded = known.loaded ?? Date.now();
   const exactly = async (time) => {
     const ago = Math.max(1, Math.round(points.at(-1).time - time + Date.now() - loaded));
     const { points: [point] = [] } = await call('times', { ago }, signal);
     return point ? Number(point.revision ?? 0) : points[0].revision;
   };
   if (!revision && given.time && points.length > 1 && Number(given.time) < points.at(-1).time) revision = await exactly(Number(given.time));
-  const { on, locked } = await other;
+  const beside = await other;
+  const { on, locked } = beside;
   const tree = find || !on ? 'v3' : given.tree ?? 'both';
   const up = folderOf(prefix);
   const kept = { tree: given.tree, find, values: given.values };
@@ -155,7 +162,8 @@ export async function keys(page) {
       onlyOld.length > 0 && editButton(page, 'Copy from v2 to v3', () => copying(onlyOld)),
       prefix.endsWith('/') && rows.some((row) => row.where.v3) && editButton(page, 'Delete this folder', () => deletion(prefix, true))].filter(Boolean)));
   }
-  const next = (from) => h('a.button', { href: here({ after: from }) }, 'Show more');
+  const next = (from) => h('a.button', { href: here({ after: from }),
+    onclick: () => (carried = { prefix, after: from, times, loaded, other: on && !beside.rows.length && !beside.next ? beside : null }) }, 'Show more');
   async function fill() {
     if (!early) {
       running.abort();
@@ -166,7 +174,7 @@ export async function keys(page) {
     early = null;
     if (revision && revision < compacted) return gone();
     try {
-      const [v3, old] = await Promise.all([tree === 'v2' ? { rows: [] } : begun ?? ask(), tree === 'v3' ? { rows: [] } : other]);
+      const [v3, old] = await Promise.all([tree === 'v2' ? { rows: [] } : begun ?? ask(), tree === 'v3' ? { rows: [] } : beside]);
       if (mine !== running) return null;
       const found = merge(v3, old, after, limit);
       place(found.rows);
