@@ -8,9 +8,13 @@ use std::time::Duration;
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
 use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
+use socket2::SockRef;
 
 /// How long a connection is silent before the system asks, and how often it asks then (etcd).
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// How much the system takes beyond what the far end has room for. Left alone it takes megabytes, which no
+/// budget counts and which have to be made first, for each who does not read.
+const UNSENT_BYTES_MAX: u32 = 256 << 10;
 
 /// A socket of either kind.
 #[derive(Debug)]
@@ -25,7 +29,10 @@ impl Socket {
     /// Takes a socket over from the accepting or dialing side.
     pub(super) fn tcp(stream: TcpStream) -> Self {
         // A socket that is already gone refuses; its first read tells.
-        let _gone = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
+        let _gone = stream
+            .set_nodelay(true)
+            .and_then(|()| keep_alive(&stream))
+            .and_then(|()| SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX));
         Self::Tcp(stream)
     }
 
@@ -82,5 +89,23 @@ impl Write for Socket {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Watchers that did not read were written four megabytes each, while those who did had to wait.
+    #[test]
+    fn little_is_written_for_who_does_not_read() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        SockRef::from(&listener).set_recv_buffer_size(64 << 10).expect("it takes an option");
+        let stream = std::net::TcpStream::connect(listener.local_addr().expect("it is bound"));
+        let stream = stream.expect("somebody listens");
+        stream.set_nonblocking(true).expect("it takes an option");
+        let mut socket = Socket::tcp(TcpStream::from_std(stream));
+        let written: usize = std::iter::from_fn(|| socket.write(&[0; 8 << 10]).ok()).sum();
+        assert!((1..2 * UNSENT_BYTES_MAX as usize).contains(&written), "{written} bytes");
     }
 }
