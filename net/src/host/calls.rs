@@ -303,8 +303,7 @@ impl Host {
         }
         let Some(call) = connection.calls.get_mut(&stream) else { return };
         let question = call.questions.find(request).expect("its owner waits for the reply");
-        let is_last = || reply.outcome.as_ref().is_ok_and(|response| !response.is_open());
-        if !self.debut.is_over() && question.reads_since.is_some() && is_last() {
+        if !question.is_watch && self.debut.delays(&reply, &self.replica) {
             return self.put_off(now, request, reply);
         }
         let number = question.number;

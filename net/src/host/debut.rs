@@ -1,12 +1,12 @@
 //! A new member's first answers, which wait until its start is complete.
 //!
 //! etcd serves nobody before it is published and its cluster has a version, so scripts take the first
-//! linearizable read, `/health` among them, for a sign of both. A member here serves at once, leader or not.
-//! But once such a read succeeds both are one write away: so its reply waits for them.
+//! read or write that succeeds, or `/health`, for a sign of both. A member here serves at once, leader or not.
+//! But once there is a leader both are one write away: so from then on such a reply waits for them.
 //!
 //! The invariant: replies wait once in a member's life, for a second at most, and keep their order.
 
-use quorra_core::replica::{Reply, RequestId};
+use quorra_core::replica::{Replica, Reply, RequestId};
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::Host;
@@ -18,9 +18,9 @@ const REPLIES_MAX: usize = 256;
 /// How far the start is.
 #[derive(Debug)]
 pub(super) enum Debut {
-    /// No read has succeeded yet.
+    /// Nothing has succeeded under a leader yet.
     Ahead,
-    /// Some have, and nobody knows.
+    /// Something has, and nobody knows.
     Waiting { until: Instant, replies: Vec<(RequestId, Reply)> },
     /// Replies go out as they come.
     Over,
@@ -35,13 +35,16 @@ impl Debut {
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        matches!(self, Self::Over)
+    /// Whether a reply to something else than a watch has to wait.
+    pub(super) fn delays(&self, reply: &Reply, replica: &Replica) -> bool {
+        !matches!(self, Self::Over)
+            && replica.raft().leader().is_some()
+            && reply.outcome.as_ref().is_ok_and(|response| !response.is_open())
     }
 }
 
 impl Host {
-    /// Keeps the reply to a linearizable read for when the debut is over, which it is not.
+    /// Keeps a reply that the debut delays.
     #[cold]
     pub(super) fn put_off(&mut self, now: Now, request: RequestId, reply: Reply) {
         if matches!(self.debut, Debut::Ahead) {
@@ -52,12 +55,12 @@ impl Host {
         self.end_debut_if_due(now);
     }
 
-    /// Hands on what waits, if the start is complete or has taken too long.
+    /// Hands on what waits, if the start is complete, has taken too long, or is broken off.
     pub(super) fn end_debut_if_due(&mut self, now: Now) {
         let is_impatient = match &self.debut {
             Debut::Ahead => false,
             Debut::Waiting { until, replies } => {
-                *until <= now.monotonic || replies.len() == REPLIES_MAX
+                *until <= now.monotonic || replies.len() == REPLIES_MAX || self.is_ending()
             }
             Debut::Over => return,
         };

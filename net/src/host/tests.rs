@@ -187,6 +187,7 @@ fn the_log_says_in_etcds_words_that_a_member_serves() {
 #[test]
 fn a_new_cluster_has_a_version_with_its_first_answer() {
     let mut driver = Driver::starting(&[]);
+    driver.host.debut = Debut::Over;
     let questions = watches::post("maintenance/downgrade", r#"{"version":"3.6"}"#)
         + &watches::post("maintenance/status", "{}");
     driver.open(C);
@@ -205,8 +206,8 @@ fn a_new_cluster_has_a_version_with_its_first_answer() {
 /// With a slow disk, whoever had just read a key was told that the member was unhealthy, had no name, and that
 /// its version was not decided.
 #[test]
-fn the_first_read_is_answered_when_the_start_is_complete() {
-    for first in [get("/health"), watches::post("kv/range", r#"{"key":"YQ=="}"#)] {
+fn the_first_answer_comes_when_the_start_is_complete() {
+    for first in [get("/health"), get("/v2/keys"), watches::post("kv/put", r#"{"key":"YQ=="}"#)] {
         let mut driver = Driver::starting(&[]);
         driver.host.publish = Publish::Asked;
         driver.open(C);
