@@ -69,7 +69,7 @@ async function meant(key, tree, signal) {
   return address('keys', { tree, prefix: isOld(folder) || found.startsWith(folder) ? folder : key });
 }
 
-/** What "Show more" takes along, so that a further part of a list is one question: its times, and that v2 has no more. */
+/** What "Show more" takes along, so that who leafs quickly asks one question for each part: its times, and that v2 has no more. */
 let carried = null;
 
 export async function keys(page) {
@@ -91,7 +91,7 @@ export async function keys(page) {
   // What can be asked at once is: on a long way each question costs more than its answer.
   let early = !find && !revision && !given.time && given.tree !== 'v2' ? ask() : null;
   early?.catch(() => {});
-  const known = carried?.prefix === prefix && carried.after === after ? carried : {};
+  const known = carried?.prefix === prefix && carried.after === after && Date.now() - carried.loaded < 10_000 ? carried : {};
   carried = null;
   const asked = known.times ?? call('times', { count: 53 }, signal);
   const other = find || stem ? { on: false, rows: [] } : known.other ?? side(prefix, after, signal);
