@@ -89,7 +89,9 @@ impl Host {
             Listener::Peer => self.service.begin_peer(request, view),
             Listener::Metrics => self.service.begin_metrics(request, view),
         };
-        let is_etcd = connection.listener == Listener::Peer && request.path.starts_with(b"/raft");
+        // Not `/raft/probing`: by that a newcomer of ours finds out whom it is about to join.
+        let is_etcd =
+            connection.listener == Listener::Peer && request.path.starts_with(b"/raft/stream/");
         if let Some(call) = call {
             let deadline = call.deadline();
             let is_held = request.rpc && !call.takes_messages();

@@ -517,6 +517,18 @@ fn a_peer_listener_answers_operators() {
     assert!(text.contains("HTTP/1.1 412 ") && text.contains("HTTP/1.1 404 "), "{text}");
 }
 
+/// Each member that joined was taken for one of etcd's, in the log of the member that it asked.
+#[test]
+fn only_etcds_members_are_warned_of() {
+    for (path, warns) in [("/raft/probing", false), ("/raft/stream/message/1", true)] {
+        let mut driver = Driver::new();
+        driver.accept(C, Listener::Peer, Security::Plain);
+        driver.send(C, get(path).as_bytes());
+        driver.settle();
+        assert_eq!(driver.log.iter().any(|line| line.contains("an etcd member")), warns, "{path}");
+    }
+}
+
 #[test]
 fn the_gateway_takes_and_refuses_what_etcds_does() {
     let urls = format!(r#"{{"peerURLs":{:?}}}"#, vec![""; 50_000]);
