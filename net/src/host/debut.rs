@@ -4,7 +4,7 @@
 //! read or write that succeeds, or `/health`, for a sign of both. A member here serves at once, leader or not.
 //! But once there is a leader both are one write away: so from then on such a reply waits for them.
 //!
-//! The invariant: replies wait once in a member's life, for a second at most, and keep their order.
+//! The invariant: replies wait at most once after each start, for a second at most, in their order.
 
 use quorra_core::replica::{Replica, Reply, RequestId};
 use quorra_core::time::{Duration, Instant, Now};
