@@ -19,10 +19,10 @@ impl Host {
     pub(super) fn count_request(&self, id: RequestId, request: &Request) {
         for traffic in self.statistics.top.traffic.borrow().iter() {
             let Some(weight) = traffic.borrow_mut().sample() else { continue };
-            let client = self.client_of(id);
-            for access in accesses(request) {
+            let client = if traffic.borrow().is_by_client() { self.client_of(id) } else { "" };
+            for_each_access(request, |access| {
                 traffic.borrow_mut().count(id, client, access, weight);
-            }
+            });
             self.statistics.top.note_reads();
         }
     }
@@ -65,22 +65,21 @@ impl Host {
     }
 }
 
-fn accesses(request: &Request) -> Vec<Access<'_>> {
-    let one = match request.asked() {
+fn for_each_access(request: &Request, mut count: impl FnMut(Access<'_>)) {
+    match request.asked() {
         Request::Read(Read::V2Get { get, .. }) => {
-            Access { key: get.path.as_bytes(), written: None }
+            count(Access { key: get.path.as_bytes(), written: None });
         }
-        Request::Read(Read::V3Range { range, .. }) => of_range(range),
-        Request::Write(Body::V2(write)) => of_v2_write(write),
-        Request::Write(Body::V3(v3::Write::Put(put))) => of_put(put),
-        Request::Write(Body::V3(v3::Write::DeleteRange(delete))) => of_delete(delete),
+        Request::Read(Read::V3Range { range, .. }) => count(of_range(range)),
+        Request::Write(Body::V2(write)) => count(of_v2_write(write)),
+        Request::Write(Body::V3(v3::Write::Put(put))) => count(of_put(put)),
+        Request::Write(Body::V3(v3::Write::DeleteRange(delete))) => count(of_delete(delete)),
         Request::Read(Read::V3ReadTxn { txn, .. })
         | Request::Write(Body::V3(v3::Write::Txn(txn))) => {
-            return of_txn(txn);
+            of_txn(txn).into_iter().for_each(count);
         }
-        _ => return Vec::new(),
-    };
-    vec![one]
+        _ => {}
+    }
 }
 
 /// What it hopes to do: which branch is taken is not known yet.

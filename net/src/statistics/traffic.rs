@@ -20,6 +20,8 @@ const NAME_BYTES_MAX: usize = 512;
 /// takes the slower way through the member.
 const SAMPLES_AT_ONCE: u64 = 256;
 const SAMPLES_PER_MILLISECOND: u64 = 3;
+/// Of a sample's reads, one in so many is followed to its answer: that costs more than all else.
+const SAMPLES_PER_ANSWER: u64 = 4;
 /// Reads whose answers are waited for; of further ones the answer's bytes are not counted.
 const READS_MAX: usize = 4_096;
 const MEASUREMENTS_MAX: usize = 8;
@@ -97,7 +99,8 @@ pub(crate) enum Grouping {
 pub(super) fn prefix(key: &[u8], depth: usize) -> &[u8] {
     let key = &key[..key.len().min(NAME_BYTES_MAX)];
     let slashes = depth + usize::from(key.starts_with(b"/"));
-    &key[..memchr::memchr_iter(b'/', key).take(slashes).last().map_or(0, |last| last + 1)]
+    let ends = (1..).zip(key).filter_map(|(end, &byte)| (byte == b'/').then_some(end));
+    &key[..ends.take(slashes).last().unwrap_or(0)]
 }
 
 /// A read or write of a key, or of a range that begins there.
@@ -149,6 +152,8 @@ pub(crate) struct Traffic {
     grouping: Grouping,
     began: Instant,
     requests: u64,
+    /// Those of them that were counted.
+    samples: u64,
     /// How many requests are passed over for each that is counted.
     passed_over: u64,
     /// The most that this ever was.
@@ -177,6 +182,7 @@ impl Traffic {
     pub(crate) fn sample(&mut self) -> Option<u64> {
         let weight = self.next_weight();
         self.requests += 1;
+        self.samples += u64::from(weight.is_some());
         weight
     }
 
@@ -188,23 +194,43 @@ impl Traffic {
         (self.phase == Phase::Requests && (mixed * weight) >> 32 == 0).then_some(weight)
     }
 
+    /// Whether names are those of clients; otherwise nobody has to find out who asks.
+    pub(crate) fn is_by_client(&self) -> bool {
+        self.grouping == Grouping::Client
+    }
+
+    /// Counts an operation of the request that was sampled last.
     pub(crate) fn count(&mut self, id: RequestId, client: &str, access: Access<'_>, weight: u64) {
         let name = self.name(client, access.key);
-        if self.loads.len() == COUNTERS && !self.loads.contains_key(name) {
-            self.evict();
-        }
-        let new = Load { missed: self.floor, ..Load::default() };
-        let load = self.loads.entry(name.to_vec()).or_insert(new);
-        self.operations += weight;
+        let load = match self.loads.get_mut(name) {
+            Some(load) => load,
+            None => self.admit(name),
+        };
         load.variance += weight * (weight - 1);
         if let Some(bytes) = access.written {
             load.writes += weight;
             load.bytes += weight * (access.key.len() + bytes) as u64;
-            return;
+        } else {
+            load.reads += weight;
+            self.follow(id, name, weight);
         }
-        load.reads += weight;
-        if self.reads.len() < READS_MAX {
-            self.reads.entry(id).or_insert_with(|| (name.to_vec(), weight));
+        self.operations += weight;
+    }
+
+    /// A counter for a name that has none.
+    fn admit(&mut self, name: &[u8]) -> &mut Load {
+        if self.loads.len() == COUNTERS {
+            self.evict();
+        }
+        let new = Load { missed: self.floor, ..Load::default() };
+        self.loads.entry(name.to_vec()).or_insert(new)
+    }
+
+    /// Waits for a read's answer, to count its bytes: for each, as long as no request is passed over.
+    fn follow(&mut self, id: RequestId, name: &[u8], weight: u64) {
+        let one_in = if weight == 1 { 1 } else { SAMPLES_PER_ANSWER };
+        if self.samples.is_multiple_of(one_in) && self.reads.len() < READS_MAX {
+            self.reads.entry(id).or_insert_with(|| (name.to_vec(), weight * one_in));
         }
     }
 
@@ -298,6 +324,29 @@ mod tests {
             let error = traffic.error(Some(&load));
             assert!(load.reads.abs_diff(expected) <= error, "{name}: {load:?}");
             assert!(error <= expected / 10, "{name}: {load:?}");
+        }
+    }
+
+    /// Each read of a sample was followed to its answer, and `top` cost a cluster 2.8 % of its reads.
+    #[test]
+    fn few_answers_tell_the_bytes_of_heavy_load_and_all_those_of_light_load() {
+        for (rate, answers_max, percent) in [(3_000, 3_000, 0), (100_000, 1_500, 10)] {
+            let (mut traffic, mut answers) = (Traffic::default(), 0);
+            for number in 0..rate {
+                traffic.thin(Instant(number * 1_000_000_000 / rate));
+                let Some(weight) = traffic.sample() else { continue };
+                // Two keys in turn, which no period of the sample may tell apart.
+                let key = [b"a", b"b"][number as usize % 2];
+                traffic.count(RequestId(number), "", Access { key, written: None }, weight);
+                traffic.count_answer(RequestId(number), || {
+                    answers += 1;
+                    100
+                });
+            }
+            assert!(answers <= answers_max, "{answers} of {rate}");
+            for load in traffic.loads.values() {
+                assert!(load.bytes.abs_diff(rate * 50) <= rate / 2 * percent, "{load:?}");
+            }
         }
     }
 
