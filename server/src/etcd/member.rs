@@ -1,31 +1,34 @@
-//! A start on the data directory of an etcd member that was stopped.
+//! Reads the data directory of a stopped etcd member.
 //!
-//! The member goes on under its own id, in its own cluster. Its files stay as they are, in
-//! `member/`; ours lie beside them, and count from then on.
+//! The member continues under its own ID, in its own cluster.
 
 use std::fs::TryLockError;
 use std::path::Path;
 
 use quorra_core::limits;
 use quorra_core::replica::Bootstrap;
+use quorra_core::store::State;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{import, import_v2, leaves_as_it_is, particulars};
 use quorra_core::store::membership::Membership;
 
 use super::log::Log;
-use super::{Snapshot, found, members, v2};
-use crate::data_dir::is_taken_over;
+use super::{Snapshot, members, v2};
 
-/// Takes etcd's data over if a directory has nothing else. One member of several only if it goes on
-/// `alone`, unless all of them were restored from the same snapshot just now.
-///
-/// # Errors
-/// Why it cannot be; nothing was changed then.
-pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
-    let path = root.join("member/snap/db");
-    if !path.exists() || is_taken_over(root) {
-        return Ok(());
-    }
+/// What an etcd member held.
+pub(super) struct Imported {
+    /// The member, and the cluster that it continues in.
+    pub(super) bootstrap: Bootstrap,
+    /// Both stores.
+    pub(super) state: State,
+    /// How many keys were attached to a lease that no longer exists.
+    pub(super) orphans: u64,
+}
+
+/// Reads etcd's `snap` and `wal` directories, and changes nothing in them. One member of several is
+/// accepted only if it continues `alone`, or if all of them were just restored from one snapshot.
+pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, String> {
+    let path = snap.join("db");
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let snapshot = Snapshot::open(&path).map_err(|error| named(&error))?;
     match snapshot.handle().try_lock_shared() {
@@ -35,8 +38,8 @@ pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
     }
     let bolt = Bolt::open(&snapshot).map_err(|error| named(&error))?;
     let known = particulars(&bolt).map_err(|error| named(&error))?;
-    let log = Log::read(&root.join("member/wal"), known.applied_index)?;
-    let saved = v2::newest(&root.join("member/snap"))?;
+    let log = Log::read(wal, known.applied_index)?;
+    let saved = v2::newest(snap)?;
     let mut members = if known.is_versioned {
         members::of_file(&known.members)
     } else {
@@ -77,8 +80,5 @@ pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
                     it once more, and stop it with SIGTERM";
         return Err(named(&text));
     }
-    let (revision, v2_index) = (state.revision(), state.v2().index());
-    found(root, &bootstrap, state).map_err(|error| error.to_string())?;
-    log::info!(revision, v2_index, orphans; "took over etcd's data; member/ is not needed any more");
-    Ok(())
+    Ok(Imported { bootstrap, state, orphans })
 }

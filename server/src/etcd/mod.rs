@@ -10,10 +10,11 @@ mod log;
 mod member;
 mod members;
 mod restore;
+mod takeover;
 mod v2;
 
 pub use file::{FileError, Snapshot};
 pub use founding::found;
 pub use hash::hash_history;
-pub use member::take_over;
 pub use restore::{Restore, Restored, restore};
+pub use takeover::take_over;
