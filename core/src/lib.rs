@@ -19,6 +19,7 @@ extern crate std;
 
 pub mod codec;
 pub mod disk;
+pub mod format;
 pub mod identity;
 pub mod limits;
 mod paged_map;

@@ -110,6 +110,8 @@ bugs! {
     LateLeases,
     /// A restore does not ask how far the history was compacted.
     UncompactedRestore,
+    /// A leader raises the format level although some members do not support it.
+    UngatedLevel,
 }
 
 impl Bug {

@@ -28,4 +28,5 @@ pub mod statistics;
 pub mod tls;
 pub mod trace;
 pub mod turn;
+pub mod version;
 pub mod websocket;

@@ -59,6 +59,8 @@ pub enum Fault {
     EmptiedDirectory,
     /// A member ends, and its next start does so in the middle of what recovery writes.
     RecoveryCrash,
+    /// A member that runs an old version is stopped, and started with the current one.
+    Upgrade,
 
     // The rest is counted but not drawn: it comes with the faults above, or at the end of a run.
     /// A power cut keeps some sectors of what was not synced, and loses others.
@@ -217,6 +219,9 @@ impl Swarm {
                 faults.insert(fault, aside.time(ms(150), ms(3_000)));
             }
         }
+        if !faults.is_empty() && aside.per_mille(400) {
+            faults.insert(Fault::Upgrade, aside.time(ms(150), ms(2_000)));
+        }
         Self {
             voters,
             spares,
@@ -315,7 +320,7 @@ mod tests {
     fn a_thousand_seeds_draw_every_fault_and_some_draw_none() {
         let mut chance = Chance::new(1);
         let swarms: Vec<Swarm> = (0..1_000).map(|_| Swarm::draw(&mut chance)).collect();
-        for fault in FAULTS.into_iter().chain(FAULTS_OF_STARTS) {
+        for fault in FAULTS.into_iter().chain(FAULTS_OF_STARTS).chain([Fault::Upgrade]) {
             assert!(swarms.iter().any(|swarm| swarm.faults.contains_key(&fault)), "{fault:?}");
         }
         assert!(swarms.iter().any(Swarm::is_calm));

@@ -34,4 +34,5 @@ pub mod runner;
 mod tenants;
 pub mod timeline;
 pub mod trace;
+mod versions;
 pub mod workload;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::{Reply, Request};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
+use crate::format::Level;
 use crate::identity::{Incarnation, MemberId};
 use crate::raft;
 use crate::store::v2::auth::PasswordHash;
@@ -154,6 +155,22 @@ pub enum Message {
     },
 }
 
+impl Message {
+    /// The format level that a peer must support to understand the message.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Refuse { failure, .. } => failure.level(),
+            Self::Raft(_)
+            | Self::Forward(_)
+            | Self::Report(_)
+            | Self::Published(_)
+            | Self::LeaseQuestion { .. }
+            | Self::LeaseAnswer { .. } => Level::One,
+        }
+    }
+}
+
 /// What can happen to a replica.
 #[derive(Clone, Debug)]
 pub enum Input {
@@ -169,6 +186,8 @@ pub enum Input {
         /// remembers it (`Replica::acknowledged_by` is what the other side tells).
         acknowledged: raft::Position,
     },
+    /// A peer reports the highest format level that it supports.
+    Level(MemberId, Level),
     /// A peer says that this member was removed from the cluster.
     Removed(MemberId),
     /// The connection to a peer is gone; what was in flight may be lost.

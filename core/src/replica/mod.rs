@@ -52,6 +52,7 @@ pub use door::{
 };
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
+pub use life::levels::Levels;
 pub use life::origin::Bootstrap;
 pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
 pub use life::reports::Report;
@@ -78,6 +79,7 @@ use snapshots::inbound::Installed;
 use storage::Storage;
 
 use crate::disk::{DiskFailure, Lane, Ticket};
+use crate::format::Level;
 use crate::identity::MemberId;
 use crate::limits;
 use crate::raft::{self, LogBatch, Position, Raft, RoleName};
@@ -105,6 +107,7 @@ pub struct Replica {
     credentials: Credentials,
     sessions: Sessions,
     peers: Peers,
+    levels: Levels,
     duties: Duties,
     promoter: Promoter,
     compactor: Compactor,
@@ -163,6 +166,7 @@ impl Replica {
             credentials: Credentials::default(),
             sessions: Sessions::new(options.token_ttl),
             peers: Peers::default(),
+            levels: Levels::new(identity.member, Level::CURRENT),
             duties: Duties::default(),
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
@@ -180,6 +184,12 @@ impl Replica {
         }
     }
 
+    /// Makes the member behave like an older version that supports only this format level. The
+    /// simulator and tests call it before the first step.
+    pub fn limit_level(&mut self, supported: Level) {
+        self.levels = Levels::new(self.member, supported);
+    }
+
     /// Something happened: adds what is to be done about it.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Effects) {
         if self.stopped {
@@ -191,6 +201,7 @@ impl Replica {
             Input::Peer(from, message) => self.on_peer(from, message, effects),
             Input::Connected { peer, acknowledged } => self.on_connected(peer, acknowledged),
             Input::Disconnected(peer) => self.on_disconnected(peer),
+            Input::Level(peer, level) => self.levels.report(peer, level),
             Input::Removed(by) => self.on_removed(by, effects),
             Input::Request(id, request) => self.on_request(id, request, effects),
             Input::Cancel(id) => self.on_cancel(id),
@@ -268,6 +279,12 @@ impl Replica {
             let due = self.duties.due(now, time, state, version);
             if let Some(body) = due {
                 self.write_own(body, effects);
+            }
+            if let Some(level) = self.levels.due(&self.raft, self.machine.state()) {
+                let (proposals, mut way) = self.way(effects);
+                if proposals.propose_now(Body::FormatLevel(level), &mut way) {
+                    self.levels.proposed(self.raft.term(), level);
+                }
             }
             if self.options.learners.auto_promote {
                 self.promote_learner(effects);

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use super::clients::admission;
 use super::life::duties;
-use super::{Header, LeasesKept, Operation, Replica, Status};
+use super::{Header, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName};
 use crate::store::State;
@@ -118,6 +118,12 @@ impl Replica {
     #[must_use]
     pub fn leases_kept(&self) -> LeasesKept {
         self.leases.kept
+    }
+
+    /// The format levels that this member and its peers support.
+    #[must_use]
+    pub fn levels(&self) -> &Levels {
+        &self.levels
     }
 
     /// The members, as applied here.

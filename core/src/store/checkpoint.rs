@@ -23,15 +23,13 @@ use crc32c::crc32c;
 use super::state::{Particulars, State};
 use super::{v2, v3};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::format::{CHECKPOINT_VERSION as VERSION, Level};
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
 use crate::raft::{Index, Position, Term};
 
 /// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
 const MAGIC: &[u8; 7] = b"quorra\0";
-/// Version 1 had no [`kind::V3_REST`], and its v2 events told each value anew. Up to version 2 the
-/// v3 store did not tell when something happened, and up to version 4 not by whom.
-const VERSION: u8 = 5;
 
 /// What past v2 events may take of a checkpoint where space is short, in bytes of values.
 const SMALL_HISTORY_BYTES: usize = 1 << 20;
@@ -55,6 +53,8 @@ mod kind {
     pub(super) const V3_AUTH: u8 = 8;
     /// Who has changed something in the v3 store, behind that.
     pub(super) const AUTHORS: u8 = 9;
+    /// The format level, directly behind the header. Absent at level 1.
+    pub(super) const LEVEL: u8 = 10;
 }
 
 /// Pulls a checkpoint out of a state that goes on changing.
@@ -63,6 +63,7 @@ mod kind {
 #[derive(Debug)]
 pub struct Writer {
     stage: Stage,
+    level: Level,
     auth: Rc<v3::auth::Auth>,
     authors: Rc<v3::Authors>,
     v3: v3::Snapshot,
@@ -129,7 +130,17 @@ impl Writer {
         let chunk_bytes = CHECKPOINT_CHUNK_BYTES;
         let stage = if v3.has_leases() { Stage::Leases } else { Stage::V3 };
         let (auth, authors) = (Rc::clone(&particulars.auth), Rc::clone(&particulars.authors));
-        Self { stage, auth, authors, v3, hashes, chunk, chunk_bytes, chunks: 0 }
+        Self {
+            stage,
+            level: particulars.level,
+            auth,
+            authors,
+            v3,
+            hashes,
+            chunk,
+            chunk_bytes,
+            chunks: 0,
+        }
     }
 
     /// Closes a chunk when it holds this much, in bytes, instead of what `limits` says.
@@ -152,6 +163,11 @@ impl Writer {
             return Some(Bytes::new());
         }
         let mut out = self.close_chunk();
+        if is_header && self.level > Level::One {
+            open_chunk(&mut self.chunk, kind::LEVEL);
+            self.chunk.put_byte(self.level.number());
+            out.extend_from_slice(&self.close_chunk());
+        }
         if is_header && let Some(swept) = self.v3.swept() {
             open_chunk(&mut self.chunk, kind::SWEPT);
             self.chunk.put_i64(swept);
@@ -404,9 +420,10 @@ impl Loader {
                 Err(reader.error("a chunk behind a checkpoint's trailer"))
             }
             (kind::HEADER, None, None) => self.load_head(&mut reader),
+            (kind::LEVEL, Some(_), None) if self.chunks == 1 => self.load_level(&mut reader),
             (kind::SWEPT, Some(v3), None) => v3.load_swept(&mut reader),
-            (kind::V3_AUTH, Some(_), None) if self.chunks <= 2 => self.load_auth(&mut reader),
-            (kind::AUTHORS, Some(_), None) if self.chunks <= 3 => self.load_authors(&mut reader),
+            (kind::V3_AUTH, Some(_), None) if self.chunks <= 3 => self.load_auth(&mut reader),
+            (kind::AUTHORS, Some(_), None) if self.chunks <= 4 => self.load_authors(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
             (kind::V3, Some(v3), None) => v3.load(&mut reader),
             (kind::V3_REST, Some(v3), None) => v3.load_rest(&mut reader),
@@ -432,6 +449,14 @@ impl Loader {
         self.v3 = Some(if self.verifies { v3.verifying() } else { v3 });
         let particulars = Particulars::read(reader, version)?;
         self.head = Some(Head { at, particulars });
+        reader.end()
+    }
+
+    fn load_level(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let level = Level::read(reader)?;
+        if let Some(head) = &mut self.head {
+            head.particulars.level = level;
+        }
         reader.end()
     }
 

@@ -25,6 +25,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crc32c::crc32c;
 
 use super::Identity;
+use crate::format::WAL_VERSION as VERSION;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::{Entry, EntryKind, HardState, Index, Position, Term};
 
@@ -40,7 +41,6 @@ pub(super) const NUMBER_MAX: u64 = u64::MAX / 2;
 
 const SEGMENT_MAGIC: [u8; 8] = *b"QuorraWL";
 const RECORD_MAGIC: [u8; 4] = *b"QREC";
-const VERSION: u32 = 1;
 const ROW_BYTES: usize = 17;
 const FLAG_RESET: u64 = 1;
 

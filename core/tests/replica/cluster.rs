@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
+use quorra_core::format::Level;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::raft;
@@ -26,6 +27,8 @@ pub(crate) struct Node {
     pub(crate) is_full: bool,
     /// The disk does not read this file at a start.
     pub(crate) unreadable: Option<File>,
+    /// The format level that its binary supports, from its next start on.
+    pub(crate) level: Level,
     starts: u64,
 }
 
@@ -73,6 +76,7 @@ impl Cluster {
             spoils: false,
             is_full: false,
             unreadable: None,
+            level: Level::CURRENT,
             starts: 0,
         };
         Self {
@@ -191,7 +195,10 @@ impl Cluster {
                     bytes = (node.unreadable != Some(read.file)).then(|| node.read(read));
                 }
                 RecoveryStep::Write(ops) => self.node(id).write(ops),
-                RecoveryStep::Ready(replica) => return Ok(*replica),
+                RecoveryStep::Ready(mut replica) => {
+                    replica.limit_level(self.nodes[&id].level);
+                    return Ok(*replica);
+                }
                 RecoveryStep::Failed(error) => return Err(error),
             }
         }
@@ -211,6 +218,7 @@ impl Cluster {
                     self.nodes[&there].replica.as_ref().map(|r| r.acknowledged_by(here));
                 let acknowledged = there_says.unwrap_or_default();
                 self.input(here, Input::Connected { peer: there, acknowledged });
+                self.input(here, Input::Level(there, self.nodes[&there].level));
             }
         }
     }

@@ -5,6 +5,7 @@ mod agreement;
 mod cluster;
 mod disk;
 mod leases;
+mod levels;
 mod losses;
 mod members;
 mod memory;

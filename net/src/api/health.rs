@@ -24,6 +24,27 @@ fn values<'a>(request: &'a Request, name: &'a str) -> impl Iterator<Item = &'a [
     })
 }
 
+/// How long a member stays unhealthy after a message from its leader that it could not read.
+const UNREADABLE_FOR: Duration = Duration::from_secs(5);
+
+/// Why this member cannot exchange messages with its leader, if so. A linearizable read can succeed
+/// all the same: it needs only two kinds of message, and only the control connection.
+fn leader_link_fault(view: View<'_>) -> Option<&'static str> {
+    let (me, now) = (view.replica.id(), view.now);
+    let leader = view.replica.raft().leader().filter(|leader| *leader != me)?;
+    let Some(peer) = view.statistics.peers.get(&leader).filter(|peer| peer.is_up) else {
+        return Some("not connected to the leader");
+    };
+    if peer.unreadable_at.is_some_and(|at| now.monotonic.since(at) < UNREADABLE_FOR) {
+        return Some("cannot read the messages of the leader");
+    }
+    // Every start publishes the member, which proves that the leader accepts its proposals.
+    let is_published = view.replica.state().published_in(me) == Some(view.options.incarnation);
+    let led_for = now.wall.0.saturating_sub(view.statistics.leader_since.0);
+    let is_overdue = i128::from(led_for) > HEALTH_TIMEOUT.as_nanos().cast_signed();
+    (!is_published && is_overdue).then_some("no proposal of this member has been committed")
+}
+
 /// Whether `/health` tells a `reason` (see the table in `front`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reasons {
@@ -84,7 +105,10 @@ struct HealthCheck {
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         Outcome::Respond(match reply.outcome {
-            Ok(_) if view.replica.is_published() => healthy(self.reasons, view),
+            Ok(_) if view.replica.is_published() => match leader_link_fault(view) {
+                Some(fault) => unhealthy(&format!("RAFT ERROR:{fault}"), self.reasons, view),
+                None => healthy(self.reasons, view),
+            },
             Ok(_) => unhealthy("MEMBER NOT PUBLISHED", self.reasons, view),
             Err(failure) => {
                 let reason = format!("RANGE ERROR:{}", v3::text_of(failure));
@@ -195,7 +219,9 @@ struct Probe {
 
 impl Exchange for Probe {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        Outcome::Respond(self.answer(reply.outcome.err().map(v3::text_of), view))
+        let failure = reply.outcome.err().map(v3::text_of);
+        let fault = || leader_link_fault(view).map(String::from);
+        Outcome::Respond(self.answer(failure.or_else(fault), view))
     }
 }
 

@@ -136,6 +136,7 @@ impl Host {
     pub fn new(options: Options, replica: Replica, now: Now) -> Self {
         let me = replica.id();
         let mut links = Links::new(me, options.incarnation, me.0 ^ options.incarnation.0);
+        links.set_levels(replica.state().level(), replica.levels().supported());
         links.set_members(now.monotonic, replica.membership());
         let mut host = Self {
             service: Service::new(&options),
@@ -146,6 +147,7 @@ impl Host {
             }),
             shortage: Shortage::default(),
             statistics: Statistics {
+                commit: "unknown",
                 started: now.wall,
                 leader_since: now.wall,
                 ..Statistics::default()
@@ -183,6 +185,13 @@ impl Host {
     #[must_use]
     pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
         self.statistics.requests.tracer = tracer;
+        self
+    }
+
+    /// Names the commit that the binary was built from, for peers, metrics and the dashboard.
+    #[must_use]
+    pub fn with_commit(mut self, commit: &'static str) -> Self {
+        self.statistics.commit = commit;
         self
     }
 }
@@ -378,6 +387,7 @@ impl Host {
         self.end_if_idle(now);
         self.has_asked = false;
         self.step(now, replica::Input::Flush);
+        self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
         self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());
         self.drain(now);
@@ -467,13 +477,15 @@ impl Host {
                 let known = self.statistics.peers.entry(peer).or_default();
                 known.set_up(true);
                 known.heard.lost = None;
+                self.statistics.split.remove(peer);
                 self.statistics.story.returned(now.wall, peer);
                 self.step(now, replica::Input::Connected { peer, acknowledged });
+                self.send_vitals(now.monotonic, peer);
             }
             Order::Down(peer) => {
                 let known = self.statistics.peers.entry(peer).or_default();
                 known.set_up(false);
-                known.heard.lose(now.wall);
+                known.heard.lost = Some(now.wall);
                 self.statistics.story.lost(now.wall, peer);
                 self.step(now, replica::Input::Disconnected(peer));
             }
@@ -482,7 +494,22 @@ impl Host {
                 self.statistics.story.heard(now.wall, from, &message);
                 self.step(now, replica::Input::Peer(from, message));
             }
-            Order::Vitals(from, vitals) => {
+            Order::OtherCluster(peer) => {
+                if self.statistics.split.add(peer)
+                    && let Some((text, _)) =
+                        self.statistics.split.describe(self.replica.membership())
+                {
+                    let advice = "Do not delete any data directory before you have read \
+                                  \"quorractl doctor explain cluster-replaced\"";
+                    self.log(Level::Error, format!("{text}. {advice}"));
+                }
+            }
+            Order::Unreadable(peer) => {
+                self.statistics.peers.entry(peer).or_default().unreadable_at = Some(now.monotonic);
+            }
+            Order::Vitals(from, mut vitals) => {
+                let level = crate::version::take_level(&mut vitals.version);
+                self.step(now, replica::Input::Level(from, level));
                 let committed = self.replica.header().commit_index;
                 let known = self.statistics.peers.entry(from).or_default();
                 if let Some(took) = known.heard.hear(now, committed, *vitals) {

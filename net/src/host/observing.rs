@@ -1,11 +1,13 @@
 //! The member looks at itself once a second, remembers some of it, and tells the others.
 
 use quorra_core::disk::{Lane, Ticket};
+use quorra_core::identity::MemberId;
 use quorra_core::limits;
 use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Host, Statistics};
 use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
+use crate::version;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Findings judge by this long: a single second without a sync says nothing about a disk.
@@ -81,13 +83,24 @@ impl Host {
         self.statistics.vitals = self.vitals(now);
         self.statistics.story.counted(now.wall, self.replica.id(), self.replica.membership());
         self.note_trends(now.monotonic);
-        for (peer, known) in &mut self.statistics.peers {
-            if known.is_up && known.heard.listens(now.monotonic) {
-                let heard = known.heard.echo(now.monotonic);
-                let vitals = Vitals { heard, ..self.statistics.vitals.clone() };
-                self.links.tell_vitals(now.monotonic, *peer, &vitals);
-            }
+        let connected = self.statistics.peers.iter().filter(|(_, known)| known.is_up);
+        for peer in Vec::from_iter(connected.map(|(peer, _)| *peer)) {
+            self.send_vitals(now.monotonic, peer);
         }
+    }
+
+    /// Sends the newest sample, with the format level that this member supports.
+    pub(super) fn send_vitals(&mut self, now: Instant, peer: MemberId) {
+        let own = &self.statistics.vitals;
+        let vitals = Vitals {
+            version: version::with_level(&own.version, self.replica.levels().supported()),
+            heard: self.statistics.peers.get(&peer).and_then(|known| known.heard.echo(now)),
+            // The sample may be up to a second old, and these two must be current.
+            said: now.0,
+            wall: own.wall.saturating_add_unsigned(now.0.saturating_sub(own.said)),
+            ..own.clone()
+        };
+        self.links.tell_vitals(now, peer, &vitals);
     }
 
     fn note_trends(&mut self, now: Instant) {
@@ -120,7 +133,7 @@ impl Host {
         };
         let peers = self.statistics.peers.iter().map(|(peer, known)| (*peer, known));
         Vitals {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: version::with_commit(self.statistics.commit),
             applied: status.applied_index,
             sync_micros: self.observer.sync_micros,
             state_bytes: status.counted_bytes,

@@ -1,5 +1,7 @@
-//! serde and bincode, in this one module. Nothing durable is written with them: both sides of a
-//! connection have agreed on the protocol's version first.
+//! The fields of small peer messages, encoded with bincode. Nothing durable is written this way.
+//!
+//! A message may grow at its end: from format level 2 on, a reader ignores fields that it does not
+//! know. Level 1 refuses them, so they are sent only when the cluster's level allows it.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::codec::{DecodeError, Write};
@@ -16,17 +18,21 @@ pub(super) fn put<T: Serialize>(out: &mut BytesMut, value: &T) {
     out.put_bytes(&bytes);
 }
 
-/// The value that fills `content` exactly.
+/// The value that `content` begins with.
 pub(super) fn get<T: DeserializeOwned>(content: &Bytes) -> Result<T, DecodeError> {
-    match get_front(content)? {
-        (value, length) if length == content.len() => Ok(value),
-        (_, length) => Err(DecodeError { rule: "bytes behind a control message", offset: length }),
-    }
+    Fields(content).take()
 }
 
-/// The value that `content` begins with, and its length.
-pub(super) fn get_front<T: DeserializeOwned>(content: &Bytes) -> Result<(T, usize), DecodeError> {
-    let configuration = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();
-    bincode::serde::decode_from_slice(content, configuration)
-        .map_err(|_| DecodeError { rule: "a control message is malformed", offset: 0 })
+/// The fields of a message that have not been read yet.
+pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+
+impl Fields<'_> {
+    /// Reads the next field.
+    pub(super) fn take<T: DeserializeOwned>(&mut self) -> Result<T, DecodeError> {
+        let configuration = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();
+        let (value, length) = bincode::serde::decode_from_slice(self.0, configuration)
+            .map_err(|_| DecodeError { rule: "a control message is malformed", offset: 0 })?;
+        self.0 = self.0.get(length..).unwrap_or_default();
+        Ok(value)
+    }
 }

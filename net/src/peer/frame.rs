@@ -63,6 +63,8 @@ pub enum Kind {
     Introduction,
     /// What a member tells people of itself.
     Vitals,
+    /// Any kind that a later version has added. Members skip it once the handshake is over.
+    Unknown,
 }
 
 const KINDS: [(Kind, u8, usize); 11] = [
@@ -84,8 +86,9 @@ impl Kind {
         KINDS.iter().find(|(kind, ..)| *kind == self).map_or(0, |(_, code, _)| *code)
     }
 
-    fn of_code(code: u8) -> Option<(Self, usize)> {
-        KINDS.iter().find(|(_, known, _)| *known == code).map(|(kind, _, most)| (*kind, *most))
+    fn of_code(code: u8) -> (Self, usize) {
+        let known = KINDS.iter().find(|(_, known, _)| *known == code);
+        known.map_or((Self::Unknown, CONTROL_BYTES_MAX), |(kind, _, most)| (*kind, *most))
     }
 }
 
@@ -125,7 +128,7 @@ pub(super) fn put_ping(out: &mut BytesMut) {
 /// Takes the first frame off `input`, if it is all there. `allowed` says which kinds may come.
 ///
 /// # Errors
-/// When the kind is unknown or not allowed, the length exceeds the kind's bound, or the checksum
+/// When the kind is not allowed, the length exceeds the kind's bound, or the checksum
 /// does not hold. The connection must be closed then.
 pub fn next(
     input: &mut BytesMut,
@@ -138,9 +141,10 @@ pub fn next(
     let word = u64::from_le_bytes(*header);
     let length = usize::try_from(word & u64::from(u32::MAX)).unwrap_or(usize::MAX);
     let Some(code) = rest.first() else { return Ok(None) };
-    let Some((kind, most)) = Kind::of_code(*code).filter(|(kind, _)| allowed(*kind)) else {
+    let (kind, most) = Kind::of_code(*code);
+    if !allowed(kind) {
         return error("the kind of a frame is not allowed here", FRAME_HEADER_BYTES);
-    };
+    }
     if length == 0 || length > most.saturating_add(1) {
         return error("the length of a frame is out of bounds", 0);
     }

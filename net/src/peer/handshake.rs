@@ -4,20 +4,20 @@ use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::codec::{DecodeError, Write};
+use quorra_core::format::Level;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::peer_key::{PeerKey, Proof};
 use quorra_core::raft::{Index, Position, Term};
 use quorra_core::store::membership::Membership;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::control;
+use super::codes::Coded;
+use super::control::{self, Fields};
 use super::frame::{self, Frame, Kind, MAGIC, PREFACE_BYTES, is_magic_so_far};
 
-/// The protocol's version, behind the magic. Others are refused.
-pub(super) const VERSION: u32 = 1;
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "u32", try_from = "u32")]
 pub enum Lane {
     /// Votes, heartbeats, acknowledgements, small commands: what must not wait.
     Control,
@@ -67,7 +67,7 @@ pub struct Welcome {
 /// Or it does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
-    /// It speaks only this version.
+    /// It needs a hello of this protocol version: see `links::versions`.
     Version(u32),
     /// It belongs to this cluster.
     Cluster(ClusterId),
@@ -86,7 +86,9 @@ pub enum Rejection {
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Version(version) => write!(f, "only protocol version {version} is spoken"),
+            Self::Version(version) => {
+                write!(f, "the cluster needs peer protocol version {version}")
+            }
             Self::Cluster(cluster) => write!(f, "cluster ID mismatch: this is cluster {cluster}"),
             Self::Member(member) => write!(f, "member ID mismatch: this is member {member}"),
             Self::Unknown => f.write_str("the member is not known here"),
@@ -96,10 +98,9 @@ impl fmt::Display for Rejection {
             Self::Incarnation(seen) => {
                 write!(f, "a later start of the member was seen: incarnation {}", seen.0)
             }
-            Self::Stranger => f.write_str(
-                "it was not shown that the member belongs to the cluster; is --peer-secret-file \
-                 the same everywhere?",
-            ),
+            Self::Stranger => {
+                f.write_str("the member did not prove that it belongs to the cluster")
+            }
         }
     }
 }
@@ -113,11 +114,11 @@ impl Hello {
 
     /// Appends magic, version and the hello. What it says comes back as its bytes: a proof is
     /// about them.
-    pub(super) fn put(&self, out: &mut BytesMut) -> Bytes {
+    pub(super) fn put(&self, version: Level, out: &mut BytesMut) -> Bytes {
         let mut content = BytesMut::new();
         control::put(&mut content, self);
         out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&VERSION.to_le_bytes());
+        out.extend_from_slice(&u32::from(version.number()).to_le_bytes());
         frame::put(out, Kind::Hello, |out| out.put_bytes(&content));
         content.freeze()
     }
@@ -163,6 +164,16 @@ impl Welcome {
     }
 }
 
+impl Coded for Welcome {
+    fn write(&self, out: &mut BytesMut) {
+        control::put(out, self);
+    }
+
+    fn read(fields: &mut Fields<'_>) -> Result<Self, DecodeError> {
+        fields.take()
+    }
+}
+
 /// A [`Welcome`] or a [`Rejection`] as it came: behind it, whoever has a key proves that it is his.
 pub(super) struct Signed<T> {
     pub(super) value: T,
@@ -171,9 +182,11 @@ pub(super) struct Signed<T> {
     proof: Option<Proof>,
 }
 
-impl<T: DeserializeOwned> Signed<T> {
+impl<T: Coded> Signed<T> {
     pub(super) fn get(frame: &Frame) -> Result<Self, DecodeError> {
-        let (value, length) = control::get_front(&frame.content)?;
+        let mut fields = Fields(&frame.content);
+        let value = T::read(&mut fields)?;
+        let length = frame.content.len() - fields.0.len();
         let (said, behind) = (frame.content.slice(..length), frame.content.slice(length..));
         let proof = (!behind.is_empty()).then(|| read_proof(&behind)).transpose()?;
         Ok(Self { value, kind: frame.kind, said, proof })
@@ -194,7 +207,7 @@ impl<T> Signed<T> {
 }
 
 /// Appends an answer to a hello, with a proof if there is a key.
-pub(super) fn put_answer<T: Serialize>(
+pub(super) fn put_answer<T: Coded>(
     out: &mut BytesMut,
     kind: Kind,
     answer: &T,
@@ -202,7 +215,7 @@ pub(super) fn put_answer<T: Serialize>(
     key: Option<&PeerKey>,
 ) {
     let mut said = BytesMut::new();
-    control::put(&mut said, answer);
+    answer.write(&mut said);
     let proof = key.map(|key| key.prove(&answer_parts(&[kind.code()], hello, &said)));
     frame::put(out, kind, |out| {
         out.put_bytes(&said);

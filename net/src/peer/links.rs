@@ -16,11 +16,13 @@ mod channel;
 mod greeting;
 mod newcomer;
 mod order;
+mod versions;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::codec::DecodeError;
+use quorra_core::format;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::peer_key::PeerKey;
@@ -36,9 +38,10 @@ use self::backlog::Span;
 use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
 pub use self::order::Order;
+use self::versions::Versions;
 use super::control;
 use super::frame::{self, Kind};
-use super::handshake::{self, Hello, Lane, Rejection, Signed};
+use super::handshake::{self, Hello, Lane, Signed};
 use super::message;
 use crate::machine::{ConnectionId, Level};
 use crate::statistics::Vitals;
@@ -65,6 +68,7 @@ pub struct Links {
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
     keys: Keys,
+    versions: Versions,
     /// When these links began.
     began: Option<Instant>,
 }
@@ -83,6 +87,8 @@ struct Peer {
     heard: Option<Incarnation>,
     /// The newest start of it that has shown to be one.
     seen: Option<Incarnation>,
+    /// The protocol version that it last used or asked for.
+    version: format::Level,
     up: bool,
 }
 
@@ -102,8 +108,14 @@ impl Links {
             orders: VecDeque::new(),
             writable: Vec::new(),
             keys: Keys::default(),
+            versions: Versions::default(),
             began: None,
         }
+    }
+
+    /// Sets the format level that the cluster uses, and the highest that this member supports.
+    pub fn set_levels(&mut self, in_use: format::Level, supported: format::Level) {
+        self.versions = Versions { in_use, supported };
     }
 
     /// The next thing to do, in order.
@@ -192,7 +204,9 @@ impl Links {
             urls: self.own_urls(),
         };
         let mut said = Bytes::new();
-        self.put(now, connection, |out| said = hello.put(out));
+        let theirs = self.peers.get(&id).map(|peer| peer.version).unwrap_or_default();
+        let version = self.versions.for_peer(theirs);
+        self.put(now, connection, |out| said = hello.put(version, out));
         if let Some(found) = self.connections.get_mut(&connection) {
             found.hello = said;
         }
@@ -291,7 +305,16 @@ impl Links {
         }
         found.input.extend_from_slice(bytes);
         if let Err(error) = self.read(now, connection, mark) {
-            let text = format!("a peer connection broke a rule: {error}");
+            let text = match self.peer_of(connection) {
+                Some(peer) => {
+                    self.orders.push_back(Order::Unreadable(peer));
+                    format!(
+                        "cannot read a message from peer {peer}: {error}. Check that its version \
+                         can be mixed with this one"
+                    )
+                }
+                None => format!("closed a peer connection: {error}"),
+            };
             self.orders.push_back(Order::Complain("broken peer connections", text));
             self.abandon(now, connection, error.rule);
         }
@@ -305,13 +328,15 @@ impl Links {
     ) -> Result<(), DecodeError> {
         while let Some(found) = self.connections.get_mut(&connection) {
             if found.role == Role::Stranger {
-                match handshake::take_preface(&mut found.input)? {
-                    None => return Ok(()),
-                    Some(handshake::VERSION) => found.role = Role::Caller,
-                    Some(theirs) => {
+                let Some(theirs) = handshake::take_preface(&mut found.input)? else {
+                    return Ok(());
+                };
+                match self.versions.readable(theirs) {
+                    Ok(version) => (found.role, found.version) = (Role::Caller, version),
+                    Err(rejection) => {
                         let text = format!("refused a peer that speaks protocol version {theirs}");
                         self.orders.push_back(Order::Complain("refused peers", text));
-                        self.refuse(now, connection, Rejection::Version(handshake::VERSION));
+                        self.refuse(now, connection, rejection);
                     }
                 }
                 continue;

@@ -8,55 +8,34 @@
 use bytes::{Bytes, BytesMut};
 use crc32c::crc32c;
 use quorra_core::codec::{DecodeError, Reader, Write};
-use quorra_core::identity::Incarnation;
-use quorra_core::raft::{
-    self, Entry, EntryKind, Index, ReadContext, SnapshotChunk, SnapshotId, Term,
-};
-use quorra_core::replica::{Failure, LeaseTime, Message, Report};
-use quorra_core::store::v3::LeaseId;
-use serde::{Deserialize, Serialize};
+use quorra_core::raft::{self, Entry, EntryKind, Index, SnapshotChunk, SnapshotId, Term};
+use quorra_core::replica::{Failure, Message};
 
-use super::control;
+use super::codes::{Coded, message as code};
+use super::control::{self, Fields};
 use super::frame::{self, Frame, Kind};
-
-/// The messages without payload; see [`raft::Message`] for what they mean.
-#[derive(Serialize, Deserialize)]
-enum Control {
-    RequestVote { term: Term, pre: bool, transfer: bool, last_index: Index, last_term: Term },
-    Vote { term: Term, pre: bool, granted: bool },
-    Appended { term: Term, match_index: Index },
-    Rejected { term: Term, prev_index: Index, hint_index: Index, hint_term: Term },
-    Heartbeat { term: Term, commit_index: Index, round: u64 },
-    HeartbeatAnswer { term: Term, round: u64 },
-    ReadIndex { term: Term, contexts: Vec<ReadContext> },
-    ReadIndexAnswer { term: Term, contexts: Vec<ReadContext>, index: Option<Index> },
-    ChunkAnswer { term: Term, snapshot: SnapshotId, received: Option<u64>, installed: bool },
-    TimeoutNow { term: Term },
-    Refuse { counter: u64, incarnation: Incarnation, failure: Failure },
-    Report(Report),
-    Published(Incarnation),
-    LeaseQuestion { number: u64, lease: LeaseId, renews: bool },
-    LeaseAnswer { number: u64, time: Option<LeaseTime> },
-}
 
 /// Appends a message as one frame.
 pub fn encode(message: Message, out: &mut BytesMut) {
     use raft::Message as Raft;
-    let small = match message {
-        Message::Forward(command) => {
-            return frame::put(out, Kind::Forward, |out| out.put_bytes(&command));
-        }
+    match message {
+        Message::Forward(command) => frame::put(out, Kind::Forward, |out| out.put_bytes(&command)),
         Message::Refuse { counter, incarnation, failure } => {
-            Control::Refuse { counter, incarnation, failure }
+            frame::put(out, Kind::Control, |out| {
+                control::put(out, &(code::REFUSE, counter, incarnation));
+                failure.write(out);
+            });
         }
-        Message::Report(report) => Control::Report(report),
-        Message::Published(incarnation) => Control::Published(incarnation),
+        Message::Report(report) => put_control(out, code::REPORT, report),
+        Message::Published(incarnation) => put_control(out, code::PUBLISHED, incarnation),
         Message::LeaseQuestion { number, lease, renews } => {
-            Control::LeaseQuestion { number, lease, renews }
+            put_control(out, code::LEASE_QUESTION, (number, lease, renews));
         }
-        Message::LeaseAnswer { number, time } => Control::LeaseAnswer { number, time },
+        Message::LeaseAnswer { number, time } => {
+            put_control(out, code::LEASE_ANSWER, (number, time));
+        }
         Message::Raft(Raft::Append { term, prev_index, prev_term, commit_index, entries }) => {
-            return frame::put(out, Kind::Append, |out| {
+            frame::put(out, Kind::Append, |out| {
                 [term.0, prev_index.0, prev_term.0, commit_index.0]
                     .into_iter()
                     .for_each(|number| out.put_u64(number));
@@ -64,47 +43,54 @@ pub fn encode(message: Message, out: &mut BytesMut) {
             });
         }
         Message::Raft(Raft::Chunk { term, chunk }) => {
-            return frame::put(out, Kind::Chunk, |out| put_chunk(out, term, &chunk));
+            frame::put(out, Kind::Chunk, |out| put_chunk(out, term, &chunk));
         }
         Message::Raft(Raft::RequestVote { term, pre, transfer, last_index, last_term }) => {
-            Control::RequestVote { term, pre, transfer, last_index, last_term }
+            put_control(out, code::REQUEST_VOTE, (term, pre, transfer, last_index, last_term));
         }
-        Message::Raft(Raft::Vote { term, pre, granted }) => Control::Vote { term, pre, granted },
+        Message::Raft(Raft::Vote { term, pre, granted }) => {
+            put_control(out, code::VOTE, (term, pre, granted));
+        }
         Message::Raft(Raft::Appended { term, match_index }) => {
-            Control::Appended { term, match_index }
+            put_control(out, code::APPENDED, (term, match_index));
         }
         Message::Raft(Raft::Rejected { term, prev_index, hint_index, hint_term }) => {
-            Control::Rejected { term, prev_index, hint_index, hint_term }
+            put_control(out, code::REJECTED, (term, prev_index, hint_index, hint_term));
         }
         Message::Raft(Raft::Heartbeat { term, commit_index, round }) => {
-            Control::Heartbeat { term, commit_index, round }
+            put_control(out, code::HEARTBEAT, (term, commit_index, round));
         }
         Message::Raft(Raft::HeartbeatAnswer { term, round }) => {
-            Control::HeartbeatAnswer { term, round }
+            put_control(out, code::HEARTBEAT_ANSWER, (term, round));
         }
-        Message::Raft(Raft::ReadIndex { term, contexts }) => Control::ReadIndex { term, contexts },
+        Message::Raft(Raft::ReadIndex { term, contexts }) => {
+            put_control(out, code::READ_INDEX, (term, contexts));
+        }
         Message::Raft(Raft::ReadIndexAnswer { term, contexts, index }) => {
-            Control::ReadIndexAnswer { term, contexts, index }
+            put_control(out, code::READ_INDEX_ANSWER, (term, contexts, index));
         }
         Message::Raft(Raft::ChunkAnswer { term, snapshot, received, installed }) => {
-            Control::ChunkAnswer { term, snapshot, received, installed }
+            put_control(out, code::CHUNK_ANSWER, (term, snapshot, received, installed));
         }
-        Message::Raft(Raft::TimeoutNow { term }) => Control::TimeoutNow { term },
-    };
-    frame::put(out, Kind::Control, |out| control::put(out, &small));
+        Message::Raft(Raft::TimeoutNow { term }) => put_control(out, code::TIMEOUT_NOW, term),
+    }
 }
 
-/// The message that a frame carries; none for a ping.
+fn put_control(out: &mut BytesMut, code: u32, fields: impl serde::Serialize) {
+    frame::put(out, Kind::Control, |out| control::put(out, &(code, fields)));
+}
+
+/// The message that a frame carries; none for a ping, and for what a later version has added.
 ///
 /// # Errors
 /// When the content is not what its kind demands, or an entry or chunk is not what its maker made.
 pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
     match frame.kind {
-        Kind::Ping => Ok(None),
+        Kind::Ping | Kind::Unknown => Ok(None),
         Kind::Forward => Ok(Some(Message::Forward(frame.content))),
         Kind::Append => read_append(Reader::new(frame.content)).map(Some),
         Kind::Chunk => read_chunk(Reader::new(frame.content)).map(Some),
-        Kind::Control => control::get(&frame.content).map(|control| Some(of_control(control))),
+        Kind::Control => read_control(&mut Fields(&frame.content)),
         Kind::Hello
         | Kind::Welcome
         | Kind::Refused
@@ -114,39 +100,58 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
     }
 }
 
-fn of_control(control: Control) -> Message {
+fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError> {
+    Ok(Some(match fields.take()? {
+        code::REFUSE => {
+            let (counter, incarnation) = fields.take()?;
+            Message::Refuse { counter, incarnation, failure: Failure::read(fields)? }
+        }
+        code::REPORT => Message::Report(fields.take()?),
+        code::PUBLISHED => Message::Published(fields.take()?),
+        code::LEASE_QUESTION => {
+            let (number, lease, renews) = fields.take()?;
+            Message::LeaseQuestion { number, lease, renews }
+        }
+        code::LEASE_ANSWER => Message::LeaseAnswer { number: fields.take()?, time: fields.take()? },
+        code => return Ok(read_raft(code, fields)?.map(Message::Raft)),
+    }))
+}
+
+fn read_raft(code: u32, fields: &mut Fields<'_>) -> Result<Option<raft::Message>, DecodeError> {
     use raft::Message as Raft;
-    Message::Raft(match control {
-        Control::Refuse { counter, incarnation, failure } => {
-            return Message::Refuse { counter, incarnation, failure };
-        }
-        Control::Report(report) => return Message::Report(report),
-        Control::Published(incarnation) => return Message::Published(incarnation),
-        Control::LeaseQuestion { number, lease, renews } => {
-            return Message::LeaseQuestion { number, lease, renews };
-        }
-        Control::LeaseAnswer { number, time } => return Message::LeaseAnswer { number, time },
-        Control::RequestVote { term, pre, transfer, last_index, last_term } => {
+    Ok(Some(match code {
+        code::REQUEST_VOTE => {
+            let (term, pre, transfer, last_index, last_term) = fields.take()?;
             Raft::RequestVote { term, pre, transfer, last_index, last_term }
         }
-        Control::Vote { term, pre, granted } => Raft::Vote { term, pre, granted },
-        Control::Appended { term, match_index } => Raft::Appended { term, match_index },
-        Control::Rejected { term, prev_index, hint_index, hint_term } => {
+        code::VOTE => {
+            let (term, pre, granted) = fields.take()?;
+            Raft::Vote { term, pre, granted }
+        }
+        code::APPENDED => Raft::Appended { term: fields.take()?, match_index: fields.take()? },
+        code::REJECTED => {
+            let (term, prev_index, hint_index, hint_term) = fields.take()?;
             Raft::Rejected { term, prev_index, hint_index, hint_term }
         }
-        Control::Heartbeat { term, commit_index, round } => {
+        code::HEARTBEAT => {
+            let (term, commit_index, round) = fields.take()?;
             Raft::Heartbeat { term, commit_index, round }
         }
-        Control::HeartbeatAnswer { term, round } => Raft::HeartbeatAnswer { term, round },
-        Control::ReadIndex { term, contexts } => Raft::ReadIndex { term, contexts },
-        Control::ReadIndexAnswer { term, contexts, index } => {
+        code::HEARTBEAT_ANSWER => {
+            Raft::HeartbeatAnswer { term: fields.take()?, round: fields.take()? }
+        }
+        code::READ_INDEX => Raft::ReadIndex { term: fields.take()?, contexts: fields.take()? },
+        code::READ_INDEX_ANSWER => {
+            let (term, contexts, index) = fields.take()?;
             Raft::ReadIndexAnswer { term, contexts, index }
         }
-        Control::ChunkAnswer { term, snapshot, received, installed } => {
+        code::CHUNK_ANSWER => {
+            let (term, snapshot, received, installed) = fields.take()?;
             Raft::ChunkAnswer { term, snapshot, received, installed }
         }
-        Control::TimeoutNow { term } => Raft::TimeoutNow { term },
-    })
+        code::TIMEOUT_NOW => Raft::TimeoutNow { term: fields.take()? },
+        _ => return Ok(None),
+    }))
 }
 
 fn put_entries(out: &mut BytesMut, entries: &[Entry]) {
@@ -224,6 +229,10 @@ fn read_chunk(mut reader: Reader) -> Result<Message, DecodeError> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use quorra_core::identity::Incarnation;
+    use quorra_core::raft::ReadContext;
+    use quorra_core::replica::{LeaseTime, Report};
+    use quorra_core::store::v3::LeaseId;
     use quorra_core::time::WallTime;
     use raft::Message as Raft;
 
@@ -364,6 +373,15 @@ mod tests {
             let kinds = [Kind::Ping, Kind::Control, Kind::Append, Kind::Chunk, Kind::Hello];
             drop(decode(Frame { kind: kinds[code], content: content.into() }));
         }
+    }
+
+    #[test]
+    fn what_a_later_version_adds_is_skipped() {
+        let mut out = BytesMut::new();
+        put_control(&mut out, 200, "an unknown message");
+        frame::put(&mut out, Kind::Unknown, |out| out.put_bytes(b"an unknown frame"));
+        put_control(&mut out, code::TIMEOUT_NOW, (Term(3), "an unknown field"));
+        assert_eq!(read(out), Ok(vec![Message::Raft(Raft::TimeoutNow { term: Term(3) })]));
     }
 
     #[test]

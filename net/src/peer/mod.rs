@@ -21,8 +21,11 @@
 //!
 //! Losing a message is allowed (Raft repairs it), changing or repeating one on a connection is not.
 
+mod codes;
 mod control;
 mod frame;
+#[cfg(test)]
+mod golden;
 mod handshake;
 mod links;
 mod message;

@@ -11,6 +11,7 @@ mod requests;
 mod ring;
 mod series;
 mod sizes;
+mod split;
 mod steps;
 mod story;
 mod traffic;
@@ -35,6 +36,7 @@ pub use requests::{
 };
 pub use series::{Figure, PLOTS, Plot, Series, Window};
 pub(crate) use sizes::Sizes;
+pub use split::Split;
 pub use steps::{Seen, Step, Steps};
 pub(crate) use story::Cursor;
 pub use story::{Event, Excerpt, Happening, Reign, Story};
@@ -53,6 +55,8 @@ pub struct Statistics {
     pub client_received: u64,
     /// Bytes that went to clients.
     pub client_sent: u64,
+    /// The commit that this binary was built from, or `unknown`.
+    pub commit: &'static str,
     /// When the host was made.
     pub started: WallTime,
     /// Who leads, or led last.
@@ -80,6 +84,8 @@ pub struct Statistics {
     pub operations: BTreeMap<(&'static str, bool), Histogram>,
     /// The other members.
     pub peers: BTreeMap<MemberId, Peer>,
+    /// Those of them that were bootstrapped separately.
+    pub split: Split,
     /// What the APIs count.
     pub requests: Requests,
     /// What the driver has measured last.

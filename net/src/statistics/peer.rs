@@ -28,6 +28,8 @@ pub struct Peer {
     pub received_bytes: u64,
     /// Whether it is connected.
     pub is_up: bool,
+    /// When it last sent a message that this member could not read.
+    pub unreadable_at: Option<Instant>,
     /// How long the ways there and back took, without any disk.
     pub round_trips: Histogram,
     /// What it says of itself.
@@ -47,6 +49,7 @@ impl Default for Peer {
             sent_bytes: 0,
             received_bytes: 0,
             is_up: false,
+            unreadable_at: None,
             round_trips: Histogram::new(&ROUND_TRIPS),
             heard: Heard::default(),
             measured: None,

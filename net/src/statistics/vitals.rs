@@ -47,9 +47,6 @@ impl Vitals {
     }
 }
 
-/// Members of earlier builds close the connection by which they are told: they are tried again after this.
-const TRY_AGAIN: Duration = Duration::from_secs(600);
-
 /// What is known of another member by what it says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
@@ -59,10 +56,6 @@ pub struct Heard {
     pub round_trip: Option<Duration>,
     /// Since when it is not connected, unless it is.
     pub lost: Option<WallTime>,
-    /// It has said something since it is connected: so it listens, too.
-    speaks: bool,
-    /// When it was told something though it had never spoken.
-    tried: Option<Instant>,
     /// Entries that it had yet to apply when it spoke last.
     pub behind: u64,
     /// How far its clock was ahead of this member's, in nanoseconds.
@@ -80,28 +73,7 @@ impl Heard {
         let round_trip = gone.map(Duration::from_nanos);
         self.round_trip = round_trip.or(self.round_trip);
         self.last = Some((now, vitals));
-        self.speaks = true;
         round_trip
-    }
-
-    /// Whether it may be told something now.
-    pub(crate) fn listens(&mut self, now: Instant) -> bool {
-        if self.speaks {
-            return true;
-        }
-        let may_try = self.tried.is_none_or(|tried| now.since(tried) >= TRY_AGAIN);
-        if may_try {
-            self.tried = Some(now);
-        }
-        may_try
-    }
-
-    /// It is not connected any more.
-    pub(crate) fn lose(&mut self, now: WallTime) {
-        self.lost = Some(now);
-        if std::mem::take(&mut self.speaks) {
-            self.tried = None;
-        }
     }
 
     /// What this member tells it of what it has heard.
@@ -115,23 +87,6 @@ impl Heard {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// One upgraded member broke its connection to each of the others once a second.
-    #[test]
-    fn who_never_speaks_is_seldom_told() {
-        let at = |second: u64| Instant(second * 1_000_000_000);
-        let mut peer = Heard::default();
-        assert!(peer.listens(at(0)));
-        peer.lose(WallTime(0));
-        assert!((1..600).all(|second| !peer.listens(at(second))));
-        assert!(peer.listens(at(600)));
-        let now = Now { monotonic: at(601), wall: WallTime(0) };
-        peer.hear(now, Index(0), Vitals::default());
-        assert!(peer.listens(at(602)) && peer.listens(at(603)));
-        peer.lose(WallTime(0));
-        assert!(peer.listens(at(604)), "it did, and may again");
-        assert!(!peer.listens(at(605)));
-    }
 
     #[test]
     fn the_way_there_and_back_is_known_without_equal_clocks() {

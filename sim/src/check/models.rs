@@ -146,9 +146,11 @@ impl Models {
                 self.rights.logins.insert(at, user.clone());
                 None
             }
-            Body::V2Sync | Body::LeaseCheckpoint(_) | Body::ClusterKey(_) | Body::Downgrade(_) => {
-                None
-            }
+            Body::V2Sync
+            | Body::LeaseCheckpoint(_)
+            | Body::ClusterKey(_)
+            | Body::Downgrade(_)
+            | Body::FormatLevel(_) => None,
             Body::Publish { member, .. } => {
                 if self.members.contains(*member) {
                     self.v2.touch();

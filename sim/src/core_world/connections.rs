@@ -21,6 +21,7 @@ impl CoreWorld {
         if self.members[to_seat].id() != to {
             return Ok(());
         }
+        self.versions.check_message(from, to_seat, &message)?;
         if let Message::Raft(message) = &message {
             self.consensus.sent(self.members[from].id(), to, message)?;
             self.check_claim(from, to, message)?;
@@ -119,6 +120,10 @@ impl CoreWorld {
             };
             let incarnation = self.members[seat].incarnation;
             self.tell(seat, incarnation, |inbox| &mut inbox.peers, input);
+            if let Some(replica) = self.members[other].replica().filter(|_| up) {
+                let level = Input::Level(peer, replica.levels().supported());
+                self.tell(seat, incarnation, |inbox| &mut inbox.peers, level);
+            }
         }
     }
 }

@@ -41,12 +41,13 @@ use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
 use crate::disk::{Condition, Crash, Disk};
-use crate::faults::Swarm;
+use crate::faults::{Fault, Swarm};
 use crate::history::History;
 use crate::network::Network;
 use crate::options::Plant;
 use crate::queue::Queue;
 use crate::trace::Trace;
+use crate::versions::Versions;
 use crate::workload::Workload;
 use clients::Client;
 use clock::{Clock, Skew};
@@ -85,6 +86,7 @@ pub struct CoreWorld {
     history: History,
     consensus: Consensus,
     skew: Skew,
+    versions: Versions,
     chance: Chance,
     /// Faults strike and clients ask.
     troubled: bool,
@@ -134,6 +136,11 @@ impl CoreWorld {
             consensus: Consensus::default(),
             skew: Skew::default(),
             chance: chance.fork(),
+            versions: Versions::draw(
+                swarm.voters + swarm.spares,
+                swarm.faults.contains_key(&Fault::Upgrade),
+                chance.fork(),
+            ),
             troubled: true,
             jinx: false,
             figure_8: None,

@@ -1,6 +1,6 @@
 //! Faults strike: each kind at its own mean rate, until the trouble is over.
 
-use quorra_core::replica::Request;
+use quorra_core::replica::{Input, Request};
 
 use super::event::Event;
 use super::member::Standing;
@@ -93,6 +93,11 @@ impl CoreWorld {
             Fault::RecoveryCrash => {
                 self.interrupt_recovery(victim);
                 return false;
+            }
+            Fault::Upgrade => {
+                let Some(seat) = self.versions.upgrade_one(running) else { return false };
+                let incarnation = self.members[seat].incarnation;
+                self.tell(seat, incarnation, |inbox| &mut inbox.clients, Input::Stop);
             }
             Fault::BitRot => return self.damage_disk(victim),
             Fault::Membership => return self.change_membership(victim),

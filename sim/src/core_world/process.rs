@@ -40,10 +40,11 @@ impl CoreWorld {
         member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
         let now = member.clock.read(self.now);
         let recovered = member::recover(&mut member.disk, options, (Some(bootstrap), false), now);
-        let replica = match recovered {
+        let mut replica = match recovered {
             Ok(replica) => replica,
             Err(refusal) => return self.on_refusal(seat, refusal),
         };
+        self.versions.start(seat, &mut replica);
         let (incarnation, applied) = (member.incarnation, replica.status().applied_index.0);
         self.trace.record(self.now, &Step::Started { seat, incarnation, applied });
         let inbox = Inbox::default();
@@ -195,6 +196,7 @@ impl CoreWorld {
         if let Some(timeline) = &mut self.trace.timeline {
             timeline.runs(self.now, seat, id);
         }
+        self.versions.observe(seat, &process.replica)?;
         let view = view(&process.replica, process.compared);
         process.compared = view.state_hash.map(|(index, _)| index).or(process.compared);
         let raft = process.replica.raft();

@@ -21,6 +21,7 @@ impl HostWorld {
         let replica = self.members[seat].replica()?;
         replica.state().cluster_key()?;
         let status = replica.status();
+        let levels = (replica.state().level(), replica.levels().supported());
         let mut membership = replica.membership().clone();
         let names: Vec<MemberId> = membership.members.keys().copied().collect();
         let name = if self.chance.per_mille(500) { STRANGER } else { self.chance.pick(&names) };
@@ -35,6 +36,7 @@ impl HostWorld {
         membership.members.insert(name, own);
         let (now, no_mark) = (Instant(0), |_| Position::default());
         let mut links = Links::new(name, incarnation, 0);
+        links.set_levels(levels.0, levels.1);
         links.set_members(now, &membership);
         let url = &self.members[seat].identity.peer_urls[0];
         let calls = std::iter::from_fn(|| links.next_order()).find_map(|order| match order {

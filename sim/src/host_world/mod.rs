@@ -67,6 +67,7 @@ use crate::options::Plant;
 use crate::queue::Queue;
 use crate::tenants::Tenants;
 use crate::trace::Trace;
+use crate::versions::Versions;
 use crate::workload::Workload;
 use client::{Client, Dialect};
 use driver::Process;
@@ -156,6 +157,7 @@ pub struct HostWorld {
     v3_watched: Vec<v3_watcher::Record>,
     consensus: Consensus,
     skew: Skew,
+    versions: Versions,
     chance: Chance,
     /// Others are being replaced while one member is away.
     succession: Option<Succession>,
@@ -217,6 +219,11 @@ impl HostWorld {
             consensus: Consensus::default(),
             skew: Skew::default(),
             chance: chance.fork(),
+            versions: Versions::draw(
+                swarm.voters + swarm.spares,
+                swarm.faults.contains_key(&Fault::Upgrade),
+                chance.fork(),
+            ),
             succession: None,
             troubled: true,
             rolled_back: None,

@@ -93,6 +93,10 @@ impl HostWorld {
                 self.interrupt_recovery(victim);
                 return false;
             }
+            Fault::Upgrade => {
+                let Some(seat) = self.versions.upgrade_one(running) else { return false };
+                self.tell(seat, self.members[seat].incarnation, Input::Stop);
+            }
             Fault::BitRot => return self.damage_disk(victim),
             // The operator changes the members; the play needs a view of every message.
             Fault::Membership | Fault::Figure8 => return false,

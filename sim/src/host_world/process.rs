@@ -39,10 +39,11 @@ impl HostWorld {
         let may_fail = self.troubled && self.swarm.faults.contains_key(&Fault::FailedSync);
         member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
         let now = member.clock.read(self.now);
-        let replica = match recover(&mut member.disk, options, (Some(bootstrap), false), now) {
+        let mut replica = match recover(&mut member.disk, options, (Some(bootstrap), false), now) {
             Ok(replica) => replica,
             Err(refusal) => return self.on_refusal(seat, refusal),
         };
+        self.versions.start(seat, &mut replica);
         member.recovered = replica.raft().last().index;
         let applied = replica.status().applied_index.0;
         self.trace.record(self.now, &Step::Started { seat, incarnation, applied });
@@ -149,6 +150,7 @@ impl HostWorld {
         if let Some(timeline) = &mut self.trace.timeline {
             timeline.runs(self.now, seat, replica.id());
         }
+        self.versions.observe(seat, replica)?;
         let view = view(replica, process.compared);
         let raft = replica.raft();
         self.consensus.shows(self.now, member.identity.id, view, |index| raft.entry(index))?;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::admission;
 use super::admission::{Reach, Shortage};
 use super::writes::Writes;
+use crate::format::Level;
 use crate::identity::{Incarnation, MemberId};
 use crate::limits;
 use crate::raft::{EntryKind, Raft, Refused, RoleName};
@@ -36,6 +37,8 @@ pub(crate) struct Way<'a> {
     pub(crate) raft: &'a mut Raft,
     pub(crate) peers: &'a Peers,
     pub(crate) membership: &'a Membership,
+    /// The cluster's format level, as applied here.
+    pub(crate) level: Level,
     pub(crate) store: &'a v3::Store,
     pub(crate) shortage: Shortage,
     /// What is proposed has waited since it was admitted.
@@ -239,7 +242,8 @@ fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_
     }
     let kind = command::entry_kind(&body);
     let is_change = kind == EntryKind::Configuration;
-    let failure = if !way.membership.members.contains_key(&from) {
+    // A follower may have applied a raise of the level before its leader. It sends the command again.
+    let failure = if !way.membership.members.contains_key(&from) || body.level() > way.level {
         Some(Failure::LeaderChanged)
     } else if let Some(refusal) = is_change.then(|| way.refuse_change(payload)).flatten() {
         Some(Failure::Membership(refusal))

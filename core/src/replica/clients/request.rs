@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::format::Level;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::{Index, Term};
 use crate::replica::Password;
@@ -421,9 +422,39 @@ pub enum Failure {
     Learner,
     /// Members were found to hold different things, and nobody has said that it is over.
     Corrupt,
+    /// The command needs a higher format level than the cluster uses.
+    FormatLevel {
+        /// The command's level.
+        needed: Level,
+        /// A member that is not known to support it. None if the level is about to be raised.
+        lagging: Option<MemberId>,
+    },
 }
 
 impl Failure {
+    /// The format level that a peer must support to be told of this failure.
+    #[must_use]
+    pub fn level(self) -> Level {
+        match self {
+            Self::Timeout
+            | Self::TimeoutLeaderLost
+            | Self::TimeoutDisconnected
+            | Self::LeaderChanged
+            | Self::NoLeader
+            | Self::NotLeader
+            | Self::TooLarge
+            | Self::TooManyRequests
+            | Self::NoSpace
+            | Self::Stopped
+            | Self::BadTransferee
+            | Self::SlowTransfer
+            | Self::Membership(_)
+            | Self::Learner
+            | Self::Corrupt => Level::One,
+            Self::FormatLevel { .. } => Level::Two,
+        }
+    }
+
     /// Whether the cluster did not answer in time.
     #[must_use]
     pub fn is_of_cluster(self) -> bool {

@@ -184,6 +184,7 @@ impl Replica {
             raft,
             peers,
             membership,
+            level: machine.state().level(),
             store: machine.state().v3(),
             shortage,
             has_waited,
@@ -201,8 +202,14 @@ impl Replica {
         body: Body,
         effects: &mut Effects,
     ) {
-        let (proposals, mut way) = self.way(effects);
-        if let Some((request, failure)) = proposals.begin(request, user, body, &mut way) {
+        let told = match self.levels.refuse(&body, self.machine.state()) {
+            Some(failure) => request.map(|request| (request, failure)),
+            None => {
+                let (proposals, mut way) = self.way(effects);
+                proposals.begin(request, user, body, &mut way)
+            }
+        };
+        if let Some((request, failure)) = told {
             self.reply(request, Err(failure), effects);
         }
     }

@@ -6,6 +6,7 @@ pub(super) mod compactor;
 pub(super) mod duties;
 pub(super) mod ending;
 pub(super) mod learners;
+pub(super) mod levels;
 pub(super) mod origin;
 pub(super) mod peers;
 pub(super) mod recovery;

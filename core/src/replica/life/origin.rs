@@ -20,6 +20,7 @@ use crc32c::crc32c;
 
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, File};
+use crate::format::ORIGIN_VERSION as VERSION;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, Term};
 use crate::store::command::{self, Body, Command, Identity};
@@ -30,7 +31,6 @@ use crate::time::WallTime;
 pub(crate) const FIRST_TERM: Term = Term(1);
 
 const MAGIC: &[u8] = b"QuorraOr";
-const VERSION: u32 = 1;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The first configuration of a new cluster; every member of it is given the same.

@@ -19,13 +19,13 @@ use crc32c::crc32c;
 use super::bulk_lane::{BulkLane, Purpose};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
+use crate::format::MARK_MAGIC as MAGIC;
 use crate::identity::MemberId;
 use crate::raft::Index;
 use crate::replica::Effects;
 use crate::time::{Duration, Instant};
 use crate::wal::Mark;
 
-const MAGIC: &[u8; 8] = b"QuorraMk";
 /// A sector: written at once or not at all.
 const SLOT_BYTES: usize = 512;
 /// How long at least lies between two notes.

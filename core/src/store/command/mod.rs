@@ -9,11 +9,11 @@
 //! own clock's stamp in without decoding the rest. What follows is lengths and values as
 //! [`crate::codec`] writes them; a decoded command shares its keys and values with the entry.
 //!
-//! A member only ever proposes commands of the layout that the replicated cluster version allows;
-//! there is one layout so far.
+//! A member proposes a command only if the cluster's [format level](crate::format) allows it.
 //!
 //! All that the replica needs to know of a command is said here, by a `match` without a wildcard: its
-//! bytes, who may ask for it, and what space it takes. What it does is said in `state::application`.
+//! bytes, its format level, who may ask for it, and what space it takes. What it does is said in
+//! `state::application`.
 
 mod v2;
 mod v2_auth;
@@ -30,13 +30,12 @@ use super::downgrade;
 use super::membership::{Change, Member};
 use super::v3::{LeaseCheckpoint, LeaseId};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::format::{COMMAND_VERSION as VERSION, Level};
 use crate::identity::{Incarnation, MemberId};
 use crate::peer_key::{KEY_BYTES, PeerKey};
 use crate::raft::{EntryKind, Index};
 use crate::time::WallTime;
 
-/// The layout that this build writes.
-const VERSION: u8 = 1;
 /// Where the leader's stamp lies: behind the version and the identity.
 const STAMP_OFFSET: usize = 1 + 3 * 8;
 /// The fixed front: version, identity and stamp.
@@ -111,6 +110,8 @@ pub enum Body {
     LeaseCheckpoint(Vec<LeaseCheckpoint>),
     /// The membership; travels in entries of kind `Configuration`.
     Membership(Change),
+    /// Raises the cluster's format level. Only a leader proposes it, in its own term.
+    FormatLevel(Level),
 }
 
 /// What it takes to have a command carried out, while users count. `state::judgement` has the rules.
@@ -279,6 +280,7 @@ mod tag {
     pub(super) const LEASE_CHECKPOINT: u8 = 21;
     pub(super) const DOWNGRADE: u8 = 32;
     pub(super) const LEARNER_ADD: u8 = 33;
+    pub(super) const FORMAT_LEVEL: u8 = 34;
 }
 
 impl Body {
@@ -302,6 +304,30 @@ impl Body {
         })
     }
 
+    /// The format level that a member must support to apply the command. A new field or operation
+    /// of an existing command needs an arm of its own.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        match self {
+            Self::V3(_)
+            | Self::V2(_)
+            | Self::V2Auth(_)
+            | Self::V3Auth(_)
+            | Self::V3Login { .. }
+            | Self::V2Sync
+            | Self::Publish { .. }
+            | Self::ClusterVersion(_)
+            | Self::ClusterKey(_)
+            | Self::Alarm(_)
+            | Self::Downgrade(_)
+            | Self::LeaseGrant { .. }
+            | Self::LeaseRevoke { .. }
+            | Self::LeaseCheckpoint(_)
+            | Self::Membership(_) => Level::One,
+            Self::FormatLevel(level) => Level::Two.max(*level),
+        }
+    }
+
     pub(crate) fn guard(&self) -> Guard<'_> {
         match self {
             Self::V3(write) => Guard::V3Keys(write),
@@ -318,6 +344,7 @@ impl Body {
             | Self::V2Sync
             | Self::Publish { .. }
             | Self::ClusterVersion(_)
+            | Self::FormatLevel(_)
             | Self::ClusterKey(_) => Guard::Open,
         }
     }
@@ -340,6 +367,7 @@ impl Body {
             | Self::ClusterKey(_)
             | Self::Alarm(_)
             | Self::Downgrade(_)
+            | Self::FormatLevel(_)
             | Self::Membership(_) => return Space::Reserved,
         };
         if grows { Space::Grows } else { Space::LogOnly }
@@ -416,6 +444,10 @@ impl Body {
                 }
             }
             Self::Membership(change) => put_change(out, change),
+            Self::FormatLevel(level) => {
+                out.put_byte(tag::FORMAT_LEVEL);
+                out.put_byte(level.number());
+            }
         }
     }
 
@@ -468,6 +500,7 @@ impl Body {
                 Self::Membership(Change::Update(MemberId(reader.u64()?), read_texts(reader)?))
             }
             tag::MEMBER_PROMOTE => Self::Membership(Change::Promote(MemberId(reader.u64()?))),
+            tag::FORMAT_LEVEL => Self::FormatLevel(Level::read(reader)?),
             _ => return Err(reader.error("a command of an unknown kind")),
         })
     }

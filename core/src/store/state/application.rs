@@ -160,6 +160,10 @@ impl State {
                 let changed = self.particulars.downgrade.change(version, change);
                 Outcome::Maintenance(Maintenance::Downgrade(changed))
             }
+            Body::FormatLevel(level) => {
+                self.particulars.level = self.level().max(level);
+                Outcome::Done
+            }
             Body::Membership(change) => Outcome::Members(self.change_members(change)),
         }
     }

@@ -8,6 +8,7 @@ use alloc::string::String;
 
 use super::State;
 use crate::codec::{DecodeError, Reader, Write};
+use crate::format::Level;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
@@ -35,6 +36,8 @@ pub(in crate::store) struct Particulars {
     /// No part of the hash.
     pub(in crate::store) authors: Rc<Authors>,
     pub(in crate::store) downgrade: Downgrade,
+    /// Stored in a checkpoint chunk of its own, and only above level 1.
+    pub(in crate::store) level: Level,
 }
 
 impl State {
@@ -42,6 +45,12 @@ impl State {
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.particulars.membership
+    }
+
+    /// The [format level](crate::format) that the cluster uses.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.particulars.level
     }
 
     /// The alarms that were raised and not disarmed.
@@ -109,6 +118,8 @@ impl Particulars {
             self.alarms.hash(),
             self.auth.hash(),
             self.downgrade.hash(),
+            // Zero at level 1, where members of 0.1.0 compare this hash with theirs.
+            u64::from(self.level.number() - 1),
         ];
         parts.into_iter().fold(0, u64::wrapping_add)
     }
@@ -178,6 +189,7 @@ impl Particulars {
             downgrade,
             auth,
             authors,
+            level: Level::One,
         })
     }
 }

@@ -16,8 +16,7 @@ use super::Store;
 use super::checkpoint::{Cursor, Loader, put_node_head};
 use super::tree::Hold;
 use crate::codec::{DecodeError, Reader, Write};
-
-const VERSION: u8 = 1;
+use crate::format::V2_DUMP_VERSION as VERSION;
 
 /// A store as it was, and how far it was read.
 #[derive(Debug)]

@@ -237,6 +237,17 @@ fn process(families: &mut Families, view: View<'_>) {
 
 /// What etcd does not have.
 fn own(families: &mut Families, view: View<'_>) {
+    let supported = view.replica.levels().supported().to_string();
+    let build = [
+        ("version", crate::version::PACKAGE),
+        ("commit", view.statistics.commit),
+        ("format_level", supported.as_str()),
+    ];
+    let help = "Always 1. The labels are the version and commit of this binary, and the highest \
+                format level that it supports.";
+    families.gauges("quorra_build_info", help, [(&build[..], 1.0)]);
+    let level = view.replica.state().level().number().into();
+    families.gauge("quorra_format_level", "The format level that the cluster uses.", level);
     let measured = &view.statistics.measured;
     let names = Step::ALL.map(|(_, name)| [("step", name)]);
     let series = || {

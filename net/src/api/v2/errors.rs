@@ -99,7 +99,7 @@ impl KeysError {
 
     /// The replica's: nothing came of it, or nothing that is known.
     pub(super) fn of_failure(failure: Failure) -> Self {
-        Self::early(Code::RAFT_INTERNAL, internal_text(failure).as_bytes())
+        Self::early(Code::RAFT_INTERNAL, internal_text(failure))
     }
 
     /// The answer. It tells nothing of Raft, unlike a success.
@@ -124,8 +124,8 @@ impl KeysError {
 }
 
 /// etcd's words for what went wrong behind the API.
-fn internal_text(failure: Failure) -> &'static str {
-    match failure {
+fn internal_text(failure: Failure) -> String {
+    let text = match failure {
         Failure::Timeout => "etcdserver: request timed out",
         Failure::TimeoutLeaderLost => {
             "etcdserver: request timed out, possibly due to previous leader failure"
@@ -145,5 +145,7 @@ fn internal_text(failure: Failure) -> &'static str {
         Failure::Membership(_) => "etcdserver: membership change refused",
         Failure::Corrupt => "etcdserver: corrupt cluster",
         Failure::Learner => "etcdserver: rpc not supported for learner",
-    }
+        Failure::FormatLevel { .. } => return crate::api::v3::text_of(failure),
+    };
+    text.to_owned()
 }

@@ -187,6 +187,17 @@ pub(super) fn of_replica(failure: Failure) -> Status {
         Failure::Membership(refusal) => of_membership(refusal),
         Failure::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
         Failure::Learner => (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
+        Failure::FormatLevel { needed, lagging: Some(member) } => {
+            let text = format!(
+                "etcdserver: the request needs format level {needed}, and member {member} is down \
+                 or runs an older version; start Quorra {} or later on it, or remove it",
+                needed.since()
+            );
+            return Status::new(Code::FailedPrecondition, text);
+        }
+        Failure::FormatLevel { lagging: None, .. } => {
+            (Code::Unavailable, "etcdserver: the cluster is raising its format level; try again")
+        }
     };
     Status::new(code, text)
 }

@@ -39,10 +39,12 @@ use super::channel::{GREETING_TIME, Role};
 use super::{Links, Outgoing};
 use crate::machine::ConnectionId;
 use crate::peer::frame::{self, Kind};
-use crate::peer::handshake::{Hello, Lane, Signed};
+use crate::peer::handshake::{Hello, Lane, Rejection, Signed};
 
 /// After so long without a key, a member hears others than those whom its log names.
 const KEYLESS_TIME: Duration = Duration::from_secs(15);
+
+const OTHER_KEY: &str = "the peer has the same cluster ID, but was bootstrapped separately";
 
 /// What this member judges others by, and shows them.
 #[derive(Debug, Default)]
@@ -82,11 +84,33 @@ impl Keys {
         match answer.is_proven(&key, hello) {
             Some(true) => Ok(true),
             None if !self.is_given => Ok(false),
-            _ => Err(DecodeError {
-                rule: "whoever answered did not show that it belongs to the cluster; is \
+            _ if self.is_given => Err(DecodeError {
+                rule: "the peer did not prove that it belongs to the cluster; is \
                        --peer-secret-file the same everywhere?",
                 offset: 0,
             }),
+            _ => Err(DecodeError { rule: OTHER_KEY, offset: 0 }),
+        }
+    }
+
+    /// Whether an answer shows that its sender has another cluster key. Every bootstrap draws a new
+    /// one, even if the cluster ID is the same.
+    pub(super) fn is_of_other_cluster<T>(
+        &self,
+        member: MemberId,
+        hello: &[u8],
+        answer: &Signed<T>,
+    ) -> bool {
+        !self.is_given && self.examine(member, hello, answer).is_err()
+    }
+
+    /// A rejection in the log's words.
+    pub(super) fn describe(&self, rejection: Rejection) -> String {
+        match rejection {
+            Rejection::Stranger if self.is_given => {
+                format!("{rejection}; is --peer-secret-file the same everywhere?")
+            }
+            _ => rejection.to_string(),
         }
     }
 }

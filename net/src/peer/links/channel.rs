@@ -1,6 +1,7 @@
 //! One connection between members: what waits on it, and when it is given up.
 
 use bytes::{Bytes, BytesMut};
+use quorra_core::format::Level;
 use quorra_core::identity::MemberId;
 use quorra_core::peer_key::Proof;
 use quorra_core::time::{Duration, Instant};
@@ -34,6 +35,8 @@ pub(super) struct Connection {
     pub(super) taken: Instant,
     /// Outgoing, and welcome: pings keep it alive.
     pub(super) open: bool,
+    /// Incoming: the protocol version that it was opened with.
+    pub(super) version: Level,
     /// What its opener said first; proofs are about it.
     pub(super) hello: Bytes,
     /// What its opener has shown, whether or not there is a key to judge it by.
@@ -77,6 +80,7 @@ impl Connection {
             spoke: now,
             taken: now,
             open: false,
+            version: Level::One,
             hello: Bytes::new(),
             proof: None,
             proven: false,

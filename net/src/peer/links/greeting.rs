@@ -5,12 +5,12 @@ use bytes::Bytes;
 use quorra_core::codec::DecodeError;
 use quorra_core::identity::MemberId;
 use quorra_core::time::Instant;
-use serde::Serialize;
 
 use super::attempt::{Attempt, Outgoing};
 use super::channel::Role;
 use super::{Links, Marks, Order};
 use crate::machine::{ConnectionId, Level};
+use crate::peer::codes::Coded;
 use crate::peer::frame::Kind;
 use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 
@@ -25,7 +25,7 @@ impl Links {
         self.orders.push_back(Order::Close { connection, at_once: false });
     }
 
-    fn answer<T: Serialize>(&mut self, now: Instant, to: ConnectionId, kind: Kind, answer: &T) {
+    fn answer<T: Coded>(&mut self, now: Instant, to: ConnectionId, kind: Kind, answer: &T) {
         let Some(found) = self.connections.get(&to) else { return };
         let (hello, key) = (found.hello.clone(), self.keys.of(self.me));
         self.put(now, to, |out| {
@@ -39,7 +39,7 @@ impl Links {
         if role != Some(Role::Claimant) {
             return self.abandon(now, connection, reason);
         }
-        let text = format!("refused a caller: {}", Rejection::Stranger);
+        let text = format!("refused a caller: {}", self.keys.describe(Rejection::Stranger));
         self.orders.push_back(Order::Complain("refused peers", text));
         self.refuse(now, connection, Rejection::Stranger);
     }
@@ -111,10 +111,13 @@ impl Links {
         mark: Marks<'_>,
     ) {
         let id = hello.from;
-        if let Some(refusal) = refusal {
+        // The version is checked last: a removed member of an old version must learn of its removal.
+        let version = self.connections.get(&connection).map(|found| found.version);
+        if let Some(refusal) = refusal.or_else(|| self.versions.refuse(version?)) {
             let text = format!(
-                "refused a connection from member {id} of cluster {}: {refusal}",
-                hello.cluster
+                "refused a connection from member {id} of cluster {}: {}",
+                hello.cluster,
+                self.keys.describe(refusal)
             );
             self.orders.push_back(Order::Complain("refused peers", text));
             return self.refuse(now, connection, refusal);
@@ -165,6 +168,7 @@ impl Links {
         };
         found.role = Role::Incoming(id, hello.lane);
         found.shows_by = None;
+        peer.version = found.version;
         if found.proven {
             peer.seen = peer.seen.max(Some(hello.incarnation));
             // A lie about it would make this member take its own disk for damaged.
@@ -184,6 +188,9 @@ impl Links {
         welcome: &Signed<Welcome>,
     ) -> Result<(), DecodeError> {
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
+        if self.keys.is_of_other_cluster(id, &found.hello, welcome) {
+            self.orders.push_back(Order::OtherCluster(id));
+        }
         let is_proven = self.keys.examine(id, &found.hello, welcome)?;
         found.open = true;
         found.proven = welcome.has_proof();
@@ -210,9 +217,14 @@ impl Links {
         answer: &Signed<Rejection>,
     ) {
         let hello = self.connections.get(&connection).map(|found| found.hello.clone());
+        let hello = hello.unwrap_or_default();
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        if answer.value == Rejection::Stranger && self.keys.is_of_other_cluster(id, &hello, answer)
+        {
+            self.orders.push_back(Order::OtherCluster(id));
+        }
         let is_believed = match self.keys.are_known() {
-            true => self.keys.examine(id, &hello.unwrap_or_default(), answer) == Ok(true),
+            true => self.keys.examine(id, &hello, answer) == Ok(true),
             false => !peer.newcomer,
         };
         let refusal = answer.value;
@@ -221,11 +233,20 @@ impl Links {
             Rejection::Incarnation(later) if is_believed && later > self.incarnation => {
                 self.orders.push_back(Order::Superseded);
             }
+            Rejection::Version(demanded) => {
+                peer.version = self.versions.readable(demanded).unwrap_or(peer.version);
+            }
             _ => {}
         }
+        let reason = match refusal {
+            Rejection::Version(demanded) => self.versions.explain(demanded),
+            _ => Some(self.keys.describe(refusal)),
+        };
         let Some(outgoing) = self.outgoing(id, lane) else { return };
-        if outgoing.refusal.replace(refusal) != Some(refusal) {
-            let text = format!("peer {id} refused the connection: {refusal}");
+        if outgoing.refusal.replace(refusal) != Some(refusal)
+            && let Some(reason) = reason
+        {
+            let text = format!("peer {id} refused the connection: {reason}");
             self.orders.push_back(Order::Log(Level::Warn, text));
         }
         self.abandon(now, connection, "refused");

@@ -36,6 +36,7 @@ impl Peer {
             introduction: None,
             heard: None,
             seen: None,
+            version: quorra_core::format::Level::One,
             up: false,
         }
     }

@@ -28,6 +28,10 @@ pub enum Order {
     },
     /// It is gone.
     Down(MemberId),
+    /// It sent something that this member cannot read, and the connection was closed.
+    Unreadable(MemberId),
+    /// At its address runs a member with the same IDs, of a cluster that was bootstrapped separately.
+    OtherCluster(MemberId),
     /// It says this.
     Message(MemberId, Message),
     /// It says this of itself.

@@ -303,6 +303,20 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
 /// What only this member knows of itself.
 fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let name = standing.name(view.replica.status().member);
+    if let Some((text, is_left)) = view.statistics.split.describe(view.replica.membership()) {
+        found.push(Finding {
+            id: "cluster-replaced",
+            about: Some(name.clone()),
+            level: Level::Bad,
+            what: match is_left {
+                true => format!("The other members were wiped, and only {name} has the old data"),
+                false => format!("{name} and some of its peers hold different clusters"),
+            },
+            evidence: format!("{text}."),
+            follows: "Do not delete any data directory: it may hold the only copy.".into(),
+            mend: "quorractl doctor explain cluster-replaced".into(),
+        });
+    }
     if let Some(expiry) = &view.statistics.expiry
         && let left @ ..NOTICE = expiry.at.0.saturating_sub(view.now.wall.0)
     {

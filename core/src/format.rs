@@ -1,0 +1,95 @@
+//! Every stored and transmitted format, its version, and the format level that introduced it.
+//!
+//! A *format level* names everything that members must agree on: commands and their results,
+//! checkpoint chunks, and peer messages. Each version of Quorra supports the levels up to
+//! [`Level::CURRENT`]. The level that a cluster uses is part of its replicated state. It starts at
+//! 1, and the leader raises it with a log entry once every member, learners included, has reported
+//! that it supports more. It never goes down.
+//!
+//! | level | version | adds |
+//! | --- | --- | --- |
+//! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
+//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped |
+//!
+//! To add a command, a chunk or a message, or to change what applying an entry does:
+//!
+//! 1. If the current level has been released, add a level here.
+//! 2. State it in [`Body::level`](crate::store::command::Body::level) or
+//!    [`Message::level`](crate::replica::Message::level). For a chunk or a changed result, test
+//!    [`State::level`](crate::store::State::level).
+//! 3. Run `conformance/upgrade`.
+//!
+//! The layout of the data directory is local to a member and needs no level.
+
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{DecodeError, Reader};
+
+/// The version in the header of a WAL segment.
+pub const WAL_VERSION: u32 = 1;
+/// The first byte of a command. A new kind of command gets a new tag and a level instead.
+pub const COMMAND_VERSION: u8 = 1;
+/// The version that checkpoints are written in. All earlier ones can be read.
+///
+/// Version 2 added keys that span chunks, 3 alarms and the time of each v3 change, 4 the downgrade
+/// target, and 5 the author of each v3 change.
+pub const CHECKPOINT_VERSION: u8 = 5;
+/// The version of the `origin` file.
+pub const ORIGIN_VERSION: u32 = 1;
+/// The start of each slot of the `mark` file. It has no version: a new format needs a new magic.
+pub const MARK_MAGIC: &[u8; 8] = b"QuorraMk";
+/// The version of the v2 store's dump inside a snapshot file.
+pub const V2_DUMP_VERSION: u8 = 1;
+
+/// A format level that this version supports.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub enum Level {
+    /// What 0.1.0 reads, writes and sends.
+    #[default]
+    One = 1,
+    /// Since 0.2.0.
+    Two = 2,
+}
+
+impl Level {
+    /// The highest level that this version supports.
+    pub const CURRENT: Self = Self::Two;
+    const ALL: [Self; 2] = [Self::One, Self::Two];
+
+    /// The level's number. It is also the version of the peer protocol at that level.
+    #[must_use]
+    pub fn number(self) -> u8 {
+        self as u8
+    }
+
+    /// The level with this number, if this version supports it.
+    #[must_use]
+    pub fn of_number(number: u32) -> Option<Self> {
+        Self::ALL.into_iter().find(|level| u32::from(level.number()) == number)
+    }
+
+    /// The first version of Quorra that supports the level.
+    #[must_use]
+    pub fn since(self) -> &'static str {
+        match self {
+            Self::One => "0.1.0",
+            Self::Two => "0.2.0",
+        }
+    }
+
+    /// Reads a stored level.
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Self::of_number(reader.u8()?.into())
+            .ok_or_else(|| reader.error("its format level needs a newer version of Quorra"))
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.number().fmt(f)
+    }
+}
