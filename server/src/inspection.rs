@@ -3,7 +3,6 @@
 //! It is the recovery of a real start, so every checksum is checked by the same code; but nothing is
 //! written, and a read-only copy does as well.
 
-use std::fs::{self, TryLockError};
 use std::path::Path;
 
 use quorra_core::identity::Incarnation;
@@ -11,8 +10,9 @@ use quorra_core::replica::{Recovery, RecoveryError, RecoveryStep, Replica};
 use quorra_core::wal;
 
 use crate::clock::Clock;
+use crate::data_dir::{Contents, DataDir, DataDirError};
 use crate::flags::{self, Asked};
-use crate::{data_dir, disk, start};
+use crate::start;
 
 /// What a start would come to.
 pub enum Inspected {
@@ -22,21 +22,51 @@ pub enum Inspected {
     Damaged(RecoveryError),
 }
 
+/// A stopped member and its directory, which stays locked for reading.
+pub struct Inspection {
+    /// What a start would come to.
+    pub member: Inspected,
+    /// Where it was read from.
+    pub directory: DataDir,
+}
+
 /// Reads all of a data directory, which takes as much memory as its member would.
 ///
 /// # Errors
 /// In the operator's words: the member runs, the directory holds none, or it may not be read.
 pub fn inspect(root: &Path) -> Result<Inspected, String> {
+    inspect_with_wal_dir(root, None).map(|inspection| inspection.member)
+}
+
+/// The same if the WAL is no longer where the member last had it.
+///
+/// # Errors
+/// See [`inspect`].
+pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspection, String> {
     let name = root.display();
-    fs::read_dir(root).map_err(|error| format!("{name}: {error}"))?;
-    let lock = fs::File::open(root.join("lock"));
-    if let Ok(Err(TryLockError::WouldBlock)) = lock.as_ref().map(fs::File::try_lock_shared) {
-        return Err(format!("the member of {name} runs: quorractl doctor --endpoints URL"));
+    let directory = DataDir::lock_shared(root, wal_dir).map_err(|error| match error {
+        DataDirError::Locked(_) => {
+            format!("the member of {name} is running. Stop it, or use --endpoints instead")
+        }
+        other => other.to_string(),
+    })?;
+    match directory.contents() {
+        Contents::Member | Contents::Flat => {
+            Ok(Inspection { member: read(&directory)?, directory })
+        }
+        Contents::Etcd => Err(DataDirError::Etcd(root.to_path_buf()).into()),
+        Contents::Empty => {
+            Err(format!("{name} holds no member of Quorra. Give the directory that has member/"))
+        }
+        Contents::Unfinished => Err(format!(
+            "the conversion of {name} was interrupted. Start quorra on it once to complete it"
+        )),
     }
-    let found = data_dir::list(root).map_err(|error| error.to_string())?;
-    if found.is_empty() {
-        return Err(format!("{name} holds no member of Quorra: give the directory that has wal/"));
-    }
+}
+
+/// Recovers the member without writing anything.
+pub(crate) fn read(directory: &DataDir) -> Result<Inspected, String> {
+    let found = directory.paths().list()?;
     let Ok(Asked::Member(defaults, _)) = flags::read(Vec::new(), []) else {
         unreachable!("a member needs no flags");
     };
@@ -45,7 +75,7 @@ pub fn inspect(root: &Path) -> Result<Inspected, String> {
     let mut bytes = None;
     loop {
         match recovery.next(bytes.take()) {
-            RecoveryStep::Read(read) => bytes = disk::read(root, read).ok(),
+            RecoveryStep::Read(read) => bytes = directory.read(read).ok(),
             // They write again what is there, for a member that is going to rely on it.
             RecoveryStep::Write(_) => {}
             RecoveryStep::Ready(replica) => {

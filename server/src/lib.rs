@@ -13,6 +13,7 @@
 pub mod bootstrap;
 pub mod client;
 pub mod clock;
+mod conversion;
 pub mod data_dir;
 pub mod descriptors;
 pub mod disk;
@@ -38,3 +39,6 @@ pub mod tls;
 pub mod tokens;
 pub mod urls;
 pub mod workers;
+
+/// The commit that this binary was built from, or `unknown`.
+pub const COMMIT: &str = env!("QUORRA_BUILD_COMMIT");

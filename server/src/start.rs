@@ -18,11 +18,11 @@ use quorra_net::trace::Tracer;
 
 use crate::bootstrap::{self, Start};
 use crate::clock::Clock;
+use crate::conversion;
 use crate::data_dir::{DataDir, Purpose};
 use crate::descriptors;
 use crate::disk::{Disk, Syncing};
 use crate::entropy::Entropy;
-use crate::etcd;
 use crate::flags::{self, Asked, Config, ProxyMode};
 use crate::logging;
 use crate::memory::Memory;
@@ -73,6 +73,7 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
     log::info!(
         name = config.name.as_str(),
         version = env!("CARGO_PKG_VERSION"),
+        commit = crate::COMMIT,
         data_dir:% = config.data_dir.display();
         "starting"
     );
@@ -82,7 +83,7 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
         false => run(config, &early, command_line),
     });
     match ended {
-        Ok(Ended::Gracefully) => {
+        Ok(Ended::Gracefully | Ended::Removed) => {
             log::info!("stopped");
             ExitCode::SUCCESS
         }
@@ -116,8 +117,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let peer_key = peer_secret::read(config)?;
     let descriptor_limit = descriptors::raise_limit();
     let mut entropy = Entropy::open().map_err(|error| format!("/dev/urandom: {error}"))?;
-    etcd::take_over(&config.data_dir, config.force_new_cluster)?;
-    let data_dir = DataDir::open(&config.data_dir).map_err(|error| error.to_string())?;
+    let mut data_dir = DataDir::lock(&config.data_dir, config.wal_dir.as_deref())?;
     // What is made in it only its owner can read, but who may write to it can replace all that.
     if data_dir.root().metadata().is_ok_and(|root| root.mode() & 0o022 != 0) {
         log::warn!(
@@ -125,11 +125,18 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
             data_dir.root().display()
         );
     }
-    let found = data_dir.found().map_err(|error| error.to_string())?;
     let tls = MemberTls::read(config, data_dir.root())?;
-    // Nobody can register twice with a discovery service: what may fail here fails before.
+    let tokens = match &config.auth_token {
+        AuthToken::Simple => None,
+        AuthToken::Signed(settings) => Some(Tokens::new(settings.clone())?),
+    };
+    // Nobody can register twice with a discovery service, and a conversion cannot be undone: what
+    // may fail here fails before.
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
-    let early = discovers.then(|| listen(config, &tls)).transpose()?;
+    let listens_early = discovers || conversion::is_needed(&data_dir);
+    let early = listens_early.then(|| listen(config, &tls)).transpose()?;
+    conversion::convert(&mut data_dir, config.force_new_cluster)?;
+    let found = data_dir.found()?;
     let first = match first_start(config, &found, data_dir.has_run(), tls.dialing.as_ref())? {
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
@@ -161,12 +168,20 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         "recovered"
     );
     warn_of_ignored_correction(config, &replica);
+    if config.force_new_cluster {
+        data_dir.set_removed(false)?;
+    }
+    let was_removed = data_dir.is_removed() || replica.membership().removed.contains(&replica.id());
+    if was_removed {
+        report_removal(&data_dir);
+    }
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
     // Ids of spans are seen outside: they must not give the replica's seed away.
     let seed = entropy.seed().map_err(|error| format!("/dev/urandom: {error}"))?;
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
-    let host = Host::new(options, replica, clock.now()).with_tracer(tracer);
+    let host =
+        Host::new(options, replica, clock.now()).with_tracer(tracer).with_commit(crate::COMMIT);
     let host = match peer_key {
         Some(key) => host.with_peer_key(key),
         None => host,
@@ -178,7 +193,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     if config.unsynced {
         log::warn!("--unsafe-no-fsync: a power cut loses acknowledged writes");
     }
-    let disk = Disk::start(data_dir.root(), syncing, waiter.wake()).map_err(system)?;
+    let disk = Disk::start_at(data_dir.paths(), syncing, waiter.wake()).map_err(system)?;
     let network = Network {
         listeners,
         handshakes_max: descriptors::handshakes_max(descriptor_limit),
@@ -187,19 +202,33 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         dial_source: config.local_address,
         dial_tls: tls.dialing,
     };
-    let tokens = match &config.auth_token {
-        AuthToken::Simple => None,
-        AuthToken::Signed(settings) => Some(Tokens::new(settings.clone())?),
-    };
     let workers = Workers::start(entropy, config.bcrypt_cost, tokens, waiter.wake());
     let workers = workers.map_err(system)?;
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     let expiry = watch_expiry(tls.sides).map_err(system)?;
-    Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
+    let ended = Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
         .map(|reactor| reactor.within(Memory::limited(config.memory_bytes_max)))
         .map(|reactor| reactor.with_exporter(exporter).with_expiry(expiry))
         .and_then(Reactor::run)
-        .map_err(system)
+        .map_err(system)?;
+    if ended == Ended::Removed {
+        if let Err(error) = data_dir.set_removed(true) {
+            log::warn!("cannot record the removal: {error}");
+        }
+        if !was_removed {
+            report_removal(&data_dir);
+        }
+    }
+    Ok(ended)
+}
+
+fn report_removal(data_dir: &DataDir) {
+    log::error!(
+        "this member has been permanently removed from its cluster, and its data cannot be used \
+         again. To rejoin, delete the data directory ({}), run \"quorractl member add\", and start \
+         with --initial-cluster-state=existing",
+        data_dir.deletion_command()
+    );
 }
 
 /// Listens at every URL; peers' first, because their port tells most about a second start.

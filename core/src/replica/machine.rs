@@ -106,6 +106,10 @@ impl Machine {
         &self.state
     }
 
+    pub(super) fn into_state(self) -> State {
+        self.state
+    }
+
     pub(super) fn state_mut(&mut self) -> &mut State {
         &mut self.state
     }

@@ -42,7 +42,8 @@ pub(crate) fn log_until(address: &str, condition: impl Fn() -> bool + Sync) {
 /// Whether some member is writing a checkpoint just now: it has a temporary file.
 pub(crate) fn takes_checkpoint(cluster: &Cluster) -> bool {
     cluster.members.iter().any(|member| {
-        let files = fs::read_dir(member.data_dir.join("snap")).into_iter().flatten().flatten();
+        let files =
+            fs::read_dir(member.data_dir.join("member/snap")).into_iter().flatten().flatten();
         let mut names = files.map(|file| file.file_name());
         names.any(|name| name.to_string_lossy().ends_with(".tmp"))
     })

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskRead, File};
+
+use crate::data_dir::{ETCD_GUARD, Paths};
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -26,7 +28,12 @@ pub(crate) fn failure_of(error: &io::Error) -> DiskFailure {
 /// # Errors
 /// The operating system's.
 pub fn read(root: &Path, wanted: DiskRead) -> io::Result<Bytes> {
-    let file = fs::File::open(root.join(wanted.file.to_string()))?;
+    read_at(&Paths::new(root, None), wanted)
+}
+
+/// The same wherever the member's files are.
+pub(crate) fn read_at(paths: &Paths, wanted: DiskRead) -> io::Result<Bytes> {
+    let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
     let length = usize::try_from(wanted.length.min(left)).map_err(io::Error::other)?;
     let mut bytes = vec![0; length];
@@ -40,7 +47,7 @@ pub fn read(root: &Path, wanted: DiskRead) -> io::Result<Bytes> {
 /// - Every file in `dirty` is in `open`: what was written is synced through the same handle.
 #[derive(Debug)]
 pub(super) struct Files {
-    root: PathBuf,
+    paths: Paths,
     open: BTreeMap<File, fs::File>,
     dirty: BTreeSet<File>,
     /// How many files stay open when they are clean. A removed file's space is free only once
@@ -64,10 +71,10 @@ impl Files {
         Self { syncs, ..self }
     }
 
-    pub(super) fn open(root: &Path, open_max: usize) -> io::Result<Self> {
-        let root = root.canonicalize()?;
+    pub(super) fn open(paths: &Paths, open_max: usize) -> io::Result<Self> {
+        let paths = Paths { member: paths.member.canonicalize()?, wal: absolute(&paths.wal)? };
         Ok(Self {
-            root,
+            paths,
             open: BTreeMap::new(),
             dirty: BTreeSet::new(),
             open_max,
@@ -76,11 +83,11 @@ impl Files {
     }
 
     fn published(&self, file: File) -> PathBuf {
-        self.root.join(file.to_string())
+        self.paths.of(file)
     }
 
     fn temporary(&self, file: File) -> PathBuf {
-        self.root.join(format!("{file}.tmp"))
+        self.published(file).with_added_extension("tmp")
     }
 
     /// The file under its name, or else its temporary one.
@@ -142,7 +149,12 @@ impl Files {
         }
         self.dirty.remove(&file);
         fs::rename(self.temporary(file), self.published(file))?;
-        self.sync_directory(file)
+        self.sync_directory(file)?;
+        if matches!(file, File::Segment(_)) {
+            // The segment keeps etcd out from now on. A guard that stays does no harm.
+            let _absent = fs::remove_file(self.paths.wal.join(ETCD_GUARD));
+        }
+        Ok(())
     }
 
     /// Fails if less than this is free where the log or the checkpoints are: each may have a file
@@ -171,7 +183,7 @@ impl Files {
 
     fn directory(&self, file: File) -> PathBuf {
         let path = self.published(file);
-        path.parent().unwrap_or(&self.root).to_path_buf()
+        path.parent().unwrap_or(&self.paths.member).to_path_buf()
     }
 
     fn sync_directory(&self, file: File) -> io::Result<()> {

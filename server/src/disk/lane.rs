@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
 use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorra_core::disk::{DiskFailure, DiskOp, File, Lane, Ticket};
+
+use crate::data_dir::Paths;
 
 use super::files::{Files, ZEROS, failure_of};
 use super::tray::Tray;
@@ -69,8 +70,8 @@ fn perform_joined<'a>(
 }
 
 /// Performs operations in order, and waits until they are on stable storage.
-pub(crate) fn write(root: &Path, operations: impl Iterator<Item = DiskOp>) -> io::Result<()> {
-    let mut files = Files::open(root, 2)?;
+pub(crate) fn write(paths: &Paths, operations: impl Iterator<Item = DiskOp>) -> io::Result<()> {
+    let mut files = Files::open(paths, 2)?;
     for operation in operations {
         perform(&mut files, &operation)?;
     }
@@ -273,7 +274,7 @@ mod tests {
         directory.count(Incarnation(1)).expect("it has places for data");
         drop(directory);
         let file = File::Checkpoint(7);
-        let files = Files::open(&scratch.0, 4).expect("the directory is there");
+        let files = Files::open(&Paths::new(&scratch.0, None), 4).expect("the directory is there");
         let wanting = BTreeSet::from([file]);
         let mut lane =
             BulkLane { files, tally: Tally::new(), wanting, unsynced: 0, paced: Instant::now() };

@@ -26,10 +26,12 @@ use quorra_core::replica::ReadId;
 use quorra_net::host::Histogram;
 
 use files::Files;
-pub(crate) use files::failure_of;
 pub use files::{Syncing, read};
+pub(crate) use files::{failure_of, read_at};
 pub(crate) use lane::write;
 use tray::Tray;
+
+use crate::data_dir::Paths;
 
 /// What came of work on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,14 +126,26 @@ impl Disk {
         syncing: Syncing,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> io::Result<Self> {
+        Self::start_at(&Paths::new(root, None), syncing, wake)
+    }
+
+    /// The same wherever the member's files are.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn start_at(
+        paths: &Paths,
+        syncing: Syncing,
+        wake: impl Fn() + Send + Sync + 'static,
+    ) -> io::Result<Self> {
         let (channel_in, completions) = channel();
         let give = Completions { channel: channel_in, wake: Arc::new(wake) };
         let (bulk, bulk_work) = channel();
         let (reads, reads_wanted) = channel();
-        let (log_files, bulk_files) = (Files::open(root, 1)?, Files::open(root, 8)?);
+        let (log_files, bulk_files) = (Files::open(paths, 1)?, Files::open(paths, 8)?);
         let (log_files, bulk_files) = (log_files.syncing(syncing), bulk_files.syncing(syncing));
         let (log_completions, bulk_completions) = (give.clone(), give.clone());
-        let read_root = root.to_path_buf();
+        let read_paths = paths.clone();
         let (log, tally) = (Arc::new(Tray::default()), Tally::new());
         let (log_work, log_tally, bulk_tally) = (Arc::clone(&log), tally.clone(), tally.clone());
         let threads = vec![
@@ -141,7 +155,7 @@ impl Disk {
             thread("disk-bulk", move || {
                 lane::run_bulk(bulk_files, &bulk_work, &bulk_completions, bulk_tally);
             })?,
-            thread("disk-read", move || run_reads(&read_root, &reads_wanted, &give))?,
+            thread("disk-read", move || run_reads(&read_paths, &reads_wanted, &give))?,
         ];
         Ok(Self { log, bulk: Some(bulk), reads: Some(reads), completions, tally, threads })
     }
@@ -192,9 +206,9 @@ fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHa
     Builder::new().name(name.to_owned()).spawn(body)
 }
 
-fn run_reads(root: &Path, wanted: &Receiver<(ReadId, DiskRead)>, completions: &Completions) {
+fn run_reads(paths: &Paths, wanted: &Receiver<(ReadId, DiskRead)>, completions: &Completions) {
     for (id, wanted) in wanted {
-        let outcome = read(root, wanted).map_err(|error| failure_of(&error));
+        let outcome = read_at(paths, wanted).map_err(|error| failure_of(&error));
         completions.give(Completion::Read(id, outcome));
     }
 }
@@ -302,7 +316,7 @@ mod tests {
             vec![DiskOp::Create(file), DiskOp::Write { file, offset: 0, bytes }],
         );
         completions(&disk, 1);
-        let path = scratch.0.join("snap/00000000000000ab.snap");
+        let path = scratch.0.join("member/snap/00000000000000ab.snap");
         assert!(!path.exists() && path.with_extension("snap.tmp").exists());
         disk.submit(Lane::Bulk, Ticket(2), vec![DiskOp::Publish(file)]);
         completions(&disk, 1);

@@ -1,6 +1,6 @@
 //! A data directory that begins with a state.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorra_core::codec::DecodeError;
 use quorra_core::disk::{DiskOp, DiskRead, File};
@@ -8,19 +8,43 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::checkpoint::Verifier;
 
-use crate::data_dir::{DataDir, DataDirError};
+use crate::data_dir::{Contents, DataDir, DataDirError, Paths, install};
+use crate::disk;
 
 /// How much of the checkpoint is read back at a time.
 const PIECE_BYTES: u64 = 4 << 20;
 
 /// Makes a data directory for a member of a new cluster, whose members all begin with this state.
-/// The record that makes it one comes last, when the state was read back: a directory where this was
-/// cut short is not taken for anything, and can be made anew.
+/// etcd's files, if there are any, move to `member/etcd/`.
 ///
 /// # Errors
 /// See [`DataDirError`].
-pub fn found(root: &Path, bootstrap: &Bootstrap, mut state: State) -> Result<(), DataDirError> {
-    let directory = DataDir::open_beside_etcd(root)?;
+pub fn found(root: &Path, bootstrap: &Bootstrap, state: State) -> Result<(), DataDirError> {
+    install_state(&mut DataDir::lock(root, None)?, bootstrap, state).map(drop)
+}
+
+/// The same in a locked directory. Nothing is committed before the state was read back. Returns where
+/// etcd's files are now.
+pub(super) fn install_state(
+    directory: &mut DataDir,
+    bootstrap: &Bootstrap,
+    state: State,
+) -> Result<Option<PathBuf>, DataDirError> {
+    if !matches!(directory.contents(), Contents::Empty | Contents::Etcd) {
+        let root = directory.root().display();
+        return Err(DataDirError::Conflict(format!("{root} holds a member already")));
+    }
+    let target = directory.target();
+    install::discard(target)?;
+    let staged = install::stage(target).and_then(|staged| write(&staged, bootstrap, state));
+    // Frees the space. The first error is the one that matters.
+    staged.inspect_err(|_| drop(install::discard(target)))?;
+    install::commit(target)?;
+    directory.finish()
+}
+
+fn write(paths: &Paths, bootstrap: &Bootstrap, mut state: State) -> Result<(), DataDirError> {
+    let failed = |error| DataDirError::Io(paths.member.clone(), error);
     let at = Bootstrap::FOUNDED_BEHIND;
     let file = File::Checkpoint(at.index.0);
     let mut checkpoint = state.begin_checkpoint(at).expect("nothing is done to a new state");
@@ -32,19 +56,20 @@ pub fn found(root: &Path, bootstrap: &Bootstrap, mut state: State) -> Result<(),
         write
     });
     let operations = [DiskOp::Create(file)].into_iter().chain(writes);
-    directory.write(operations.chain([DiskOp::Publish(file)]))?;
+    disk::write(paths, operations.chain([DiskOp::Publish(file)])).map_err(failed)?;
     drop(state);
-    read_back(&directory, file)?;
-    directory.write(bootstrap.operations().into_iter())
+    read_back(paths, file)?;
+    disk::write(paths, bootstrap.operations().into_iter()).map_err(failed)
 }
 
 /// Whoever is told that all went well gives up the files that the state came from.
-fn read_back(directory: &DataDir, file: File) -> Result<(), DataDirError> {
-    let path = directory.root().join(file.to_string());
+fn read_back(paths: &Paths, file: File) -> Result<(), DataDirError> {
+    let path = paths.of(file);
     let unreadable = |error: DecodeError| DataDirError::Unreadable(path.clone(), error.rule);
     let (mut verifier, mut offset) = (Verifier::new(), 0);
     loop {
-        let piece = directory.read(DiskRead { file, offset, length: PIECE_BYTES })?;
+        let piece = disk::read_at(paths, DiskRead { file, offset, length: PIECE_BYTES })
+            .map_err(|error| DataDirError::Io(path.clone(), error))?;
         if piece.is_empty() {
             return verifier.finish().map(drop).map_err(unreadable);
         }
@@ -71,7 +96,7 @@ mod tests {
             let write = DiskOp::Write { file, offset: 0, bytes: whole[..length].to_vec().into() };
             let operations = [DiskOp::Create(file), write, DiskOp::Publish(file)];
             directory.write(operations.into_iter()).expect("it can be written");
-            assert_eq!(read_back(&directory, file).is_ok(), length == whole.len());
+            assert_eq!(read_back(directory.paths(), file).is_ok(), length == whole.len());
         }
     }
 }

@@ -3,9 +3,11 @@
 //! Whatever comes from there becomes the checkpoint that a member of a new cluster begins with
 //! ([`found`]): complete, or not at all. The files themselves are only read.
 
+mod export;
 mod file;
 mod founding;
 mod hash;
+mod leftover;
 mod log;
 mod member;
 mod members;
@@ -13,8 +15,11 @@ mod restore;
 mod takeover;
 mod v2;
 
+pub use export::{Exported, export};
 pub use file::{FileError, Snapshot};
 pub use founding::found;
 pub use hash::hash_history;
-pub use restore::{Restore, Restored, restore};
+pub(crate) use leftover::check_unchanged;
+pub use restore::{Restore, Restored, restore, restore_with_wal_dir};
 pub use takeover::take_over;
+pub(crate) use takeover::{clear_stray_db, take_over_locked};

@@ -8,8 +8,10 @@ use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{import, import_v2, survey};
 use quorra_core::store::membership::Membership;
 
-use super::{Snapshot, found};
+use super::Snapshot;
+use super::founding::install_state;
 use crate::bootstrap;
+use crate::data_dir::DataDir;
 
 /// What `etcdutl snapshot restore` wants to know.
 #[derive(Clone, Debug)]
@@ -47,11 +49,22 @@ pub struct Restored {
 /// # Errors
 /// In etcd's words, where it has some; then there is no such directory.
 pub fn restore(asked: &Restore) -> Result<Restored, String> {
+    restore_with_wal_dir(asked, None)
+}
+
+/// The same for a member that will run with this `--wal-dir`.
+///
+/// # Errors
+/// See [`restore`].
+pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<Restored, String> {
     let (members, token) = (&asked.initial_cluster, &asked.token);
     let bootstrap = bootstrap::founder(&asked.name, members, token, &asked.peer_urls)?;
     if !is_free(&asked.data_dir) {
         let path = asked.data_dir.display().to_string();
         return Err(format!("data-dir {path:?} not empty or could not be read"));
+    }
+    if let Some(wal_dir) = wal_dir.filter(|wal_dir| !is_free(wal_dir)) {
+        return Err(format!("wal-dir {:?} exists", wal_dir.display().to_string()));
     }
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", asked.snapshot.display());
     let snapshot = Snapshot::open(&asked.snapshot).map_err(|error| named(&error))?;
@@ -74,11 +87,16 @@ pub fn restore(asked: &Restore) -> Result<Restored, String> {
     let (state, orphans) =
         import(&bolt, membership, v2.unwrap_or_default(), compact_revision, limits::SLICE_KEYS)
             .map_err(|error| named(&error))?;
-    found(&asked.data_dir, &bootstrap, state).map_err(|error| error.to_string())?;
+    let mut directory = DataDir::lock(&asked.data_dir, wal_dir)?;
+    // An empty `member/` would pass for a new member.
+    install_state(&mut directory, &bootstrap, state)
+        .inspect_err(|_| drop(fs::remove_dir(&directory.target().member)))?;
     Ok(Restored { orphans, has_v2 })
 }
 
-/// Whether nothing is there.
+/// Whether nothing is there but what a freshly formatted volume has.
 fn is_free(path: &Path) -> bool {
-    !path.exists() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+    let is_empty =
+        |entries: fs::ReadDir| entries.flatten().all(|entry| entry.file_name() == "lost+found");
+    !path.exists() || fs::read_dir(path).is_ok_and(is_empty)
 }

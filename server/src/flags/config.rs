@@ -85,6 +85,8 @@ pub struct Config {
     pub name: String,
     /// `--data-dir`
     pub data_dir: PathBuf,
+    /// `--wal-dir`
+    pub wal_dir: Option<PathBuf>,
     /// `--listen-peer-urls`
     pub listen_peer_urls: Vec<Url>,
     /// `--listen-client-urls`
@@ -222,6 +224,7 @@ impl Config {
         };
         Ok(Self {
             data_dir: PathBuf::from(data_dir),
+            wal_dir: Some(values.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from),
             listen_peer_urls,
             listen_client_urls,
             listen_http_urls,

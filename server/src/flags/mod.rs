@@ -149,11 +149,13 @@ fn manual() -> String {
 /// The lines of `--version`; scripts take the first from etcd.
 fn version() -> String {
     format!(
-        "etcd Version: {}\nquorra Version: {}\nOS/Arch: {}/{}\n",
+        "etcd Version: {}\nquorra Version: {}\nOS/Arch: {}/{}\nGit SHA: {}\nFormat Level: {}\n",
         quorra_net::api::VERSION,
         env!("CARGO_PKG_VERSION"),
         std::env::consts::OS,
-        std::env::consts::ARCH
+        std::env::consts::ARCH,
+        crate::COMMIT,
+        quorra_core::format::Level::CURRENT,
     )
 }
 
@@ -490,10 +492,6 @@ mod tests {
             (
                 "--self-signed-cert-validity 99999999",
                 "--self-signed-cert-validity must be from 1 to 1000 (set to 99999999)",
-            ),
-            (
-                "--wal-dir x",
-                "--wal-dir=x is not supported: the log is DATA-DIR/wal, which may be a link or a mounted disk",
             ),
         ];
         for (line, reason) in verifying {

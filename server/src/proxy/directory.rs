@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::data_dir::{self, DataDirError};
+use crate::data_dir::{self, Access, DataDirError, Lock};
 
 /// Why a proxy cannot use a data directory.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl From<DataDirError> for DirectoryError {
 #[derive(Debug)]
 pub struct Directory {
     folder: PathBuf,
-    _lock: fs::File,
+    _lock: Lock,
 }
 
 impl Directory {
@@ -66,7 +66,7 @@ impl Directory {
     /// See [`DirectoryError`].
     pub fn open(root: &Path) -> Result<Self, DirectoryError> {
         data_dir::make(root)?;
-        let lock = data_dir::lock(root)?;
+        let lock = Lock::new(root, Access::Exclusive)?;
         let folder = root.join("proxy");
         data_dir::make(&folder)?;
         Ok(Self { folder, _lock: lock })

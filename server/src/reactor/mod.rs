@@ -66,9 +66,10 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(1);
 /// How a reactor's run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// By a signal, with leadership handed over as far as that was possible; or because the
-    /// member was removed.
+    /// By a signal, with leadership handed over as far as that was possible.
     Gracefully,
+    /// Because the cluster has removed the member.
+    Removed,
     /// By a second signal.
     Interrupted,
     /// By the member itself, for this reason.
@@ -370,7 +371,7 @@ impl<M: Machine> Reactor<M> {
                 // Not a failure that a service manager should mend by starting again (etcd).
                 Action::Stop(reason @ StopReason::Removed) => {
                     log::warn!("{}", operator::reason(reason));
-                    return Ok(Some(Ended::Gracefully));
+                    return Ok(Some(Ended::Removed));
                 }
                 Action::Stop(reason) => {
                     return Ok(Some(Ended::Failed(operator::reason(reason))));

@@ -18,23 +18,29 @@ use super::files;
 
 const DAYS_PER_YEAR: i64 = 365;
 
-/// The files of a certificate for these hosts and its key in `directory`; those that are there and
-/// still in force are used again, unless their key is of a kind that is not known here, as etcd's is.
-/// `years` is how long a new one lasts.
+/// The files of a certificate for these hosts and its key in `directory`. A pair that is there and
+/// still valid is used again. `cert.pem` and `key.pem` may be etcd's, so they are never overwritten:
+/// their replacement gets other names. `years` is how long a new one lasts.
 pub fn self_signed(
     directory: &Path,
     hosts: &[String],
     years: u32,
 ) -> Result<(PathBuf, PathBuf), String> {
-    let pair = (directory.join("cert.pem"), directory.join("key.pem"));
     if years == 0 {
         return Err("selfSignedCertValidity is invalid,it should be greater than 0".into());
     }
-    if files::certificates(&pair.0).is_ok_and(|chain| is_in_force(&chain[0], now()))
-        && files::key(&pair.1).is_ok_and(|key| any_supported_type(&key).is_ok())
-    {
-        return Ok(pair);
+    let named = |prefix: &str| {
+        (directory.join(format!("{prefix}cert.pem")), directory.join(format!("{prefix}key.pem")))
+    };
+    let is_usable = |(certificate, key): &(PathBuf, PathBuf)| {
+        files::certificates(certificate).is_ok_and(|chain| is_in_force(&chain[0], now()))
+            && files::key(key).is_ok_and(|key| any_supported_type(&key).is_ok())
+    };
+    let (first, replacement) = (named(""), named("quorra-"));
+    if let Some(pair) = [&replacement, &first].into_iter().find(|pair| is_usable(pair)) {
+        return Ok(pair.clone());
     }
+    let pair = if first.0.exists() || first.1.exists() { replacement } else { first };
     let failed = |error: rcgen::Error| format!("cannot make a certificate: {error}");
     let key = KeyPair::generate().map_err(failed)?;
     let begins = OffsetDateTime::now_utc();

@@ -45,7 +45,7 @@ fn a_config_file_is_all_that_counts() {
     let allowed = |origin| head_for(&member, origin).contains("Access-Control-Allow-Origin");
     assert!(allowed("http://a.example") && !allowed("http://b.example"));
     assert_eq!(member.terminate().code(), Some(0));
-    assert!(data_dir.join("wal").is_dir() && !member.data_dir.exists());
+    assert!(data_dir.join("member/wal").is_dir() && !member.data_dir.exists());
     assert!(!member.log().contains("\"level\":\"info\""), "{}", member.log());
 }
 

@@ -97,7 +97,7 @@ fn three_members_form_by_a_url_of_ours_and_a_fourth_becomes_a_proxy_that_can_res
     fourth.start();
     proxies(&fourth);
     assert!(fourth.log().contains("falling back to proxy"), "{}", fourth.log());
-    assert!(!fourth.data_dir.join("wal").exists(), "a proxy has no log");
+    assert!(!fourth.data_dir.join("member/wal").exists(), "a proxy has no log");
     assert_eq!(fourth.terminate().code(), Some(0));
     fourth.start();
     proxies(&fourth);
@@ -137,14 +137,16 @@ fn who_comes_too_late_or_twice_is_told_so_and_leaves_no_data() {
     assert_eq!(second.wait_for_end().code(), Some(1));
     let reason = "failed to join discovery cluster (discovery: cluster is full)";
     assert!(second.log().contains(reason), "{}", second.log());
-    assert!(!second.data_dir.join("wal").exists() && !second.data_dir.join("proxy").exists());
+    assert!(
+        !second.data_dir.join("member/wal").exists() && !second.data_dir.join("proxy").exists()
+    );
     first.kill();
     fs::remove_dir_all(&first.data_dir).expect("it was killed");
     first.start();
     assert_eq!(first.wait_for_end().code(), Some(1));
     let reason = "has previously registered with discovery service token";
     assert!(first.log().contains(reason), "{}", first.log());
-    assert!(!first.data_dir.join("wal").exists(), "nothing was begun");
+    assert!(!first.data_dir.join("member/wal").exists(), "nothing was begun");
     let garbage = format!("{}/nowhere", service.client);
     let mut lost = members(directory.path(), 1, &garbage).remove(0);
     lost.start();

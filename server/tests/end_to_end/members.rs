@@ -64,7 +64,8 @@ fn newcomer(cluster: &Cluster, name: &str, client: &Url, peer: &Url) -> Member {
 }
 
 fn has_no_log(member: &Member) -> bool {
-    fs::read_dir(member.data_dir.join("wal")).map_or(true, |mut files| files.next().is_none())
+    fs::read_dir(member.data_dir.join("member/wal"))
+        .map_or(true, |mut files| files.next().is_none())
 }
 
 /// Waits until a member has this key on its own.
@@ -87,7 +88,7 @@ fn an_added_member_joins_serves_and_goes_for_good_when_removed() {
     let mut joining = newcomer(&cluster, "late", &urls[0], &urls[1]);
     // It may die before anything of the log has come.
     joining.start();
-    wait_for("the newcomer's log", || joining.data_dir.join("wal").exists().then_some(()));
+    wait_for("the newcomer's log", || joining.data_dir.join("member/wal").exists().then_some(()));
     joining.kill();
     joining.start();
     joining.wait_until_healthy();
@@ -116,7 +117,7 @@ fn a_newcomer_joins_whatever_its_flags_say_later() {
     add(&cluster, 0, &urls[1]);
     let mut late = newcomer(&cluster, "late", &urls[0], &urls[1]);
     late.start_with(&["--listen-peer-urls".to_string(), urls[2].to_string()]);
-    let first = late.data_dir.join("wal/0000000000000001.wal");
+    let first = late.data_dir.join("member/wal/0000000000000001.wal");
     wait_for("the newcomer's log", || first.exists().then_some(()));
     late.kill();
     let alone = format!("late={}", urls[1]);
@@ -188,12 +189,12 @@ fn a_newcomer_catches_up_by_a_snapshot() {
         }
     });
     wait_for("the checkpoint", || {
-        let snap = fs::read_dir(writer.data_dir.join("snap")).ok()?;
+        let snap = fs::read_dir(writer.data_dir.join("member/snap")).ok()?;
         let mut names = snap.flatten().map(|entry| entry.file_name());
         names.any(|name| name.to_string_lossy().ends_with(".snap")).then_some(())
     });
     wait_for("the log's first segment to go", || {
-        let first = writer.data_dir.join("wal/0000000000000001.wal");
+        let first = writer.data_dir.join("member/wal/0000000000000001.wal");
         (!first.exists()).then_some(())
     });
     let urls = free_urls(2);

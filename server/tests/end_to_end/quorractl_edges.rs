@@ -68,7 +68,7 @@ fn etcdutls_verbs_work_on_files() {
         assert!(said.0 == 1 && said.1.contains(reason), "{line}: {said:?}");
     }
     cluster.members[0].kill();
-    let unfinished = cluster.members[0].data_dir.join("snap/0000000000000009.snap.tmp");
+    let unfinished = cluster.members[0].data_dir.join("member/snap/0000000000000009.snap.tmp");
     std::fs::write(&unfinished, "half").expect("the directory takes files");
     assert_eq!(run(&cluster, b"defrag --data-dir infra0"), (0, String::new()));
     assert!(!unfinished.exists());

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use crate::etcdctl::{etcdctl, is_installed};
 
 /// Asks a method of the gateway.
-fn ask(client: &quorra::urls::Url, path: &str, body: &Value) -> Option<String> {
+pub(crate) fn ask(client: &quorra::urls::Url, path: &str, body: &Value) -> Option<String> {
     let (path, body) = (format!("/v3/{path}"), body.to_string());
     let content_type = "application/json";
     let request = Request { method: "POST", path: &path, content_type, body: body.as_bytes() };
@@ -23,12 +23,12 @@ fn ask(client: &quorra::urls::Url, path: &str, body: &Value) -> Option<String> {
     (answer.status == 200).then(|| answer.text())
 }
 
-fn read(client: &quorra::urls::Url, path: &str, body: &Value) -> Value {
+pub(crate) fn read(client: &quorra::urls::Url, path: &str, body: &Value) -> Value {
     wait_for(path, || serde_json::from_str(&ask(client, path, body)?).ok())
 }
 
 /// Keys with a past: changes, removals, a lease, a value over many pages, and a compaction.
-fn fill(client: &quorra::urls::Url) {
+pub(crate) fn fill(client: &quorra::urls::Url) {
     let text = |text: &str| json!(STANDARD.encode(text));
     read(client, "lease/grant", &json!({"ID": "7", "TTL": "600"}));
     for n in 0..300 {
@@ -43,7 +43,7 @@ fn fill(client: &quorra::urls::Url) {
 }
 
 /// What two members with the same past agree on.
-fn facts(client: &quorra::urls::Url) -> [String; 2] {
+pub(crate) fn facts(client: &quorra::urls::Url) -> [String; 2] {
     let hash = read(client, "maintenance/hashkv", &json!({}));
     [hash["hash"].to_string(), lease_keys(client)]
 }
@@ -81,7 +81,7 @@ fn write_parts(told: &str, path: &Path) {
     fs::write(path, file).expect("the test's directory takes files");
 }
 
-fn quorractl(arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn quorractl(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(binaries::quorractl()).args(arguments).output();
     let output = output.expect("the binary under test starts");
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -92,7 +92,11 @@ fn quorractl(arguments: &[&str]) -> Result<String, String> {
 }
 
 /// Makes the data directory of a member that was never started.
-fn restore(snapshot: &Path, member: &Member, cluster: &Cluster) -> Result<String, String> {
+pub(crate) fn restore(
+    snapshot: &Path,
+    member: &Member,
+    cluster: &Cluster,
+) -> Result<String, String> {
     let peers = cluster.members.iter().map(|member| format!("{}={}", member.name, member.peer));
     let peers = peers.collect::<Vec<_>>().join(",");
     let (snapshot, data_dir) =
@@ -302,5 +306,8 @@ fn data_goes_to_etcd_and_comes_back() {
     member.wait_until_healthy();
     assert_eq!(facts_by_etcdctl(&member.client), expected);
     assert_eq!(Api::V2.local_pairs(member, "v2/").unwrap_or_default(), v2);
-    assert!(files(&member.data_dir.join("member")) == untouched, "etcd's files stay as they were");
+    let contents =
+        |files: Vec<(PathBuf, Vec<u8>)>| Vec::from_iter(files.into_iter().map(|it| it.1));
+    let moved = files(&member.data_dir.join("member/etcd"));
+    assert!(contents(moved) == contents(untouched), "etcd's files are moved unchanged");
 }

@@ -93,9 +93,11 @@ fn a_port_in_use_and_etcds_own_data_stop_the_start() {
 
     let mut member = Member::new(directory.path(), "b", &urls[0], &urls[1]);
     fs::create_dir_all(member.data_dir.join("member/wal")).expect("the directory takes one");
+    fs::write(member.data_dir.join("member/wal/0000000000000000-0000000000000000.wal"), "")
+        .expect("it can be written");
     member.start();
     assert_eq!(member.wait_for_end().code(), Some(1));
-    assert!(member.log().contains("etcd"), "{}", member.log());
+    assert!(member.log().contains("holds etcd's WAL, but"), "{}", member.log());
 }
 
 /// It began an empty cluster beside etcd's data, and said nothing.
@@ -174,12 +176,13 @@ fn a_member_whose_log_is_gone_names_it_and_starts_anew_only_when_forced() {
     member.wait_until_healthy();
     Api::V3.put(&member, "k/1", "v").expect("a healthy member writes");
     assert_eq!(member.terminate().code(), Some(0));
-    fs::remove_file(member.data_dir.join("wal/0000000000000001.wal")).expect("it is the log");
+    fs::remove_file(member.data_dir.join("member/wal/0000000000000001.wal"))
+        .expect("it is the log");
     member.start();
     assert_eq!(member.wait_for_end().code(), Some(1));
     assert!(member.log().contains("wal/0000000000000001.wal is missing"), "{}", member.log());
     for name in ["mark", "origin"] {
-        let _absent = fs::remove_file(member.data_dir.join(name));
+        let _absent = fs::remove_file(member.data_dir.join("member").join(name));
     }
     member.start();
     assert_eq!(member.wait_for_end().code(), Some(1), "only the count of its starts is left");

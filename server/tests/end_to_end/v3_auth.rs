@@ -169,7 +169,7 @@ fn no_password_reaches_the_write_ahead_log() {
         assert!(log_in(member, "baravelli", password).is_ok());
     }
     member.kill();
-    let files = fs::read_dir(member.data_dir.join("wal")).expect("it is there").flatten();
+    let files = fs::read_dir(member.data_dir.join("member/wal")).expect("it is there").flatten();
     let bytes: Vec<_> = files.map(|file| fs::read(file.path()).expect("it is a file")).collect();
     let has = |word| bytes.iter().any(|file| String::from_utf8_lossy(file).contains(word));
     assert!(has("baravelli") && !has("swordfish"));

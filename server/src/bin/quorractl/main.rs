@@ -215,7 +215,7 @@ fn command(api: Api) -> Command {
     verbs.extend(insight::commands(api));
     verbs.sort_by_key(|verb| verb.get_name().to_string());
     Command::new("quorractl")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(quorra_net::version::with_commit(quorra::COMMIT))
         .about("Asks a Quorra or etcd cluster.")
         .after_help(ABOUT_APIS)
         .args_override_self(true)

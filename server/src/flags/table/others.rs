@@ -14,7 +14,6 @@ const V2_ON_V3: &str = "v2 has a store of its own; --enable-v2 is all it takes";
 pub(super) const REFUSED: &[(&str, Kind, &str, &str)] = &[
     ("experimental-enable-v2v3", Text, "", V2_ON_V3),
     ("socket-reuse-port", Bool, "false", "two members must not share an address"),
-    ("wal-dir", Text, "", "the log is DATA-DIR/wal, which may be a link or a mounted disk"),
 ];
 
 const BBOLT: &str = "the data is not in a bbolt file";

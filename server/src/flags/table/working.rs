@@ -21,6 +21,7 @@ pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
     (MEMBER, "config-file", Text, "",
         "Take all flags from this file, in etcd's YAML; all other flags are ignored then."),
     (MEMBER, "data-dir", Text, "", "Where this member keeps its data [default: NAME.quorra]."),
+    (MEMBER, "wal-dir", Text, "", "Directory for the WAL [default: DATA-DIR/member/wal]."),
     (MEMBER, "snapshot-count", Number, "100000",
         "Log entries that are kept behind a checkpoint for members that lag, up to 64 MB."),
     (MEMBER, "heartbeat-interval", Number, "100", "Milliseconds between a leader's heartbeats."),

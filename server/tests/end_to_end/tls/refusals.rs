@@ -250,6 +250,6 @@ fn a_start_with_certificates_that_are_no_good_says_why_and_leaves_no_member_behi
         assert_eq!(status.code(), Some(1), "{flag}");
         let log = member.log();
         assert!(log[before..].contains(reason), "{flag}: {}", &log[before..]);
-        assert!(!member.data_dir.join("wal").exists(), "{flag}: nothing was begun");
+        assert!(!member.data_dir.join("member/wal").exists(), "{flag}: nothing was begun");
     }
 }

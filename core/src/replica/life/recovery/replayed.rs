@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use super::RecoveryError;
 use crate::disk::File;
-use crate::raft::{Entry, Position};
+use crate::raft::{Entry, Index, Position};
+use crate::replica::Replica;
 use crate::replica::life::origin::Life;
 use crate::replica::snapshots::outbound::Published;
 use crate::store::State;
@@ -49,14 +50,41 @@ impl Recent {
 impl Replayed {
     pub(super) fn apply(&mut self, entries: Vec<Entry>) -> Result<(), RecoveryError> {
         for entry in entries {
-            self.state.apply(&entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
-            while self.state.has_work() {
-                self.state.work();
-            }
+            apply_fully(&mut self.state, &entry)?;
             self.applied = Position { term: entry.term, index: entry.index };
             self.life.take_if(|life| life.made(&entry));
             self.recent.push(entry);
         }
         Ok(())
+    }
+}
+
+impl Replica {
+    /// The state of a member that was just recovered, after every entry in its log, and the last
+    /// entry. The commit index on disk lags, so the end of the log can hold acknowledged writes.
+    ///
+    /// # Errors
+    /// If an entry needs a newer version.
+    pub fn into_final_state(self) -> Result<(State, Position), RecoveryError> {
+        let (applied, last) = (self.machine.applied(), self.raft.last());
+        let mut state = self.machine.into_state();
+        finish_work(&mut state);
+        for index in applied.index.0 + 1..=last.index.0 {
+            let entry = self.raft.entry(Index(index)).expect("unapplied entries are in memory");
+            apply_fully(&mut state, entry)?;
+        }
+        Ok((state, last))
+    }
+}
+
+fn apply_fully(state: &mut State, entry: &Entry) -> Result<(), RecoveryError> {
+    state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
+    finish_work(state);
+    Ok(())
+}
+
+fn finish_work(state: &mut State) {
+    while state.has_work() {
+        state.work();
     }
 }

@@ -24,6 +24,7 @@ const EXPLANATIONS: &str = include_str!("findings.md");
 pub(super) fn command() -> Command {
     verb("doctor", "Say how the cluster is, and what to do about it.", "[explain [ID]]")
         .arg(valued("data-dir", "Read the data directory of a stopped member instead."))
+        .arg(valued("wal-dir", "With --data-dir: where the WAL is, if it was moved."))
         .after_help(ABOUT)
 }
 
@@ -32,7 +33,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let is_json = wants_json(flags)?;
     let told = match (flags.arguments().as_slice(), flags.text("data-dir")) {
         (["explain", ids @ ..], _) => return explain(ids, is_json, out),
-        ([], Some(directory)) => stopped::findings(directory)?,
+        ([], Some(directory)) => stopped::findings(directory, flags.text("wal-dir"))?,
         ([], None) => {
             let mut survey = Survey::of(&Source::open(flags, out)?)?;
             merge(&survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?)

@@ -2,16 +2,18 @@
 
 use std::path::Path;
 
-use quorra::inspection::{Inspected, inspect};
+use quorra::inspection::{Inspected, inspect_with_wal_dir};
 use quorra_core::replica::Replica;
 use serde_json::{Value, json};
 
 use super::UNREACHABLE;
 use crate::failure::Failure;
 
-pub(super) fn findings(directory: &str) -> Result<Value, Failure> {
+pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, Failure> {
     let unreadable = |reason| Failure::new(UNREACHABLE, format!("Error: {reason}"));
-    let (replica, tail) = match inspect(Path::new(directory)).map_err(unreadable)? {
+    let inspection =
+        inspect_with_wal_dir(Path::new(directory), wal_dir.map(Path::new)).map_err(unreadable)?;
+    let (replica, tail) = match inspection.member {
         Inspected::Whole(replica, tail) => (replica, tail),
         Inspected::Damaged(error) => {
             let finding = json!({
@@ -32,6 +34,17 @@ pub(super) fn findings(directory: &str) -> Result<Value, Failure> {
         })
     });
     let mut findings: Vec<_> = alarms.collect();
+    let is_removed =
+        inspection.directory.is_removed() || replica.membership().removed.contains(&replica.id());
+    if is_removed {
+        findings.push(json!({
+            "id": "member-removed", "level": "bad",
+            "what": format!("Member {} was removed from its cluster", replica.id()),
+            "evidence": "A removed member's ID can never be used again.",
+            "follows": "To rejoin, delete the data directory, and add the member again.",
+            "mend": inspection.directory.deletion_command(),
+        }));
+    }
     let level = if findings.is_empty() { "good" } else { "bad" };
     findings.extend(tail.map(|tail| {
         json!({
@@ -41,7 +54,10 @@ pub(super) fn findings(directory: &str) -> Result<Value, Failure> {
             "mend": "systemctl start quorra",
         })
     }));
-    let verdict = "Whole: this member would start.";
+    let verdict = match is_removed {
+        true => "Removed: this member would start, and exit as soon as it reaches its cluster.",
+        false => "Whole: this member would start.",
+    };
     Ok(json!({
         "level": level, "verdict": verdict, "then": contents(&replica), "members": members(&replica),
         "findings": findings,

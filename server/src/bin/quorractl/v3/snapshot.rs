@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Command;
-use quorra::etcd::{FileError, Restore, Restored, Snapshot, restore};
+use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
@@ -26,7 +26,10 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(super) fn command() -> Command {
     let restore = verb("snapshot restore", "Make a member's data directory of a snapshot.", "FILE");
     Command::new("snapshot").about("Save, look at and restore snapshots.").subcommands([
-        verb("snapshot save", "Save all that a member holds in a file.", "FILE"),
+        verb("snapshot save", "Save all that a member holds in a file.", "FILE").args([
+            valued("data-dir", "Read this data directory of a stopped member, not an endpoint."),
+            valued("wal-dir", "With --data-dir: where the WAL is, if it was moved."),
+        ]),
         verb("snapshot status", "Print hash, revision, keys, size and release.", "FILE"),
         restore.args([
             valued("name", "The member's name [default: default]."),
@@ -37,7 +40,7 @@ pub(super) fn command() -> Command {
             boolean("skip-hash-check", "Take a file without a checksum: a member's own."),
             number("bump-revision", "How many revisions to leave out behind the newest."),
             boolean("mark-compacted", "Compact them; goes with --bump-revision."),
-            valued("wal-dir", "Not supported: the log is DATA-DIR/wal.").hide(true),
+            valued("wal-dir", "Directory for the WAL [default: DATA-DIR/member/wal]."),
             number("initial-memory-map-size", "Nothing is mapped; accepted.").hide(true),
         ]),
     ])
@@ -47,7 +50,10 @@ pub(super) fn command() -> Command {
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let arguments = flags.arguments();
     match (path[1], arguments.as_slice()) {
-        ("save", [path]) => save(path, flags, out),
+        ("save", [path]) => match flags.text("data-dir") {
+            Some(root) => save_stopped(path, Path::new(root), flags, out),
+            None => save(path, flags, out),
+        },
         ("save", _) => Err(failed(BAD_ARGUMENTS, "snapshot save expects one argument <filename>")),
         ("status", [path]) => Style::of(flags)?.print(&status(Path::new(path))?, out),
         (_, [path]) => restored(path, flags),
@@ -71,39 +77,76 @@ fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // Unlike other commands it takes as long as it must, unless the flag is given.
     let limit = flags.duration_or("command-timeout", "COMMAND_TIMEOUT", Duration::MAX);
     let limit = limit.map_err(|reason| failed(ERROR, reason))?;
-    let part = PathBuf::from(format!("{path}.part"));
-    let received = receive(&client, &part, limit).and_then(|version| {
-        fs::rename(&part, path).map_err(|error| {
-            let reason = go::system_error(&error);
-            failed(INTERRUPTED, format!("could not rename {} to {path} ({reason})", part.display()))
-        })?;
-        Ok(version)
-    });
-    let version = received.inspect_err(|_| {
-        // What is not whole is of no use; it may not even be there.
-        let _gone = fs::remove_file(&part);
-    })?;
-    writeln!(out, "Snapshot saved at {path}")?;
+    let version = publish(path, out, |part| receive(&client, part, limit))?;
     if !version.is_empty() {
         writeln!(out, "Server version {version}")?;
     }
     Ok(())
 }
 
-/// Writes what the member sends, and says of which release it is.
-fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Failure> {
-    let lost = |error: CallError| error.failure(INTERRUPTED, "");
-    let unwritten = |error: io::Error| {
-        let reason = go::system_error(&error);
-        failed(INTERRUPTED, format!("could not write {} ({reason})", path.display()))
-    };
+/// Exports the data directory of a stopped member.
+fn save_stopped(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let exported = publish(path, out, |part| {
+        let mut file = create(part)?;
+        let exported = export(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))?;
+        file.sync_all().map_err(|error| unwritten(part, &error))?;
+        Ok(exported)
+    })?;
+    if exported.unconfirmed_entries > 0 {
+        eprintln!(
+            "The snapshot includes the last {} WAL entries, which this member did not know to be \
+             committed. Another member may have newer data than its revision {}.",
+            exported.unconfirmed_entries, exported.revision
+        );
+    }
+    Ok(())
+}
+
+fn wal_dir<'a>(flags: &'a Flags<'_>) -> Option<&'a Path> {
+    flags.text("wal-dir").filter(|path| !path.is_empty()).map(Path::new)
+}
+
+/// Has a temporary file written, and gives it its name once it is complete.
+fn publish<T>(
+    path: &str,
+    out: &mut dyn Write,
+    write: impl FnOnce(&Path) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let part = PathBuf::from(format!("{path}.part"));
+    let written = write(&part).and_then(|written| {
+        fs::rename(&part, path).map_err(|error| {
+            let reason = go::system_error(&error);
+            failed(INTERRUPTED, format!("could not rename {} to {path} ({reason})", part.display()))
+        })?;
+        Ok(written)
+    });
+    let written = written.inspect_err(|_| {
+        // What is not whole is of no use; it may not even be there.
+        let _gone = fs::remove_file(&part);
+    })?;
+    writeln!(out, "Snapshot saved at {path}")?;
+    Ok(written)
+}
+
+fn create(path: &Path) -> Result<File, Failure> {
     let mut options = File::options();
     // Whoever reads it reads all keys.
     options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(path).map_err(|error| {
+    options.open(path).map_err(|error| {
         let (path, reason) = (path.display(), go::system_error(&error));
         failed(INTERRUPTED, format!("could not open {path} (open {path}: {reason})"))
-    })?;
+    })
+}
+
+fn unwritten(path: &Path, error: &io::Error) -> Failure {
+    let reason = go::system_error(error);
+    failed(INTERRUPTED, format!("could not write {} ({reason})", path.display()))
+}
+
+/// Writes what the member sends, and says of which release it is.
+fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Failure> {
+    let lost = |error: CallError| error.failure(INTERRUPTED, "");
+    let mut file = create(path)?;
     let (mut bytes, mut version) = (0, String::new());
     let streamed = wait(client.within(limit, async {
         let mut call = client.stream("etcdserverpb.Maintenance/Snapshot", &[]).await?;
@@ -118,7 +161,7 @@ fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Fail
         }
         Ok(file.sync_all())
     }));
-    streamed.map_err(lost)?.map_err(unwritten)?;
+    streamed.map_err(lost)?.map_err(|error| unwritten(path, &error))?;
     // Pages, and a checksum behind them.
     match bytes % 512 == 32 {
         true => Ok(version),
@@ -189,10 +232,6 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
         // Its name is wrong in etcdutl, too.
         return Err(failed(BAD_ARGUMENTS, "--mark-compacted required if --revision-bump > 0"));
     }
-    if flags.text("wal-dir").is_some() {
-        let text = "--wal-dir is not supported: the log is DATA-DIR/wal, which may be a link";
-        return Err(failed(BAD_ARGUMENTS, text));
-    }
     let text = |name, default: &str| flags.text(name).unwrap_or(default).to_string();
     let name = text("name", DEFAULT_NAME);
     let asked = Restore {
@@ -205,7 +244,8 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
         bump_revision,
         name,
     };
-    let Restored { orphans, has_v2 } = restore(&asked).map_err(|reason| failed(ERROR, reason))?;
+    let Restored { orphans, has_v2 } =
+        restore_with_wal_dir(&asked, wal_dir(flags)).map_err(|reason| failed(ERROR, reason))?;
     eprintln!("restored {path} to {}", asked.data_dir.display());
     if !has_v2 {
         eprintln!("v2's keys and users are not in this snapshot: v2 begins empty, and open to all");

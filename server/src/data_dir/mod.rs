@@ -1,0 +1,354 @@
+//! The data directory: who may use it, and what is in it.
+//!
+//! ```text
+//! NAME.quorra/       0700; locked with flock while a process uses it
+//!   member/          all state of the member, as in etcd
+//!     wal/           0000000000000001.wal ...     WAL segments, unless --wal-dir is given
+//!     snap/          0000000000000abc.snap ...    checkpoints, by the index that they cover
+//!     layout         the version of this layout, and which WAL directory belongs to it
+//!     incarnation    the number of the last start
+//!     origin         how the member was bootstrapped, until its WAL says more
+//!     mark           the newest WAL record that is known to be durable
+//!     removed        the cluster has removed this member
+//!     etcd/          etcd's files after a takeover, unchanged
+//!   fixtures/        self-signed certificates
+//!   proxy/           the state of a v2 proxy, which has no member/
+//! ```
+//!
+//! The invariant: one process at a time uses a directory, and what it reads at its start is
+//! durable: a process may have died with data in the page cache only, so every file is synced
+//! before it is listed. After a sync that failed, Linux takes for clean what never reached the disk:
+//! a directory is therefore changed before it is synced, and recovery writes the end of the log again.
+
+mod contents;
+mod durable;
+mod error;
+pub(crate) mod install;
+mod layout;
+mod lock;
+mod paths;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use quorra_core::disk::{DiskFailure, DiskOp, DiskRead};
+use quorra_core::identity::Incarnation;
+use quorra_core::time::WallTime;
+use quorra_core::wal::Found;
+
+pub use self::contents::Contents;
+pub(crate) use self::contents::choice;
+pub(crate) use self::durable::{make, write_synced};
+use self::durable::{names, sync_directory};
+use self::error::at;
+pub use self::error::{DataDirError, shell_word};
+use self::layout::Layout;
+pub(crate) use self::lock::{Access, Lock};
+use self::paths::INCARNATION;
+pub use self::paths::Paths;
+pub(crate) use self::paths::{ETCD_GUARD, has_etcd_segments};
+use crate::disk::failure_of;
+
+const REMOVED: &str = "removed";
+
+/// What a data directory was used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Nothing yet.
+    None,
+    /// A member.
+    Member,
+    /// A proxy.
+    Proxy,
+}
+
+impl Purpose {
+    /// What the directory holds; nothing of it is changed. A member that died before it had
+    /// anything to lose counts as none.
+    ///
+    /// # Errors
+    /// When it holds both.
+    pub fn of(root: &Path) -> Result<Self, DataDirError> {
+        let member = root.join("member").exists() || contents::is_flat(root, false)?;
+        match (member, root.join("proxy").exists()) {
+            (true, true) => Err(DataDirError::Both(root.to_path_buf())),
+            (true, false) => Ok(Self::Member),
+            (false, true) => Ok(Self::Proxy),
+            (false, false) => Ok(Self::None),
+        }
+    }
+}
+
+/// An opened data directory; locked until it is dropped.
+#[derive(Debug)]
+pub struct DataDir {
+    root: PathBuf,
+    /// Where the member's files are now.
+    paths: Paths,
+    /// Where they belong. That differs only for [`Contents::Flat`].
+    target: Paths,
+    contents: Contents,
+    lock: Lock,
+}
+
+impl DataDir {
+    /// Opens the directory of a Quorra member, or an empty one, and removes abandoned temporary
+    /// files. A flat directory is used as it is.
+    ///
+    /// # Errors
+    /// See [`DataDirError`]; nothing was changed if it holds etcd's data.
+    pub fn open(root: &Path) -> Result<Self, DataDirError> {
+        let mut directory = Self::lock(root, recorded_wal_dir(root)?.as_deref())?;
+        match directory.contents {
+            Contents::Etcd => return Err(DataDirError::Etcd(root.to_path_buf())),
+            Contents::Unfinished => drop(directory.finish()?),
+            Contents::Empty | Contents::Member | Contents::Flat => {}
+        }
+        directory.tidy()?;
+        Ok(directory)
+    }
+
+    /// Creates the directory if it does not exist, locks it, and looks at what it holds. Nothing in
+    /// it is changed.
+    ///
+    /// # Errors
+    /// If another process uses it, or its files do not belong together.
+    pub fn lock(root: &Path, wal_dir: Option<&Path>) -> Result<Self, DataDirError> {
+        make(root)?;
+        Self::with_access(root, wal_dir, Access::Exclusive)
+    }
+
+    /// The same for a reader: other readers may use it too, and it may be read-only. Without
+    /// `wal_dir` the WAL is where the member last had it.
+    pub(crate) fn lock_shared(root: &Path, wal_dir: Option<&Path>) -> Result<Self, DataDirError> {
+        let recorded = recorded_wal_dir(root)?;
+        Self::with_access(root, wal_dir.or(recorded.as_deref()), Access::Shared)
+    }
+
+    fn with_access(
+        root: &Path,
+        wal_dir: Option<&Path>,
+        access: Access,
+    ) -> Result<Self, DataDirError> {
+        let lock = Lock::new(root, access)?;
+        let target = Paths::new(root, wal_dir);
+        target.check(root)?;
+        if target.wal.is_dir() {
+            lock.add(&target.wal)?;
+        }
+        let contents = Contents::of(root, &target)?;
+        let paths = if contents == Contents::Flat { Paths::flat(root) } else { target.clone() };
+        Ok(Self { root: root.to_path_buf(), paths, target, contents, lock })
+    }
+
+    /// Where it is.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Where the member's files are.
+    #[must_use]
+    pub fn paths(&self) -> &Paths {
+        &self.paths
+    }
+
+    /// Where they are in today's layout.
+    pub(crate) fn target(&self) -> &Paths {
+        &self.target
+    }
+
+    /// What it held when it was locked, or holds since a conversion.
+    #[must_use]
+    pub fn contents(&self) -> Contents {
+        self.contents
+    }
+
+    /// Completes a committed conversion: see [`install`]. Returns where etcd's files are now, if
+    /// there were any.
+    pub(crate) fn finish(&mut self) -> Result<Option<PathBuf>, DataDirError> {
+        let archive = install::finish(&self.root, &self.target)?;
+        (self.paths, self.contents) = (self.target.clone(), Contents::Member);
+        self.lock.add(&self.paths.wal)?;
+        Ok(archive)
+    }
+
+    /// Removes abandoned temporary files, and undoes what a refused start of etcd has done.
+    pub(crate) fn tidy(&self) -> Result<(), DataDirError> {
+        for directory in [self.paths.wal.clone(), self.paths.snap()] {
+            for name in names(&directory)? {
+                let published = name.with_extension("");
+                let is_own = paths::segment(&published).or_else(|| paths::checkpoint(&published));
+                match name.extension().and_then(|it| it.to_str()).filter(|_| is_own.is_some()) {
+                    Some("tmp") => durable::remove(&directory.join(name))?,
+                    // Early releases of etcd 3.4 rename the `.snap` files that they cannot read.
+                    Some("broken") if !directory.join(&published).exists() => {
+                        durable::rename(&directory.join(name), &directory.join(published))?;
+                    }
+                    _ => {}
+                }
+            }
+        }
+        if self.contents != Contents::Flat {
+            for name in [lock::FLAT_LOCK, "incarnation.tmp", "origin.tmp", "mark.tmp"] {
+                durable::remove(&self.root.join(name))?;
+            }
+        }
+        sync_directory(&self.root)
+    }
+
+    /// Moves `member/snap/db` out of the way, or deletes it if it is `is_empty`. Returns its new path.
+    pub(crate) fn set_db_aside(&self, is_empty: bool) -> Result<Option<PathBuf>, DataDirError> {
+        let db = self.paths.snap().join("db");
+        if is_empty {
+            return durable::remove(&db).map(|()| None);
+        }
+        let aside = install::unused_name(&self.paths.member, "db.ignored");
+        durable::relocate(&db, &aside).map(|()| Some(aside))
+    }
+
+    /// The core's files, each of them synced. Files with other names are not ours and
+    /// are left alone.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn found(&self) -> Result<Vec<Found>, DataDirError> {
+        let found = self.paths.list()?;
+        for path in found.iter().map(|found| self.paths.of(found.file)) {
+            at(&path, fs::File::open(&path).and_then(|file| file.sync_all()))?;
+        }
+        let Paths { member, wal } = &self.paths;
+        for directory in [member, wal, &self.paths.snap()].into_iter().filter(|it| it.is_dir()) {
+            make_dirty(directory)?;
+            sync_directory(directory)?;
+        }
+        Ok(found)
+    }
+
+    /// Creates the directories that the member writes to, if they do not exist yet.
+    fn establish(&self) -> Result<(), DataDirError> {
+        if self.contents == Contents::Flat {
+            return make(&self.paths.wal).and_then(|()| make(&self.paths.snap()));
+        }
+        make(&self.paths.member)?;
+        let layout = Layout::read(&self.paths.member)?;
+        layout.unwrap_or_else(|| Layout::new(&self.paths)).establish(&self.paths)?;
+        self.lock.add(&self.paths.wal)
+    }
+
+    /// Performs operations in order, and waits until they are durable: for as long as no member runs.
+    pub(crate) fn write(
+        &self,
+        operations: impl Iterator<Item = DiskOp>,
+    ) -> Result<(), DataDirError> {
+        self.establish()?;
+        at(&self.paths.member, crate::disk::write(&self.paths, operations))
+    }
+
+    /// Reads a part of a published file: less than asked for only at its end.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn read(&self, wanted: DiskRead) -> Result<Bytes, DataDirError> {
+        at(&self.paths.of(wanted.file), crate::disk::read_at(&self.paths, wanted))
+    }
+
+    /// Whether a start was counted here.
+    #[must_use]
+    pub fn has_run(&self) -> bool {
+        self.paths.member.join(INCARNATION).exists()
+    }
+
+    /// The number for this start: above every one that was counted here.
+    ///
+    /// # Errors
+    /// The operating system's, or a damaged file.
+    pub fn next_incarnation(&self, now: WallTime) -> Result<Incarnation, DataDirError> {
+        let path = self.paths.member.join(INCARNATION);
+        let previous = match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().ok(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0_u64),
+            Err(error) => return Err(DataDirError::Io(path, error)),
+        };
+        let next = previous.and_then(|previous| Incarnation::following(Incarnation(previous), now));
+        next.ok_or(DataDirError::Incarnation(path))
+    }
+
+    /// Counts a start. That is durable when this returns, and so are the places for data.
+    ///
+    /// # Errors
+    /// The operating system's.
+    pub fn count(&self, start: Incarnation) -> Result<(), DataDirError> {
+        self.establish()?;
+        let path = self.paths.member.join(INCARNATION);
+        at(&path, replace(&path, &format!("{}\n", start.0)))?;
+        sync_directory(&self.paths.member)
+    }
+
+    /// Whether the cluster has told this member that it was removed. A member that was down at the
+    /// time never receives the log entry.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.paths.member.join(REMOVED).exists()
+    }
+
+    /// Records or clears that.
+    pub(crate) fn set_removed(&self, is_removed: bool) -> Result<(), DataDirError> {
+        let path = self.paths.member.join(REMOVED);
+        match is_removed {
+            true => durable::write(&path, "The cluster has removed this member.\n"),
+            false => durable::remove(&path),
+        }
+    }
+
+    /// The command that deletes the member's data.
+    #[must_use]
+    pub fn deletion_command(&self) -> String {
+        let Paths { member, wal } = &self.paths;
+        match self.paths.has_wal_dir() || wal.is_symlink() {
+            true => format!("rm -r {}/*.wal {}", shell_word(wal), shell_word(member)),
+            false => format!("rm -r {}", shell_word(member)),
+        }
+    }
+}
+
+/// Whether a directory holds a member of Quorra, in any layout.
+#[must_use]
+pub fn is_taken_over(root: &Path) -> bool {
+    let paths = Paths::new(root, None);
+    contents::own_files(&paths).is_ok_and(|files| !files.is_empty())
+        || install::is_committed(&paths)
+        || contents::is_flat(root, true).unwrap_or(false)
+}
+
+/// The `--wal-dir` that the member last ran with.
+fn recorded_wal_dir(root: &Path) -> Result<Option<PathBuf>, DataDirError> {
+    Ok(Layout::read(&root.join("member"))?.and_then(|layout| layout.wal_dir))
+}
+
+/// Makes the next sync of a directory write it. On a full disk it stays as it is.
+fn make_dirty(directory: &Path) -> Result<(), DataDirError> {
+    let path = directory.join("synced.tmp");
+    match fs::write(&path, []).and_then(|()| fs::remove_file(&path)) {
+        Err(error) if failure_of(&error) != DiskFailure::Full => at(&path, Err(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Gives a file of a few bytes others that are no fewer. On a full disk they are written over the old
+/// ones: their block is there already, and so few reach it as a whole or not at all.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    match write_synced(&temporary, text) {
+        Err(error) if failure_of(&error) == DiskFailure::Full && path.exists() => {
+            let mut file = OpenOptions::new().write(true).open(path)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        }
+        written => written.and_then(|()| fs::rename(&temporary, path)),
+    }
+}

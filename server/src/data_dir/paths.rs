@@ -1,0 +1,134 @@
+//! Where each of a member's files is, and whose a file name is.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorra_core::disk::File;
+use quorra_core::wal::Found;
+
+use super::durable::names;
+use super::error::{DataDirError, at};
+
+/// Counts the member's starts.
+pub(super) const INCARNATION: &str = "incarnation";
+/// etcd bootstraps a new cluster where it finds no `*.wal` file, and refuses to start if it cannot
+/// parse the names of those that it finds. This file stands in a WAL directory without segments.
+pub(crate) const ETCD_GUARD: &str = "quorra-data-not-for-etcd.wal";
+
+/// The directories of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Paths {
+    /// Holds `snap/` and the small files.
+    pub member: PathBuf,
+    /// Holds the WAL segments.
+    pub wal: PathBuf,
+}
+
+impl Paths {
+    /// Of a data directory, with the value of `--wal-dir` if there is one.
+    #[must_use]
+    pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
+        let default = Self::flat(&root.join("member"));
+        Self { wal: wal_dir.map_or(default.wal, Path::to_path_buf), ..default }
+    }
+
+    /// With `wal/`, `snap/` and the small files directly in a directory, as version 0.1.0 kept them
+    /// in the data directory itself.
+    #[must_use]
+    pub fn flat(directory: &Path) -> Self {
+        Self { member: directory.to_path_buf(), wal: directory.join("wal") }
+    }
+
+    /// Holds the checkpoints.
+    #[must_use]
+    pub fn snap(&self) -> PathBuf {
+        self.member.join("snap")
+    }
+
+    /// Where the WAL is without `--wal-dir`.
+    #[must_use]
+    pub fn default_wal(&self) -> PathBuf {
+        self.member.join("wal")
+    }
+
+    /// Refuses a `--wal-dir` in which the WAL would be mixed with the member's other files.
+    pub(super) fn check(&self, root: &Path) -> Result<(), DataDirError> {
+        let shared =
+            [root, &self.member, &self.snap()].into_iter().any(|it| is_same(it, &self.wal));
+        match shared {
+            true => Err(DataDirError::Conflict(format!(
+                "--wal-dir {} holds other files of the member. Give a directory of its own, such \
+                 as {}",
+                self.wal.display(),
+                root.join("wal").display()
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether the WAL is somewhere else.
+    pub(crate) fn has_wal_dir(&self) -> bool {
+        !is_same(&self.wal, &self.default_wal())
+    }
+
+    /// The path of a published file.
+    #[must_use]
+    pub fn of(&self, file: File) -> PathBuf {
+        let relative = PathBuf::from(file.to_string());
+        match relative.strip_prefix("wal") {
+            Ok(name) => self.wal.join(name),
+            Err(_) => self.member.join(relative),
+        }
+    }
+
+    /// The core's files, in order. Nothing is synced or changed.
+    pub(crate) fn list(&self) -> Result<Vec<Found>, DataDirError> {
+        let mut files = vec![File::Origin, File::Mark];
+        files.retain(|file| self.of(*file).exists());
+        files.extend(names(&self.wal)?.iter().filter_map(|name| segment(name)));
+        files.extend(names(&self.snap())?.iter().filter_map(|name| checkpoint(name)));
+        files.sort_unstable();
+        let measured = |file: File| {
+            let path = self.of(file);
+            Ok(Found { file, length: at(&path, fs::metadata(&path))?.len() })
+        };
+        files.into_iter().map(measured).collect()
+    }
+}
+
+/// Whether two paths lead to the same directory.
+pub(super) fn is_same(one: &Path, other: &Path) -> bool {
+    let resolved = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    resolved(one) == resolved(other)
+}
+
+/// The WAL segment with exactly this file name.
+pub(super) fn segment(name: &Path) -> Option<File> {
+    numbered(name, File::Segment)
+}
+
+/// The checkpoint with exactly this file name.
+pub(super) fn checkpoint(name: &Path) -> Option<File> {
+    numbered(name, File::Checkpoint)
+}
+
+fn numbered(name: &Path, kind: fn(u64) -> File) -> Option<File> {
+    let file = kind(u64::from_str_radix(name.file_stem()?.to_str()?, 16).ok()?);
+    Path::new(&file.to_string()).ends_with(name).then_some(file)
+}
+
+/// Whether a directory holds WAL segments of Quorra.
+pub(super) fn has_segments(directory: &Path) -> Result<bool, DataDirError> {
+    Ok(names(directory)?.iter().any(|name| segment(name).is_some()))
+}
+
+/// Whether a directory holds WAL segments of etcd, which are named `SEQUENCE-INDEX.wal`.
+pub(crate) fn has_etcd_segments(directory: &Path) -> Result<bool, DataDirError> {
+    let is_etcds = |name: &PathBuf| {
+        let stem = name.to_str().and_then(|name| name.strip_suffix(".wal"));
+        let numbers = stem.and_then(|stem| stem.split_once('-'));
+        numbers.is_some_and(|(a, b)| [a, b].iter().all(|n| u64::from_str_radix(n, 16).is_ok()))
+            && directory.join(name).is_file()
+    };
+    Ok(names(directory)?.iter().any(is_etcds))
+}

@@ -1,0 +1,136 @@
+//! Directories on a real file system.
+
+mod conversions;
+
+use std::cell::Cell;
+use std::os::unix::fs::PermissionsExt;
+
+use quorra_core::disk::File;
+
+use super::*;
+
+thread_local! {
+    /// How many more directory syncs succeed before the process is taken to have died.
+    static SYNCS_LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
+}
+
+/// Fails every sync from the chosen one on. The change before it has been made, and nothing after it.
+pub(super) fn crash_point(path: &Path) -> Result<(), DataDirError> {
+    let left = SYNCS_LEFT.get().checked_sub(1);
+    SYNCS_LEFT.set(left.unwrap_or(0));
+    left.map(drop).ok_or_else(|| DataDirError::Io(path.into(), io::Error::other("power cut")))
+}
+
+/// A directory of one test, removed with it.
+pub(crate) struct Scratch(pub(crate) PathBuf);
+
+impl Scratch {
+    pub(crate) fn new(name: &str) -> Self {
+        let name = format!("quorra-{name}-{}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        let _absent = fs::remove_dir_all(&path);
+        Self(path)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _absent = fs::remove_dir_all(&self.0);
+    }
+}
+
+#[test]
+fn a_directory_is_private_and_has_one_user() {
+    let scratch = Scratch::new("one-user");
+    let first = DataDir::open(&scratch.0).expect("it is free");
+    let mode = fs::metadata(first.root()).expect("it is there").permissions().mode();
+    assert_eq!(mode & 0o777, 0o700);
+    let second = DataDir::open(&scratch.0).expect_err("it is in use");
+    assert!(second.to_string().contains("is in use by another process: stop"), "{second}");
+    drop(first);
+    DataDir::open(&scratch.0).expect("it is free again");
+}
+
+#[test]
+fn etcds_data_is_not_opened_and_an_empty_member_directory_is() {
+    let scratch = Scratch::new("etcd");
+    fs::create_dir_all(scratch.0.join("member/wal")).expect("it can be made");
+    assert_eq!(DataDir::open(&scratch.0).expect("it is empty").contents(), Contents::Empty);
+    let segment = scratch.0.join("member/wal/0000000000000000-0000000000000000.wal");
+    fs::write(segment, "etcd's").expect("it can be written");
+    assert!(matches!(DataDir::open(&scratch.0), Err(DataDirError::Etcd(_))));
+    assert!(!scratch.0.join("member/snap").exists());
+}
+
+#[test]
+fn a_directory_tells_what_it_was_used_for() {
+    let scratch = Scratch::new("purpose");
+    let purpose = || Purpose::of(&scratch.0);
+    assert_eq!(purpose().expect("nothing is there"), Purpose::None);
+    let member = DataDir::open(&scratch.0).expect("it is free");
+    assert_eq!(purpose().expect("nothing to lose is there"), Purpose::None);
+    fs::create_dir(scratch.0.join("proxy")).expect("it can be made");
+    assert_eq!(purpose().expect("only a proxy's"), Purpose::Proxy);
+    member.count(Incarnation(1)).expect("it can be counted");
+    let refused = purpose().expect_err("both are there").to_string();
+    assert!(refused.contains("both member and proxy directories exist"), "{refused}");
+    fs::remove_dir(scratch.0.join("proxy")).expect("it is empty");
+    assert_eq!(purpose().expect("only a member's"), Purpose::Member);
+}
+
+#[test]
+fn a_listing_holds_what_is_ours_and_drops_what_was_abandoned() {
+    let scratch = Scratch::new("listing");
+    let directory = DataDir::open(&scratch.0).expect("it is free");
+    assert_eq!(directory.found().expect("nothing is not wrong"), []);
+    directory.count(Incarnation(1)).expect("it can be counted");
+    drop(directory);
+    let names = [
+        "wal/000000000000000b.wal",
+        "wal/000000000000000c.wal.tmp",
+        "wal/b.wal",
+        "wal/notes.txt",
+        "snap/0000000000000400.snap",
+        "snap/000000000000000b.wal",
+    ];
+    for name in names {
+        fs::write(scratch.0.join("member").join(name), name).expect("it can be written");
+    }
+    let directory = DataDir::open(&scratch.0).expect("it is free");
+    let found = directory.found().expect("it can be listed");
+    let expected = [
+        Found { file: File::Segment(11), length: 24 },
+        Found { file: File::Checkpoint(1024), length: 26 },
+    ];
+    assert_eq!(found, expected);
+    assert!(!scratch.0.join("member/wal/000000000000000c.wal.tmp").exists());
+    let read = DiskRead { file: File::Segment(11), offset: 20, length: 100 };
+    assert_eq!(directory.read(read).expect("it is there"), ".wal");
+}
+
+#[test]
+fn every_start_has_a_number_of_its_own() {
+    let scratch = Scratch::new("incarnation");
+    let directory = DataDir::open(&scratch.0).expect("it is free");
+    let count = |milliseconds: i64| {
+        let now = WallTime(milliseconds * 1_000_000);
+        let next = directory.next_incarnation(now).expect("it can be read");
+        directory.count(next).expect("it can be counted");
+        next
+    };
+    for (milliseconds, expected) in [(0, 1), (1, 2), (500, 500), (500, 501), (-1, 502)] {
+        assert_eq!(count(milliseconds), Incarnation(expected));
+    }
+    // No member could start on a full disk any more, and so nobody could delete anything there.
+    let temporary = scratch.0.join("member/incarnation.tmp");
+    std::os::unix::fs::symlink("/dev/full", &temporary).expect("nothing is there");
+    assert_eq!([count(-1), count(1_500)], [Incarnation(503), Incarnation(1_500)]);
+    fs::remove_file(temporary).expect("a full disk takes no new file");
+    fs::remove_file(scratch.0.join("member/incarnation")).expect("it is there");
+    assert_eq!(count(600), Incarnation(600), "also behind starts that it does not remember");
+    drop(directory);
+    fs::write(scratch.0.join("member/incarnation"), "many").expect("it can be written");
+    let directory = DataDir::open(&scratch.0).expect("it is free");
+    let refused = directory.next_incarnation(WallTime(0)).expect_err("that is no number");
+    assert!(refused.to_string().ends_with("incarnation does not hold a number"));
+}
