@@ -1,0 +1,116 @@
+//! Data directories that released versions wrote open whole.
+//!
+//! `conformance/record_released_data` makes the files in `released_data/`. Each archive has the
+//! directory, and the responses that the release gave to reads of everything in it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use quorra::client::{self, Request};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT};
+use crate::snapshots::quorractl;
+
+/// A stopped member on a fixture's directory.
+fn unpack(test: &str, fixture: &str) -> Cluster {
+    let cluster = Cluster::new(test, 1);
+    let archive = format!("tests/end_to_end/released_data/{fixture}.tar.gz");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
+    let unpacked =
+        Command::new("tar").arg("-xmf").arg(archive).current_dir(cluster.path()).status();
+    assert!(unpacked.is_ok_and(|status| status.success()), "{fixture} can be unpacked");
+    fs::rename(cluster.path().join("data"), &cluster.members[0].data_dir).expect("it was unpacked");
+    cluster
+}
+
+/// Whether everything that the release returned is returned now. Later versions may add fields.
+fn includes(found: &Value, recorded: &Value) -> bool {
+    match (found, recorded) {
+        (Value::Object(found), Value::Object(recorded)) => recorded
+            .iter()
+            .all(|(name, value)| found.get(name).is_some_and(|it| includes(it, value))),
+        (Value::Array(found), Value::Array(recorded)) => {
+            found.len() == recorded.len()
+                && found.iter().zip(recorded).all(|it| includes(it.0, it.1))
+        }
+        _ => found == recorded,
+    }
+}
+
+fn assert_serves_recorded(member: &Member, reads: &[Value]) {
+    assert!(reads.len() > 3, "the fixture has its reads");
+    for read in reads {
+        let text = |name: &str| read[name].as_str().expect("a read has it");
+        let (method, path, body) = (text("method"), text("path"), text("body").as_bytes());
+        let request = Request { method, path, content_type: "application/json", body };
+        let response = client::exchange(&member.client, &request, REQUEST_TIMEOUT);
+        let found = serde_json::from_slice(&response.expect("it responds").body).expect("JSON");
+        assert!(includes(&found, &read["response"]), "{read}\nnow returns\n{found}");
+    }
+}
+
+fn opens_whole(fixture: &str) {
+    let mut cluster = unpack(&format!("released-{fixture}"), fixture);
+    let reads = fs::read(cluster.path().join("reads.json")).expect("it was unpacked");
+    let reads: Vec<Value> = serde_json::from_slice(&reads).expect("JSON");
+    let member = &mut cluster.members[0];
+    let data_dir = member.data_dir.display().to_string();
+    quorractl(&["doctor", "--data-dir", &data_dir]).expect("it is intact");
+    assert!(member.data_dir.join("wal").exists(), "reading it does not migrate it");
+    for _ in 0..2 {
+        member.start();
+        member.wait_until_healthy();
+        assert_serves_recorded(member, &reads);
+        member.kill();
+    }
+    let left = fs::read_dir(&member.data_dir).expect("it is there").flatten();
+    assert_eq!(Vec::from_iter(left.map(|entry| entry.file_name())), ["member"]);
+}
+
+#[test]
+fn a_directory_of_c6b1af8_opens_whole() {
+    opens_whole("c6b1af8");
+}
+
+#[test]
+fn a_directory_of_8a8526f_opens_whole() {
+    opens_whole("8a8526f");
+}
+
+#[test]
+fn a_directory_that_8a8526f_took_over_opens_whole() {
+    opens_whole("8a8526f-takeover");
+}
+
+/// Starts on a directory that etcd used again after the takeover, and follows the nth command of the
+/// refusal. Returns the member, running.
+fn choose(fixture: &str, command: usize) -> Cluster {
+    let mut cluster = unpack(&format!("choice-{fixture}-{command}"), fixture);
+    let member = &mut cluster.members[0];
+    member.start();
+    assert_eq!(member.wait_for_end().code(), Some(1));
+    let log = member.log();
+    let line: Value = serde_json::from_str(log.lines().last().expect("it says why")).expect("JSON");
+    let message = line["msg"].as_str().expect("it has a message");
+    let rest = message.split("run: ").nth(1 + command).expect("it has two commands");
+    let command = rest.split(" ; ").next().expect("there is a first part");
+    let moved = Command::new("sh").args(["-c", command]).status();
+    assert!(moved.is_ok_and(|status| status.success()), "{command}");
+    member.start();
+    member.wait_until_healthy();
+    cluster
+}
+
+#[test]
+fn a_directory_that_etcd_used_again_is_refused_with_a_command_for_each_choice() {
+    use crate::api::Api;
+    for (fixture, api) in [("8a8526f-etcd-wrote-v3", Api::V3), ("8a8526f-etcd-wrote-v2", Api::V2)] {
+        for (command, expected) in [(0, "quorra"), (1, "etcd")] {
+            let cluster = choose(fixture, command);
+            let pairs = api.local_pairs(&cluster.members[0], "last/").expect("it serves");
+            assert_eq!(Vec::from_iter(pairs.values()), [expected], "{fixture}");
+        }
+    }
+}
