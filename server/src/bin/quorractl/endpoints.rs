@@ -25,16 +25,21 @@ impl fmt::Display for Endpoint {
 
 impl Endpoint {
     /// Reads an endpoint. Without a scheme it is that one; without a port it is the scheme's.
+    /// A port without a host, such as `:2379`, means this machine.
     pub(crate) fn parse(text: &str, default_scheme: &str) -> Result<Self, String> {
         let text = text.trim();
-        let full = match text.contains("://") {
-            true => text.to_string(),
-            false => format!("{default_scheme}://{text}"),
-        };
-        let (scheme, rest) = full.split_once("://").expect("a scheme was put before it");
-        if scheme.starts_with("unix") {
-            let url = Url::parse(&full)?;
-            return Ok(Self { url, base: String::new(), text: text.to_string() });
+        let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));
+        let scheme = &*scheme.to_ascii_lowercase();
+        // `unix:2379` is a host of that name.
+        let is_socket_path = ["unix:", "unixs:"]
+            .iter()
+            .any(|it| text.strip_prefix(it).is_some_and(|path| path.parse::<u16>().is_err()));
+        if scheme.starts_with("unix") || is_socket_path {
+            return Ok(Self {
+                url: Url::parse(text)?,
+                base: String::new(),
+                text: text.to_string(),
+            });
         }
         let (authority, base) = match rest.find('/') {
             Some(slash) => (&rest[..slash], rest[slash..].trim_end_matches('/')),
@@ -49,7 +54,11 @@ impl Endpoint {
             "https" => ":443",
             _ => ":80",
         };
-        let url = Url::parse(&format!("{scheme}://{authority}{port}"))?;
+        let host = if authority.starts_with(':') { "localhost" } else { "" };
+        let url = Url::parse(&format!("{scheme}://{host}{authority}{port}"))?;
+        if url.port() == 0 {
+            return Err(format!("the endpoint {text:?} needs a port from 1 to 65535"));
+        }
         Ok(Self { url, base: base.to_string(), text: text.to_string() })
     }
 
@@ -62,18 +71,25 @@ impl Endpoint {
     }
 }
 
+/// The entries of a list. Empty ones, such as after a trailing comma, are skipped. A list of only
+/// commas stays as it is and is refused later: the default endpoint may be another cluster's.
+fn entries(list: &str) -> Vec<&str> {
+    let entries: Vec<_> = list.split(',').filter(|entry| !entry.trim().is_empty()).collect();
+    if entries.is_empty() { vec![""] } else { entries }
+}
+
 /// The endpoints that flags and environment name; empty if they name none.
 pub(crate) fn given<'a>(flags: &Flags<'a>) -> Vec<&'a str> {
     let repeated: Vec<_> =
         flags.texts("endpoints").into_iter().filter(|text| !text.is_empty()).collect();
     if !repeated.is_empty() {
-        return repeated.into_iter().flat_map(|text| text.split(',')).collect();
+        return repeated.into_iter().flat_map(entries).collect();
     }
     let text = flags
         .variable("ENDPOINTS")
         .or_else(|| flags.text_or("endpoint", &["ENDPOINT"]))
         .or_else(|| flags.text_or("peers", &["PEERS"]));
-    text.map(|text| text.split(',').collect()).unwrap_or_default()
+    text.map(entries).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -89,14 +105,25 @@ mod tests {
             ("https://host/", "http", "https://host:443", ""),
             ("http://[::1]", "http", "http://[::1]:80", ""),
             ("http://host:1/etcd/", "http", "http://host:1", "/etcd"),
+            (":2379", "http", "http://localhost:2379", ""),
+            ("https://:2379", "http", "https://localhost:2379", ""),
+            ("HTTPS://host", "http", "https://host:443", ""),
+            ("unix:/run/a.sock", "http", "unix:///run/a.sock", ""),
+            ("unix:2379", "http", "http://unix:2379", ""),
         ];
         for (text, scheme, url, base) in rows {
             let endpoint = Endpoint::parse(text, scheme).expect(text);
             assert_eq!((endpoint.url.to_string().as_str(), endpoint.base.as_str()), (url, base));
             assert_eq!(endpoint.to_string(), text);
         }
-        for wrong in ["", "http://", "ftp://a:1", "http://a:b"] {
+        for wrong in ["", "http://", "ftp://a:1", "http://a:b", ":", "a:65536"] {
             assert!(Endpoint::parse(wrong, "http").is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn empty_entries_of_a_list_are_skipped() {
+        assert_eq!(entries(",a:1,, ,b:2,"), ["a:1", "b:2"]);
+        assert_eq!(entries(","), [""]);
     }
 }
