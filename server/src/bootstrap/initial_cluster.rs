@@ -18,17 +18,18 @@ pub(super) struct InitialCluster(BTreeMap<String, Vec<Url>>);
 
 impl InitialCluster {
     /// Reads `NAME=URL,NAME=URL,..`; a name with several URLs stands several times.
+    ///
+    /// The name may be empty: `member add` prints `=URL` for a member that has not started yet.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut members = BTreeMap::<String, Vec<Url>>::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-            let (name, url) = part.split_once('=').unwrap_or(("", part));
-            if name.is_empty() {
+            let Some((name, url)) = part.split_once('=') else {
                 return Err(format!("initial cluster has {part:?}, which is not NAME=URL"));
-            }
+            };
             if url.is_empty() {
                 return Err(format!("empty URL given for {name:?}"));
             }
-            members.entry(name.to_string()).or_default().push(Url::parse(url)?);
+            members.entry(name.to_string()).or_default().push(Url::parse(url.trim())?);
         }
         for urls in members.values_mut() {
             urls.sort_by_cached_key(Url::to_string);
@@ -80,10 +81,12 @@ impl InitialCluster {
         self.0.values().flatten().cloned().collect()
     }
 
-    /// The URLs of all members but the one of that name.
+    /// The URLs of all members but the one of that name. Unnamed members come last, because they
+    /// are the least likely to respond.
     pub(super) fn others(&self, name: &str) -> Vec<Url> {
-        let others = self.0.iter().filter(|(member, _)| *member != name);
-        others.flat_map(|(_, urls)| urls.clone()).collect()
+        let mut others: Vec<_> = self.0.iter().filter(|(member, _)| *member != name).collect();
+        others.sort_by_key(|(member, _)| member.is_empty());
+        others.into_iter().flat_map(|(_, urls)| urls.clone()).collect()
     }
 
     /// The members with the ids that all of them derive.
@@ -249,5 +252,11 @@ mod tests {
             let checked = parse(cluster).check_advertised("a", &advertised);
             assert_eq!(checked, expected.map_err(str::to_string), "{cluster}");
         }
+    }
+
+    #[test]
+    fn members_that_have_not_started_are_listed_without_a_name() {
+        let cluster = parse("=http://10.0.0.1:1,a=http://10.0.0.2:1,b= http://10.0.0.3:1");
+        assert_eq!(urls::join(&cluster.others("a")), "http://10.0.0.3:1,http://10.0.0.1:1");
     }
 }

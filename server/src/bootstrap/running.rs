@@ -91,6 +91,7 @@ impl Running {
     /// Pairs each running member with a listed one by their peer URLs: the running one's id, the
     /// listed one's name.
     pub(super) fn match_members(&self, listed: &[Member]) -> Result<Vec<Member>, String> {
+        let listed = self.split_unnamed(listed);
         if listed.len() != self.members.len() {
             return Err("member count is unequal".into());
         }
@@ -113,6 +114,22 @@ impl Running {
             matched.push(Member { name, ..member.clone() });
         }
         Ok(matched)
+    }
+
+    /// All `=URL` entries of a list parse as one member without a name. This separates them into
+    /// the running members that have those URLs; any other URLs stay together.
+    fn split_unnamed(&self, listed: &[Member]) -> Vec<Member> {
+        let mut listed = listed.to_vec();
+        let Some(at) = listed.iter().position(|it| it.name.is_empty()) else { return listed };
+        let mut unnamed = listed.remove(at);
+        for member in &self.members {
+            if member.peer_urls.iter().all(|url| unnamed.peer_urls.contains(url)) {
+                unnamed.peer_urls.retain(|url| !member.peer_urls.contains(url));
+                listed.push(Member { peer_urls: member.peer_urls.clone(), ..unnamed.clone() });
+            }
+        }
+        listed.extend((!unnamed.peer_urls.is_empty()).then_some(unnamed));
+        listed
     }
 }
 
@@ -193,6 +210,19 @@ mod tests {
             error,
             "PeerURLs: no match found for existing member (c, [http://10.0.0.2:1]), last resolver \
              error (resolved urls: \"http://10.0.0.3:1\" != \"http://10.0.0.2:1\")"
+        );
+    }
+
+    #[test]
+    fn several_unnamed_entries_match_several_members() {
+        let matched = |list| {
+            let listed = crate::bootstrap::InitialCluster::parse(list)?.members("token")?;
+            running().match_members(&listed).map(|it| it.iter().map(|m| m.id.0).collect::<Vec<_>>())
+        };
+        assert_eq!(matched("=http://10.0.0.2:1,=http://10.0.0.1:1"), Ok(vec![11, 12]));
+        assert_eq!(
+            matched("=http://10.0.0.1:1,=http://10.0.0.2:1,=http://10.0.0.3:1"),
+            Err("member count is unequal".into())
         );
     }
 }
