@@ -3,7 +3,11 @@
 //! One page holds a program with all its verbs. Their arguments are known only from their usage
 //! lines, because they are parsed in etcd's way.
 
-use clap::{Arg, Command};
+use std::io;
+
+use clap::Command;
+use clap_mangen::Man;
+use clap_mangen::roff::{Roff, roman};
 
 /// A page of section 1 in roff, as far as it is written.
 #[derive(Debug)]
@@ -13,27 +17,21 @@ impl Manual {
     /// Name, synopsis, description, and the flags under their headings.
     #[must_use]
     pub fn of(command: &Command, description: &str) -> Self {
-        let (name, version) = (command.get_name(), env!("CARGO_PKG_VERSION"));
-        let mut page = Self(format!(
-            ".TH {} 1 \"\" \"Quorra {version}\"\n.nh\n.ad l\n.SH NAME\n{name} \\- {}\n.SH SYNOPSIS\n{}\n",
-            name.to_uppercase(),
-            escape(shown(command.get_about()).trim_end_matches('.')),
-            usage(command),
-        ))
-        .section("DESCRIPTION", description);
-        page.0 += ".SH OPTIONS\n";
-        let mut headings = vec![None];
-        for heading in command.get_arguments().map(Arg::get_help_heading) {
-            if !headings.contains(&heading) {
-                headings.push(heading);
-            }
-        }
-        for heading in headings {
-            page.0.extend(heading.map(|heading| format!(".SS {}\n", escape(heading))));
-            let below = command.get_arguments().filter(|flag| flag.get_help_heading() == heading);
-            page.0.extend(below.filter_map(flag));
-        }
-        page
+        let man = Man::new(command.clone())
+            .title(command.get_name().to_uppercase())
+            // `Man` drops an empty date, which would shift the source into its place.
+            .date(" ")
+            .source(format!("Quorra {}", env!("CARGO_PKG_VERSION")));
+        let head = [
+            Roff::new().render(),
+            rendered(&man, Man::render_title),
+            // Hyphenation would break flags across lines.
+            Roff::new().control("nh", []).control("ad", ["l"]).to_roff(),
+            rendered(&man, Man::render_name_section),
+            rendered(&man, Man::render_synopsis_section),
+        ];
+        let page = Self(head.concat()).section("DESCRIPTION", description);
+        Self(page.0 + &rendered(&man, Man::render_options_section))
     }
 
     /// Adds a section of paragraphs, in which indented lines stay as they are.
@@ -45,7 +43,7 @@ impl Manual {
     /// Adds a section with all verbs below a command, and their own flags.
     #[must_use]
     pub fn verbs(self, title: &str, command: &Command) -> Self {
-        Self(format!("{}.SH {title}\n{}", self.0, verbs(command)))
+        Self(format!("{}.SH {title}\n{}", self.0, subcommands(command)))
     }
 
     /// The whole page, which ends by naming the other program's.
@@ -55,58 +53,48 @@ impl Manual {
     }
 }
 
-fn verbs(command: &Command) -> String {
-    let mut text = String::new();
-    for verb in command.get_subcommands().filter(|verb| !verb.is_hide_set()) {
-        let title = match verb.has_subcommands() {
-            true => format!("{} {}", command.get_name(), verb.get_name()),
-            false => usage(verb),
+/// One part of a page, without the preamble that `Man` repeats before each part.
+fn rendered(man: &Man, part: fn(&Man, &mut dyn io::Write) -> io::Result<()>) -> String {
+    let mut roff = Vec::new();
+    part(man, &mut roff).expect("writing to memory cannot fail");
+    String::from_utf8_lossy(&roff).replacen(&Roff::new().render(), "", 1)
+}
+
+/// A subsection for each subcommand. `Man` would only refer to a separate page for each.
+fn subcommands(command: &Command) -> String {
+    let mut roff = String::new();
+    for subcommand in command.get_subcommands().filter(|it| !it.is_hide_set()) {
+        let title = match subcommand.has_subcommands() {
+            true => format!("{} {}", command.get_name(), subcommand.get_name()),
+            false => subcommand.clone().render_usage().to_string().replacen("Usage: ", "", 1),
         };
-        let about = format!("{}\n\n{}", shown(verb.get_about()), shown(verb.get_after_help()));
-        text += &format!(".SS {title}\n{}", paragraphs(&about));
-        text.extend(verb.get_arguments().filter_map(flag));
-        text += &verbs(verb);
+        let title = Roff::new().text([roman(title.replace('\n', " "))]).to_roff();
+        let about = [subcommand.get_about(), subcommand.get_after_help()];
+        let about: Vec<_> = about.into_iter().flatten().map(ToString::to_string).collect();
+        roff += &format!(".SS {title}{}", paragraphs(&about.join("\n\n")));
+        let man = Man::new(subcommand.clone().disable_help_flag(true));
+        roff += &rendered(&man, Man::render_options_section).replace(".SH OPTIONS\n", "");
+        roff += &subcommands(subcommand);
     }
-    text
-}
-
-fn flag(flag: &Arg) -> Option<String> {
-    let long = escape(flag.get_long().filter(|_| !flag.is_hide_set())?);
-    let short = shown(flag.get_short().map(|letter| format!("\\fB\\-{letter}\\fR, ")));
-    let is_optional = flag.get_num_args().is_some_and(|values| values.min_values() == 0);
-    let value = match flag.get_value_names().and_then(<[_]>::first) {
-        Some(name) if is_optional => format!("[=\\fI{name}\\fR]"),
-        Some(name) => format!(" \\fI{name}\\fR"),
-        None => String::new(),
-    };
-    let help = escape(&shown(flag.get_help()));
-    Some(format!(".TP\n{short}\\fB\\-\\-{long}\\fR{value}\n\\&{help}\n"))
-}
-
-fn usage(command: &Command) -> String {
-    escape(command.clone().render_usage().to_string().trim_start_matches("Usage: "))
+    roff
 }
 
 fn paragraphs(text: &str) -> String {
-    let line = |line: &str| match line.trim_end() {
-        "" => ".PP\n".to_owned(),
-        line if line.starts_with(' ') => format!(".EX\n{}\n.EE\n", escape(line)),
-        line => format!("\\&{}\n", escape(line)),
-    };
-    text.trim_end().lines().map(line).collect::<String>().replace(".EE\n.EX\n", "")
-}
-
-fn shown(text: Option<impl ToString>) -> String {
-    text.map(|text| text.to_string()).unwrap_or_default()
-}
-
-/// One line that roff prints as it is, so that it can be pasted into a shell.
-fn escape(text: &str) -> String {
-    text.replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq").replace('\n', " ")
+    let mut roff = Roff::new();
+    for line in text.trim_end().lines().map(str::trim_end) {
+        match line.chars().next() {
+            None => roff.control("PP", []),
+            Some(' ') => roff.control("EX", []).text([roman(line)]).control("EE", []),
+            Some(_) => roff.text([roman(line)]),
+        };
+    }
+    roff.to_roff().replace(".EE\n.EX\n", "")
 }
 
 #[cfg(test)]
 mod tests {
+    use clap::Arg;
+
     use super::*;
 
     #[test]
@@ -115,7 +103,7 @@ mod tests {
         let verb = Command::new("undo").arg(flag).arg(Arg::new("b").long("secret").hide(true));
         let command = Command::new("ctl").subcommand(Command::new("key").subcommand(verb));
         let page = Manual::of(&command, "So:\n\n  a\n  b").verbs("VERBS", &command).see_also("x");
-        let entry = ".TP\n\\fB\\-n\\fR, \\fB\\-\\-dry\\-run\\fR \\fIX\\fR\n\\&.so a\\eb\n";
+        let entry = ".TP\n\\fB\\-n\\fR, \\fB\\-\\-dry\\-run\\fR \\fI<X>\\fR\n\\&.so a\\\\b\n";
         assert!(page.contains(entry) && !page.contains("secret"), "{page}");
         assert!(page.contains("So:\n.PP\n.EX\n  a\n  b\n.EE\n"), "{page}");
     }

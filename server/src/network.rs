@@ -110,7 +110,7 @@ impl MemberTls {
         let bind = |place: Place<'_>| {
             let secure = tls.clone().filter(|_| place.secure);
             let secure = secure.map(|tls| Secure { tls, takes_plain: place.plain });
-            Listening::bind(place.url, kind, secure).map_err(|reason| {
+            Listening::bind_with(place.url, kind, secure, config.reuse_port).map_err(|reason| {
                 format!("{reason}. Stop whatever listens there, or give other --listen-{flag}-urls")
             })
         };

@@ -77,6 +77,7 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
         data_dir:% = config.data_dir.display();
         "starting"
     );
+    config.log();
     let early = Early::new().map_err(|error| format!("the operating system refuses: {error}"));
     let ended = early.and_then(|early| match is_proxy(config)? {
         true => proxy::run(config, &early, || bootstrap::peer_urls(config)),
@@ -367,7 +368,7 @@ pub(crate) fn replica_options(
         lease_checkpoint_interval: config.lease_checkpoint_interval,
         strict_reconfig_check: config.strict_reconfig_check,
         token_ttl: match config.auth_token {
-            AuthToken::Simple => Some(config.auth_token_ttl),
+            AuthToken::Simple => config.issues_tokens.then_some(config.auth_token_ttl),
             AuthToken::Signed(_) => None,
         },
         version: quorra_net::api::VERSION.to_string(),

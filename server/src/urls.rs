@@ -53,26 +53,28 @@ impl fmt::Display for Url {
 
 impl Url {
     /// Reads one URL; the error is etcd's.
+    ///
+    /// As in Go, the scheme may be in any letter case, and `unix:PATH` needs no slashes. A user
+    /// name, a query and a fragment are accepted and dropped: they do not change the address.
     pub fn parse(text: &str) -> Result<Self, String> {
         let refused = || format!("URL scheme must be http, https, unix, or unixs: {text}");
-        let (scheme, rest) = text.split_once("://").ok_or_else(refused)?;
-        let scheme = match scheme {
-            "http" => Scheme::Http,
-            "https" => Scheme::Https,
-            "unix" => Scheme::Unix,
-            "unixs" => Scheme::Unixs,
-            _ => return Err(refused()),
-        };
-        if matches!(scheme, Scheme::Http | Scheme::Https) {
-            let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
-            if split_port(authority).is_none() {
-                return Err(format!(r#"URL address does not have the form "host:port": {text}"#));
-            }
-            if authority.len() != rest.len() {
-                return Err(format!("URL must not contain a path: {text}"));
-            }
+        let (scheme, rest) = text.split_once(':').ok_or_else(refused)?;
+        let mut schemes = [Scheme::Http, Scheme::Https, Scheme::Unix, Scheme::Unixs].into_iter();
+        let scheme =
+            schemes.find(|it| scheme.eq_ignore_ascii_case(it.name())).ok_or_else(refused)?;
+        if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
+            return Ok(Self { scheme, address: rest.strip_prefix("//").unwrap_or(rest).into() });
         }
-        Ok(Self { scheme, address: rest.to_string() })
+        let rest = rest.strip_prefix("//").unwrap_or_default();
+        let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let address = authority.rsplit_once('@').map_or(authority, |(_, address)| address);
+        if split_port(address).is_none() {
+            return Err(format!(r#"URL address does not have the form "host:port": {text}"#));
+        }
+        if behind.starts_with('/') {
+            return Err(format!("URL must not contain a path: {text}"));
+        }
+        Ok(Self { scheme, address: address.to_string() })
     }
 
     /// Reads a list separated by commas; sorted, each once.
@@ -94,7 +96,17 @@ impl Url {
     /// The port; zero for a unix socket.
     #[must_use]
     pub fn port(&self) -> u16 {
-        split_port(&self.address).map_or(0, |(_, port)| port)
+        self.checked_port().unwrap_or(0)
+    }
+
+    /// The port, or an error if it is out of range. An empty port is zero, as in Go.
+    pub(crate) fn checked_port(&self) -> Result<u16, String> {
+        match split_port(&self.address) {
+            None | Some((_, "")) => Ok(0),
+            Some((_, port)) => port
+                .parse()
+                .map_err(|_| format!("invalid port in {self}: a port is at most {}", u16::MAX)),
+        }
     }
 
     /// The address to listen on: an IP or `localhost`, nothing that a name server could answer.
@@ -105,7 +117,7 @@ impl Url {
             "localhost" => IpAddr::from([127, 0, 0, 1]),
             host => host.parse().map_err(|_| refused())?,
         };
-        Ok(SocketAddr::new(ip, self.port()))
+        Ok(SocketAddr::new(ip, self.checked_port()?))
     }
 
     /// Whether it can be listened at: a unix socket anywhere, TCP at an address.
@@ -118,21 +130,22 @@ impl Url {
 
     /// All the addresses that the host has just now, IPv4 first. Blocks on the name server.
     pub fn resolve(&self) -> std::io::Result<Vec<SocketAddr>> {
-        let mut addresses: Vec<_> = (self.host(), self.port()).to_socket_addrs()?.collect();
+        let port = self.checked_port().map_err(std::io::Error::other)?;
+        let mut addresses: Vec<_> = (self.host(), port).to_socket_addrs()?.collect();
         addresses.sort_by_key(|address| (address.is_ipv6(), *address));
         addresses.dedup();
         Ok(addresses)
     }
 }
 
-fn split_port(address: &str) -> Option<(&str, u16)> {
+fn split_port(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     let bare = !host.contains(':');
     let bracketed = host.starts_with('[') && host.ends_with(']');
     if !bare && !bracketed {
         return None;
     }
-    Some((host, port.parse().ok()?))
+    port.bytes().all(|byte| byte.is_ascii_digit()).then_some((host, port))
 }
 
 /// The URLs as text, joined by commas.
@@ -182,5 +195,27 @@ mod tests {
             bind("http://example.com:4"),
             Err("expected IP in URL for binding (http://example.com:4)".into())
         );
+    }
+
+    #[test]
+    fn spellings_that_go_accepts_are_accepted() {
+        for (text, expected) in [
+            ("HTTP://Host:1", "http://Host:1"),
+            ("Https://[::1]:1", "https://[::1]:1"),
+            ("http://user:password@a:1?query#fragment", "http://a:1"),
+            ("http://a:", "http://a:"),
+            ("unix:/run/a.sock", "unix:///run/a.sock"),
+            ("UNIXS:a.sock", "unixs://a.sock"),
+        ] {
+            assert_eq!(Url::parse(text).expect(text).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn a_port_out_of_range_can_be_advertised_but_not_used() {
+        let url = Url::parse("http://127.0.0.1:237900").expect("etcd accepts it");
+        let error = "invalid port in http://127.0.0.1:237900: a port is at most 65535";
+        assert_eq!(url.bind_address(), Err(error.into()));
+        assert_eq!(url.resolve().map_err(|error| error.to_string()), Err(error.into()));
     }
 }

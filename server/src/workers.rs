@@ -81,7 +81,13 @@ impl Workers {
                 return self.entropy.secret(length).map(|secret| Some(JobResult::Secret(secret)));
             }
             job @ (Job::SignToken { .. } | Job::ReadToken(_)) => {
-                let tokens = self.tokens.as_ref().expect("nobody asks where tokens are not signed");
+                // With an empty `--auth-token`, no token is issued and none is valid.
+                let Some(tokens) = &self.tokens else {
+                    return Ok(Some(match job {
+                        Job::SignToken { .. } => JobResult::Token(None),
+                        _ => JobResult::Bearer(None),
+                    }));
+                };
                 assert!(tokens.send((id, job)).is_ok(), "the thread ends with the reactor");
                 return Ok(None);
             }

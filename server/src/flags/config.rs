@@ -1,25 +1,21 @@
 //! What the flags of a member amount to, once they make sense together.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use log::LevelFilter;
 use quorra_core::limits;
 use quorra_core::replica::{AutoCompaction, LearnerPolicy};
 use quorra_net::host::{Ui, V3Options};
 use quorra_net::http::Pings;
 
+use super::addresses::{self, Advertised};
 use super::security::Security;
 use super::values::Values;
-use super::{Given, Source, V3Discovery, gates, table, tracing};
-use crate::logging::{self, Format, Output, Rotation};
+use super::{Given, Source, V3Discovery, gates, logging, syntax, tracing};
 use crate::otlp;
 use crate::tokens::AuthToken;
-use crate::urls::{self, Url};
-
-/// What is advertised to clients unless something else is said.
-const CLIENT_URL_DEFAULT: &str = "http://localhost:2379";
+use crate::urls::Url;
 
 /// Whether the first members form a cluster, or join one that runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +89,8 @@ pub struct Config {
     pub listen_client_urls: Vec<Url>,
     /// `--listen-client-http-urls`: if there are some, the others are for gRPC alone.
     pub listen_http_urls: Vec<Url>,
+    /// `--socket-reuse-port`
+    pub reuse_port: bool,
     /// `--initial-advertise-peer-urls`
     pub advertise_peer_urls: Vec<Url>,
     /// `SetMemberLocalAddr`: from where peers are dialed; none leaves it to the system.
@@ -140,6 +138,8 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// `--enable-v2`
     pub v2: bool,
+    /// Whether `--enable-v2` was set by a flag, a variable or the config file, to either value.
+    pub v2_is_explicit: bool,
     /// `--enable-discovery-service`
     pub discovery_service: bool,
     /// `--cors`; empty if it was not given, and `*` itself where it was.
@@ -152,6 +152,8 @@ pub struct Config {
     pub bcrypt_cost: u32,
     /// `--auth-token`
     pub auth_token: AuthToken,
+    /// False if `--auth-token` is empty: no user can log in with a password then, as in etcd.
+    pub issues_tokens: bool,
     /// `--auth-token-ttl`
     pub auth_token_ttl: Duration,
     /// `--listen-metrics-urls`
@@ -167,7 +169,7 @@ pub struct Config {
     /// `--unsafe-no-fsync`
     pub unsynced: bool,
     /// `--log-level`, and where logs go.
-    pub logging: logging::Settings,
+    pub logging: crate::logging::Settings,
     /// `--proxy` and its kind.
     pub proxy: ProxyFlags,
 }
@@ -181,7 +183,7 @@ impl Config {
     ) -> Result<Self, String> {
         let values = Values(given);
         gates::check(&values, warnings)?;
-        let name = values.text("name");
+        let name = addresses::name(&values, warnings);
         let data_dir = match values.text("data-dir") {
             empty if empty.is_empty() => format!("{name}.quorra"),
             path => path,
@@ -195,9 +197,10 @@ impl Config {
         for url in listening.chain(&listen_metrics_urls) {
             url.check_bindable()?;
         }
-        let proxy = proxy_flags(&values)?;
+        let proxy = proxy_flags(&values, warnings)?;
         let v3_discovery = V3Discovery::read(&values)?;
-        let (discovery, service_records) = discovery(&values, v3_discovery.is_some())?;
+        let listed = addresses::listed_members(&values);
+        let (discovery, service_records) = discovery(&values, &listed, v3_discovery.is_some())?;
         // etcd asks for it only on the command line, and nobody is told where a proxy listens.
         let may_be_proxy = proxy.mode != ProxyMode::Off
             || discovery.as_ref().is_some_and(|discovery| discovery.falls_back);
@@ -209,30 +212,27 @@ impl Config {
                         explicitly"
                 .into());
         }
-        let mut advertise_peer_urls = values.urls("initial-advertise-peer-urls")?;
-        if !given.contains_key("initial-advertise-peer-urls") {
-            advertise_default_route(&mut advertise_peer_urls, &listen_peer_urls);
-        }
-        let mut advertise_client_urls = values.urls("advertise-client-urls")?;
-        if urls::join(&advertise_client_urls) == CLIENT_URL_DEFAULT {
-            advertise_default_route(&mut advertise_client_urls, &listen_client_urls);
-        }
+        let Advertised { peers: advertise_peer_urls, clients: advertise_client_urls } =
+            Advertised::read(&values, &listen_peer_urls, &listen_client_urls)?;
         let discovers = discovery.is_some() || service_records.is_some() || v3_discovery.is_some();
-        let initial_cluster = match values.text("initial-cluster") {
-            unset if unset.is_empty() && !discovers => default_cluster(&name, &advertise_peer_urls),
-            cluster => cluster,
+        let lists_members = !listed.is_empty();
+        let initial_cluster = match lists_members || discovers {
+            true => listed,
+            false => addresses::default_cluster(&name, &advertise_peer_urls),
         };
+        let (auth_token, issues_tokens) = auth_token(&values, source, warnings)?;
         Ok(Self {
             data_dir: PathBuf::from(data_dir),
             wal_dir: Some(values.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from),
             listen_peer_urls,
             listen_client_urls,
             listen_http_urls,
+            reuse_port: values.boolean("socket-reuse-port"),
             local_address: gates::local_address(&values, &advertise_peer_urls, warnings)?,
             advertise_peer_urls,
             advertise_client_urls,
             initial_cluster,
-            lists_members: !values.text("initial-cluster").is_empty(),
+            lists_members,
             discovery,
             v3_discovery,
             service_records,
@@ -243,15 +243,19 @@ impl Config {
             token: values.text("initial-cluster-token"),
             heartbeat_interval,
             election_timeout,
-            snapshot_count: values.size("snapshot-count")?,
-            request_bytes_max: request_bytes(&values)?,
+            snapshot_count: match values.size("snapshot-count")? {
+                0 => Values(&Given::new()).size("snapshot-count")?,
+                count => count,
+            },
+            request_bytes_max: request_bytes(&values, warnings)?,
             quota_bytes: match values.number("quota-backend-bytes") {
                 0 => Some(limits::QUOTA_BYTES_DEFAULT),
                 quota => u64::try_from(quota).ok(),
             },
-            auto_compaction: auto_compaction(&values)?,
+            auto_compaction: auto_compaction(&values, warnings)?,
             lease_checkpoint_interval: gates::lease_checkpoint_interval(&values)?,
-            memory_bytes_max: u64::try_from(values.number("memory-limit")).ok(),
+            memory_bytes_max: syntax::size(&values.text("memory-limit"))
+                .and_then(|bytes| bytes.try_into().ok()),
             pre_vote: values.boolean("pre-vote"),
             learners: LearnerPolicy {
                 count_max: values.size("max-learners")?,
@@ -260,24 +264,26 @@ impl Config {
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             force_new_cluster: values.boolean("force-new-cluster"),
             v2: values.boolean("enable-v2"),
+            v2_is_explicit: given.contains_key("enable-v2"),
             discovery_service: discovery_service(&values)?,
             cors: values.origins(),
             host_whitelist: values.names("host-whitelist"),
-            security: Security::read(&values)?,
-            bcrypt_cost: bcrypt_cost(&values)?,
-            auth_token: AuthToken::parse(&values.text("auth-token"))?,
+            security: Security::read(&values, warnings)?,
+            bcrypt_cost: values.number_within("bcrypt-cost", 4..=31, warnings),
+            auth_token,
+            issues_tokens,
             auth_token_ttl: token_ttl(&values),
             listen_metrics_urls,
-            extensive_metrics: values.text("metrics") == "extensive",
+            extensive_metrics: extensive_metrics(&values, warnings),
             tracing: tracing::read(&values, warnings)?,
             ui: match &*values.text("ui") {
                 "off" => Ui::Off,
                 "edit" => Ui::Edit,
                 _ => Ui::Read,
             },
-            v3: v3_options(&values)?,
+            v3: v3_options(&values, warnings)?,
             unsynced: values.boolean("unsafe-no-fsync"),
-            logging: logging_settings(&values)?,
+            logging: logging::read(&values, warnings)?,
             proxy,
             name,
         })
@@ -287,11 +293,11 @@ impl Config {
 /// How the first members are found, in one way at most.
 fn discovery(
     values: &Values<'_>,
+    cluster: &str,
     has_v3: bool,
 ) -> Result<(Option<Discovery>, Option<ServiceRecords>), String> {
-    let [cluster, url, domain] =
-        ["initial-cluster", "discovery", "discovery-srv"].map(|name| values.text(name));
-    let ways = [&cluster, &url, &domain].into_iter().filter(|text| !text.is_empty()).count();
+    let [url, domain] = ["discovery", "discovery-srv"].map(|name| values.text(name));
+    let ways = [cluster, &url, &domain].into_iter().filter(|text| !text.is_empty()).count();
     if ways + usize::from(has_v3) > 1 {
         return Err("multiple discovery or bootstrap flags are set. Choose one of \
                     \"initial-cluster\", \"discovery\" or \"discovery-srv\""
@@ -306,30 +312,94 @@ fn discovery(
 }
 
 /// How much of the past is kept: a time (a mere number is hours), or so many revisions.
-fn auto_compaction(values: &Values<'_>) -> Result<AutoCompaction, String> {
+fn auto_compaction(
+    values: &Values<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<AutoCompaction, String> {
     let text = values.text("auto-compaction-retention");
+    if text.starts_with('-') && syntax::duration(&text).is_some() {
+        warnings.push(format!(
+            "--auto-compaction-retention={text} is negative, so automatic compaction is disabled."
+        ));
+    }
+    let by_revision = values.text("auto-compaction-mode") == "revision";
+    let revisions = |count: u128| AutoCompaction::Revision(count.try_into().unwrap_or(i64::MAX));
     let number: Option<u64> = if text.is_empty() { Some(0) } else { text.parse().ok() };
-    let time = table::duration(&text);
-    let mode = match (values.text("auto-compaction-mode").as_str(), number) {
-        (_, Some(0)) => Some(AutoCompaction::Off),
-        (_, None) if time.is_some_and(|time| time.is_zero()) => Some(AutoCompaction::Off),
-        ("revision", Some(kept)) => i64::try_from(kept).ok().map(AutoCompaction::Revision),
-        ("revision", None) => None,
-        (_, Some(hours)) => {
-            let seconds = hours.checked_mul(3600).map(Duration::from_secs);
-            seconds.map(AutoCompaction::Periodic)
+    Ok(match (number, syntax::duration(&text)) {
+        (Some(0), _) | (_, Some(Duration::ZERO)) => AutoCompaction::Off,
+        (Some(_), _) | (_, Some(_)) if values.text("auto-compaction-mode").is_empty() => {
+            warnings.push(
+                "--auto-compaction-mode is empty, so automatic compaction is disabled, as in etcd \
+                 3.4. Set it to periodic or revision."
+                    .into(),
+            );
+            AutoCompaction::Off
         }
-        (_, None) => time.map(AutoCompaction::Periodic),
-    };
-    mode.ok_or_else(|| format!("auto-compaction-retention {text:?} is neither a time nor a number"))
+        (Some(count), _) if by_revision => revisions(count.into()),
+        (Some(hours), _) => {
+            AutoCompaction::Periodic(Duration::from_secs(hours.saturating_mul(3600)))
+        }
+        (None, Some(time)) if by_revision => {
+            warnings.push(format!(
+                "--auto-compaction-retention={text} is a duration, but --auto-compaction-mode is \
+                 revision. As in etcd, each nanosecond counts as a revision, so {} revisions are \
+                 kept. Set --auto-compaction-mode=periodic, or give a number of revisions.",
+                time.as_nanos()
+            ));
+            revisions(time.as_nanos())
+        }
+        (None, Some(time)) => AutoCompaction::Periodic(time),
+        (None, None) => {
+            let expected = match by_revision {
+                true => "mode revision takes a number of revisions",
+                false => "mode periodic takes a number of hours or a duration such as 30m",
+            };
+            return Err(format!("invalid --auto-compaction-retention {text:?}: {expected}"));
+        }
+    })
 }
 
-fn v3_options(values: &Values<'_>) -> Result<V3Options, String> {
+/// The kind of token, and whether tokens are issued at all.
+fn auth_token(
+    values: &Values<'_>,
+    source: Source,
+    warnings: &mut Vec<String>,
+) -> Result<(AuthToken, bool), String> {
+    let text = values.text("auth-token");
+    if !text.is_empty() {
+        return Ok((AuthToken::parse(&text)?, true));
+    }
+    warnings.push(String::from(match source {
+        Source::CommandLine => {
+            "--auth-token is empty, so no user can log in with a password. Set it to simple to \
+             allow that."
+        }
+        Source::File => {
+            "auth-token is empty in the config file, so simple tokens are used. Unlike in etcd, \
+             users can still log in with a password."
+        }
+    }));
+    Ok((AuthToken::Simple, source == Source::File))
+}
+
+fn extensive_metrics(values: &Values<'_>, warnings: &mut Vec<String>) -> bool {
+    let level = values.text("metrics");
+    if !["", "basic", "extensive"].contains(&level.as_str()) {
+        warnings.push(format!("--metrics={level} is neither basic nor extensive. Using basic."));
+    }
+    level == "extensive"
+}
+
+fn v3_options(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<V3Options, String> {
     const USUAL: Duration = Duration::from_secs(600);
     let names = ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"];
     let intervals = names.map(|name| values.duration(name));
-    let interval = intervals.into_iter().find(|interval| *interval != USUAL);
-    let streams = values.size("max-concurrent-streams")?.min(limits::STREAMS_MAX.into());
+    let interval = intervals.into_iter().find(|interval| *interval != USUAL && !interval.is_zero());
+    let streams = match values.size("max-concurrent-streams")? {
+        // Both mean "no limit" in etcd.
+        streams if streams == 0 || streams == u64::from(u32::MAX) => limits::STREAMS_MAX.into(),
+        streams => capped("max-concurrent-streams", streams, limits::STREAMS_MAX.into(), warnings),
+    };
     let [least, silence, answer] = ["min-time", "interval", "timeout"]
         .map(|name| values.duration(&format!("grpc-keepalive-{name}")));
     // Where etcd sets nothing, gRPC's own defaults count; and it never pings more than once a second.
@@ -349,33 +419,6 @@ fn v3_options(values: &Values<'_>) -> Result<V3Options, String> {
         },
         // etcd's least.
         progress_interval: interval.unwrap_or(USUAL).max(Duration::from_millis(100)),
-    })
-}
-
-/// Logging. What only etcd 3.4 has is read where its successor says nothing.
-fn logging_settings(values: &Values<'_>) -> Result<logging::Settings, String> {
-    let level = values.text("log-level");
-    let level = logging::level(&level).ok_or_else(|| format!("unrecognized level: {level:?}"))?;
-    let outputs = match values.text("log-outputs") {
-        unsaid if unsaid == "default" => values.text("log-output"),
-        said => said,
-    };
-    let outputs = Output::parse_list(&outputs)?;
-    let rotates = values.boolean("enable-log-rotation");
-    let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
-    if rotates && files != 1 {
-        let reason = "--log-outputs requires a single file path when --enable-log-rotation is set";
-        return Err(reason.into());
-    }
-    let rotation = Rotation::parse(&values.text("log-rotation-config-json"))?;
-    Ok(logging::Settings {
-        level: if values.boolean("debug") { LevelFilter::Debug } else { level },
-        format: match values.text("log-format").as_str() {
-            "console" => Format::Console,
-            _ => Format::Json,
-        },
-        outputs,
-        rotation: rotates.then_some(rotation),
     })
 }
 
@@ -403,11 +446,12 @@ fn timeouts(values: &Values<'_>) -> Result<(Duration, Duration), String> {
     Ok((milliseconds(heartbeat), milliseconds(election)))
 }
 
-fn proxy_flags(values: &Values<'_>) -> Result<ProxyFlags, String> {
+fn proxy_flags(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<ProxyFlags, String> {
     let milliseconds = |name: &str| values.size(name).map(Duration::from_millis);
-    let positive = |name: &str| match milliseconds(name)? {
-        Duration::ZERO => Err(format!("--{name} must be >0 (set to 0ms)")),
-        time => Ok(time),
+    let mut positive = |name: &str| {
+        milliseconds(name)?;
+        let time = values.number_within(name, 1..=u32::MAX, warnings);
+        Ok::<_, String>(Duration::from_millis(time.into()))
     };
     Ok(ProxyFlags {
         mode: match values.text("proxy").as_str() {
@@ -423,13 +467,6 @@ fn proxy_flags(values: &Values<'_>) -> Result<ProxyFlags, String> {
     })
 }
 
-/// What bcrypt itself allows. etcd takes anything else for 10.
-fn bcrypt_cost(values: &Values<'_>) -> Result<u32, String> {
-    let cost = values.number("bcrypt-cost");
-    let allowed = u32::try_from(cost).ok().filter(|cost| (4..=31).contains(cost));
-    allowed.ok_or_else(|| format!("--bcrypt-cost must be from 4 to 31 (set to {cost})"))
-}
-
 /// How long a token lasts. etcd takes nothing, and less, for 300 seconds.
 fn token_ttl(values: &Values<'_>) -> Duration {
     const DEFAULT: u64 = 300;
@@ -438,51 +475,42 @@ fn token_ttl(values: &Values<'_>) -> Duration {
     Duration::from_secs(if seconds == 0 { DEFAULT } else { seconds })
 }
 
-fn request_bytes(values: &Values<'_>) -> Result<usize, String> {
-    let bytes = values.size("max-request-bytes")?;
-    match usize::try_from(bytes) {
-        Ok(fits) if fits <= limits::REQUEST_BYTES_MAX => Ok(fits),
-        _ => Err(format!(
-            "--max-request-bytes must be at most {} (set to {bytes})",
-            limits::REQUEST_BYTES_MAX
-        )),
+/// Larger requests would not fit the limits of the WAL and the peer protocol, which members of
+/// earlier versions enforce too.
+fn request_bytes(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<usize, String> {
+    let (name, most) = ("max-request-bytes", limits::REQUEST_BYTES_MAX);
+    let bytes = capped(name, values.size(name)?, most as u64, warnings);
+    Ok(usize::try_from(bytes).unwrap_or(most))
+}
+
+/// Lowers a limit to the highest that is supported, with a warning.
+fn capped(name: &str, value: u64, most: u64, warnings: &mut Vec<String>) -> u64 {
+    if value > most {
+        warnings.push(format!(
+            "--{name}={value} is more than Quorra supports. The limit is capped at {most}, and \
+             requests beyond it are rejected."
+        ));
     }
+    value.min(most)
 }
 
 /// The service keeps its tokens in the v2 store, where operators must reach them.
 fn discovery_service(values: &Values<'_>) -> Result<bool, String> {
     let enabled = values.boolean("enable-discovery-service");
     match enabled && !values.boolean("enable-v2") {
-        true => Err("--enable-discovery-service needs --enable-v2".into()),
+        true => {
+            Err("--enable-discovery-service needs --enable-v2, because it stores its tokens in \
+                     the v2 store"
+                .into())
+        }
         false => Ok(enabled),
-    }
-}
-
-fn default_cluster(name: &str, urls: &[Url]) -> String {
-    urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
-}
-
-/// A member that listens on every address tells the others the one of its default route, not
-/// `localhost`. Finding it sends nothing: connecting a datagram socket only picks a route.
-fn advertise_default_route(advertised: &mut [Url], listening: &[Url]) {
-    let everywhere = IpAddr::from([0, 0, 0, 0]);
-    let is_everywhere =
-        |url: &&Url| url.bind_address().is_ok_and(|address| address.ip() == everywhere);
-    // The first one counts (etcd).
-    let Some(listener) = listening.first().filter(is_everywhere) else { return };
-    let route = UdpSocket::bind(("0.0.0.0", 0))
-        .and_then(|socket| socket.connect(("192.0.2.1", 9)).and_then(|()| socket.local_addr()));
-    if let (Ok(route), Some(url)) = (route, advertised.first_mut()) {
-        url.address = match route.ip() {
-            IpAddr::V4(ip) => format!("{ip}:{}", listener.port()),
-            IpAddr::V6(ip) => format!("[{ip}]:{}", listener.port()),
-        };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::urls;
 
     fn read(given: &[(&'static str, &str)]) -> Result<Config, String> {
         let given = given.iter().map(|&(name, value)| (name, value.to_string())).collect();
@@ -523,8 +551,6 @@ mod tests {
     #[test]
     fn sizes_have_bounds() {
         assert!(read(&[("snapshot-count", "-1")]).is_err());
-        assert!(read(&[("bcrypt-cost", "3")]).is_err() && read(&[("bcrypt-cost", "32")]).is_err());
-        assert!(read(&[("max-request-bytes", "1073741824")]).is_err());
         assert_eq!(read(&[("quota-backend-bytes", "-1")]).expect("no quota").quota_bytes, None);
         assert_eq!(read(&[("memory-limit", "-1")]).expect("no limit").memory_bytes_max, None);
         assert_eq!(read(&[]).expect("the machine's").memory_bytes_max, Some(0));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::table;
+use super::syntax;
 use super::values::Values;
 use crate::urls::Url;
 
@@ -20,7 +20,10 @@ const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 pub(super) fn check(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<(), String> {
     for (gate, value) in named(&values.text("feature-gates"))? {
         if ![LOCAL_ADDRESS, CHECKPOINT, PERSIST, ALL_ALPHA].contains(&gate) {
-            warnings.push(format!("--feature-gates={gate}={value} has no effect in quorra"));
+            warnings.push(format!(
+                "--feature-gates={gate}={value} has no effect in quorra: only {CHECKPOINT} and \
+                 {LOCAL_ADDRESS} can be switched on and off."
+            ));
         }
     }
     Ok(())
@@ -30,7 +33,8 @@ pub(super) fn check(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<(
 /// since 3.6.
 pub(super) fn lease_checkpoint_interval(values: &Values<'_>) -> Result<Option<Duration>, String> {
     let checkpoints = is_on(values, CHECKPOINT, "experimental-enable-lease-checkpoint")?;
-    if is_on(values, PERSIST, "experimental-enable-lease-checkpoint-persist")? && !checkpoints {
+    // The old flag alone is no error, because etcd 3.7 ignores its variable and its config key.
+    if gate(values, PERSIST)? == Some(true) && !checkpoints {
         return Err(format!(
             "enabling feature gate {PERSIST} requires enabling feature gate {CHECKPOINT}"
         ));
@@ -53,26 +57,32 @@ pub(super) fn local_address(
     let found = addresses.find(|address| !address.is_loopback() && !address.is_unspecified());
     if found.is_none() {
         warnings.push(format!(
-            "{LOCAL_ADDRESS} has no effect: no advertised peer URL has an IP other than loopback"
+            "{LOCAL_ADDRESS} has no effect, because no URL in --initial-advertise-peer-urls has an \
+             IP address other than loopback."
         ));
     }
     Ok(found)
 }
 
 /// Whether an alpha gate is on: as it is named, or else by the flag that it once was, or by its stage.
-fn is_on(values: &Values<'_>, gate: &str, flag: &str) -> Result<bool, String> {
-    let text = values.text("feature-gates");
-    let named = named(&text)?;
-    let otherwise = values.boolean(flag) || named.get(ALL_ALPHA) == Some(&true);
-    Ok(named.get(gate).copied().unwrap_or(otherwise))
+fn is_on(values: &Values<'_>, name: &str, flag: &str) -> Result<bool, String> {
+    let otherwise = values.boolean(flag) || gate(values, ALL_ALPHA)? == Some(true);
+    Ok(gate(values, name)?.unwrap_or(otherwise))
+}
+
+/// The value of a gate, if `--feature-gates` names it.
+fn gate(values: &Values<'_>, name: &str) -> Result<Option<bool>, String> {
+    Ok(named(&values.text("feature-gates"))?.get(name).copied())
 }
 
 fn named(text: &str) -> Result<BTreeMap<&str, bool>, String> {
     let mut named = BTreeMap::new();
     for gate in text.split(',').filter(|gate| !gate.trim().is_empty()) {
         let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
-        let is_on = table::boolean(value.trim());
-        let is_on = is_on.ok_or_else(|| format!("missing bool value for feature gate {name}"))?;
+        let is_on = syntax::boolean(value.trim());
+        let is_on = is_on.ok_or_else(|| {
+            format!("missing bool value for feature gate {name}: write {name}=true or {name}=false")
+        })?;
         named.insert(name.trim(), is_on);
     }
     Ok(named)
@@ -92,6 +102,7 @@ mod tests {
             ("feature-gates", "LeaseCheckpoint", None),
             ("feature-gates", "LeaseCheckpointPersist=true", None),
             ("experimental-enable-lease-checkpoint", "true", Some(true)),
+            ("experimental-enable-lease-checkpoint-persist", "true", Some(false)),
         ] {
             let given = [(flag, value.to_string())].into();
             let interval = lease_checkpoint_interval(&Values(&given));

@@ -4,21 +4,30 @@
 //! an `ETCD_*` variable, but never both. A `--config-file` stands for all of it (etcd). What cannot be read at all is exit code 2 with the usage;
 //! what can be read and makes no sense is exit code 1 with one line.
 
+mod addresses;
+#[cfg(test)]
+mod compatibility_tests;
 mod config;
 mod file;
 mod gates;
+mod help;
+mod logging;
+#[cfg(test)]
+mod reference;
 mod security;
+mod summary;
+mod syntax;
 mod table;
 mod text;
 mod tracing;
 mod v3_discovery;
 mod values;
+mod variables;
 
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction, Command};
 
-use crate::manual::Manual;
 pub use config::{Config, Discovery, InitialState, ProxyFlags, ProxyMode, ServiceRecords};
 pub use security::Security;
 use table::{Flag, Kind, Support};
@@ -51,9 +60,6 @@ impl UsageError {
     }
 }
 
-/// How wide a line of names in the help may be.
-const NAMES_WIDTH: usize = 90;
-
 /// The values that somebody gave, by flag; defaults stay out.
 type Given = BTreeMap<&'static str, String>;
 
@@ -72,11 +78,11 @@ pub fn read(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Asked, UsageError> {
     if let Some(verb @ ("gateway" | "grpc-proxy")) = arguments.first().map(String::as_str) {
-        let reason = "any TCP proxy does as well: a client may speak to every member";
-        return Err(UsageError {
-            code: 1,
-            message: format!("there is no {verb} here: {reason}\n"),
-        });
+        let message = format!(
+            "quorra has no {verb} subcommand. Every member accepts every request, so use a TCP \
+             load balancer or give clients the URLs of all members.\n"
+        );
+        return Err(UsageError { code: 1, message });
     }
     let matches = match command().try_get_matches_from(normalise(arguments)) {
         Ok(matches) => matches,
@@ -86,19 +92,18 @@ pub fn read(
         return Err(UsageError::verifying(&format!("'{argument}' is not a valid flag")));
     }
     if matches.get_flag("short-help") {
-        return Ok(Asked::Text(SHORT_HELP.to_owned()));
+        return Ok(Asked::Text(help::SHORT.to_owned()));
     }
     if matches.get_flag("man") {
-        return Ok(Asked::Text(manual()));
+        return Ok(Asked::Text(help::manual(&command())));
     }
     if matches.get_flag("version") {
         return Ok(Asked::Text(version()));
     }
     let mut given = Given::new();
     for flag in table::all() {
-        if let Some(value) = matches.get_one::<String>(flag.name) {
-            given.insert(flag.name, value.clone());
-        }
+        let Some(values) = matches.get_many::<String>(flag.name) else { continue };
+        given.insert(flag.name, combined(flag, values.map(String::as_str).collect()));
     }
     let mut warnings = Vec::new();
     let environment: Vec<_> =
@@ -106,44 +111,35 @@ pub fn read(
     let source = match config_file(&given, &environment) {
         Some(path) => {
             warn_of_ignored(&path, &given, &environment, &mut warnings);
-            given = file::read(&path).map_err(|reason| UsageError::verifying(&reason))?;
+            given = file::read(&path, &mut warnings)
+                .map_err(|reason| UsageError::verifying(&reason))?;
             Source::File
         }
         None => {
-            add_environment(&mut given, environment, &mut warnings)?;
+            variables::add(&mut given, environment, &mut warnings)?;
             Source::CommandLine
         }
     };
+    drop_unused_v2_discovery(
+        &mut given,
+        matches.contains_id("discovery") && source == Source::CommandLine,
+        &mut warnings,
+    );
     check_support(&given, &mut warnings)?;
+    warn_of_spellings(&given, &mut warnings);
     let config = Config::read(&given, source, &mut warnings)
         .map_err(|reason| UsageError::verifying(&reason))?;
     Ok(Asked::Member(Box::new(config), warnings))
 }
 
-/// What `-h` prints: what most need.
-const SHORT_HELP: &str = "\
-A drop-in etcd: the v2 and v3 APIs on one port.
-
-  quorra                                       one member: clients on port 2379, data in default.quorra
-  quorra --data-dir /var/lib/quorra --quota-backend-bytes 8589934592
-  quorra --name infra1 --initial-cluster infra1=http://10.0.0.1:2380,infra2=http://10.0.0.2:2380,.. \\
-    --listen-peer-urls http://10.0.0.1:2380 --initial-advertise-peer-urls http://10.0.0.1:2380 \\
-    --listen-client-urls http://10.0.0.1:2379 --advertise-client-urls http://10.0.0.1:2379
-
-Flags are etcd's, and so are ETCD_* variables and --config-file. All of them: quorra --help
-
-How the cluster is: quorractl doctor, or http://localhost:2379/ in a browser.
-";
-
-fn manual() -> String {
-    let command = command();
-    let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    let statuses = "0 after SIGTERM, or its removal from the cluster; 1 if it cannot start or go \
-                    on; 2 if the flags cannot be read.";
-    Manual::of(&command, SHORT_HELP)
-        .section("NOTES", &notes.replace("\n  ", "\n").replace("\nKnown", "\n\nKnown"))
-        .section("EXIT STATUS", statuses)
-        .see_also("quorractl")
+/// The value of a flag that may have been repeated. The last one counts, with etcd's exceptions:
+/// feature gates add up, and an empty list of URLs does not replace an earlier one.
+fn combined(flag: Flag, mut values: Vec<&str>) -> String {
+    if flag.name == "feature-gates" {
+        return values.join(",");
+    }
+    values.retain(|value| flag.kind != Kind::Urls || !value.is_empty());
+    values.pop().unwrap_or_default().to_string()
 }
 
 /// The lines of `--version`; scripts take the first from etcd.
@@ -162,7 +158,7 @@ fn version() -> String {
 /// Go's spelling to one that leaves nothing open: `--flag=value`, whatever the value begins with.
 fn normalise(arguments: Vec<String>) -> Vec<String> {
     let mut normal = vec!["quorra".to_string()];
-    let mut arguments = arguments.into_iter();
+    let mut arguments = arguments.into_iter().peekable();
     while let Some(argument) = arguments.next() {
         let Some(name) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
             normal.push(argument);
@@ -172,9 +168,18 @@ fn normalise(arguments: Vec<String>) -> Vec<String> {
             normal.push(argument);
             continue;
         }
-        let name = if name == "h" { "short-help" } else { name };
-        let takes_value = table::find(name).is_some_and(|flag| flag.kind != Kind::Bool);
-        match takes_value.then(|| arguments.next()).flatten() {
+        let name = match name.strip_prefix("version=").and_then(syntax::boolean) {
+            Some(false) => continue,
+            Some(true) => "version",
+            None if name == "h" => "short-help",
+            None => name,
+        };
+        let value = match table::find(name).map(|flag| flag.kind) {
+            None | Some(Kind::Bool) => None,
+            Some(Kind::Ignored) => arguments.next_if(|next| !next.starts_with('-')),
+            Some(_) => arguments.next(),
+        };
+        match value {
             Some(value) => normal.push(format!("--{name}={value}")),
             None => normal.push(format!("--{name}")),
         }
@@ -185,23 +190,22 @@ fn normalise(arguments: Vec<String>) -> Vec<String> {
 fn command() -> Command {
     let working = table::all().filter(|flag| matches!(flag.support, Support::Works(_))).count();
     Command::new("quorra")
-        .about("A drop-in etcd: the v2 and v3 APIs on one port.")
+        .about(help::ABOUT)
         .disable_help_flag(true)
         .arg(
             Arg::new("help").long("help").action(ArgAction::Help).help("Print all flags and exit."),
         )
         .arg(Arg::new("short-help").long("short-help").action(ArgAction::SetTrue).hide(true))
-        .arg(Arg::new("man").long("man").action(ArgAction::SetTrue).help("Print the man page."))
-        .override_usage("quorra [--FLAG VALUE]..")
+        .arg(
+            Arg::new("man")
+                .long("man")
+                .action(ArgAction::SetTrue)
+                .help("Print the man page and exit."),
+        )
+        .override_usage("quorra [FLAGS]")
         .args_override_self(true)
         .next_line_help(true)
-        .after_help(format!(
-            "Each flag is also an environment variable: --data-dir is ETCD_DATA_DIR.\n\
-             Known from etcd, but only their defaults are accepted:\n{}\n\
-             Known from etcd, but without an effect here:\n{}",
-            names(Support::Refused),
-            names(Support::Moot)
-        ))
+        .after_help(help::notes())
         .args(table::all().enumerate().map(|(order, flag)| argument(flag, order)))
         .arg(
             Arg::new("version")
@@ -213,42 +217,20 @@ fn command() -> Command {
         .arg(Arg::new("arguments").num_args(0..).hide(true))
 }
 
-/// The names of the flags that are supported like that, in indented lines.
-fn names(support: Support) -> String {
-    let mut lines = String::new();
-    let mut width = 0;
-    for flag in table::all().filter(|flag| flag.support == support) {
-        if width == 0 || width + flag.name.len() > NAMES_WIDTH {
-            lines.push_str(if width == 0 { "  " } else { "\n  " });
-            width = 0;
-        }
-        lines.push_str(&format!("--{} ", flag.name));
-        width += flag.name.len() + 3;
-    }
-    lines
-}
-
 fn argument(flag: Flag, order: usize) -> Arg {
     let argument = Arg::new(flag.name)
         .long(flag.name)
-        .action(ArgAction::Set)
+        .action(ArgAction::Append)
         .require_equals(true)
         .display_order(order)
-        .value_name(if flag.kind == Kind::Bool { "true|false" } else { "VALUE" })
+        .value_name(if flag.placeholder.is_empty() { "VALUE" } else { flag.placeholder })
         .value_parser(move |value: &str| flag.kind.check(value).map(|()| value.to_string()));
     let argument = match flag.kind {
-        Kind::Bool => argument.num_args(0..=1).default_missing_value("true"),
+        Kind::Bool | Kind::Ignored => argument.num_args(0..=1).default_missing_value("true"),
         _ => argument.num_args(1),
     };
     match flag.support {
-        Support::Works(heading) if flag.default.is_empty() => {
-            argument.help_heading(heading).help(flag.text)
-        }
-        Support::Works(heading) => argument.help_heading(heading).help(format!(
-            "{} [default: {}]",
-            flag.text.trim_end_matches('.'),
-            flag.default
-        )),
+        Support::Works(heading) => argument.help_heading(heading).help(help::of_flag(flag)),
         Support::Refused | Support::Moot => argument.hide(true),
     }
 }
@@ -284,36 +266,49 @@ fn warn_of_ignored(
     let variables = environment.iter().map(|(name, _)| name.clone());
     let variables = variables.filter(|name| name != "ETCD_CONFIG_FILE");
     for ignored in flags.chain(variables) {
-        warnings.push(format!("{ignored} is ignored: all flags come from the config file {path}"));
+        warnings.push(format!(
+            "{ignored} is ignored, because all settings come from the config file {path}"
+        ));
     }
 }
 
-/// Adds what the environment says; a flag that is given twice is refused, because which of the
-/// two was meant is not for us to guess.
-fn add_environment(
-    given: &mut Given,
-    environment: Vec<(String, String)>,
-    warnings: &mut Vec<String>,
-) -> Result<(), UsageError> {
-    let flags: BTreeMap<String, Flag> = table::all().map(|flag| (flag.variable(), flag)).collect();
-    for (variable, value) in environment {
-        let Some(flag) = flags.get(&variable) else {
-            warnings.push(format!("unrecognized environment variable {variable}={value}"));
-            continue;
-        };
-        if given.contains_key(flag.name) {
-            let message = format!(
-                "conflicting environment variable \"{variable}\" is shadowed by corresponding \
-                 command-line flag (either unset environment variable or disable flag)\n"
-            );
-            return Err(UsageError { code: 1, message });
-        }
-        flag.kind.check(&value).map_err(|reason| {
-            UsageError::verifying(&format!("invalid value {value:?} for {variable}: {reason}"))
-        })?;
-        given.insert(flag.name, value);
+/// etcd 3.7 has no v2 discovery, so it starts with a leftover `ETCD_DISCOVERY` or `discovery` key
+/// beside another way to bootstrap. On the command line, the two still conflict.
+fn drop_unused_v2_discovery(given: &mut Given, is_flag: bool, warnings: &mut Vec<String>) {
+    let values = values::Values(given);
+    let other =
+        ["initial-cluster", "discovery-srv", "discovery-endpoints"].into_iter().find(|name| {
+            match *name {
+                "initial-cluster" => !addresses::listed_members(&values).is_empty(),
+                name => !values.text(name).is_empty(),
+            }
+        });
+    if let Some(other) = other
+        && !is_flag
+        && given.remove("discovery").is_some()
+    {
+        warnings.push(format!("the discovery URL is ignored, because {other} is set too."));
     }
-    Ok(())
+}
+
+/// Warns of values that are accepted as in etcd, but are easy to misread.
+fn warn_of_spellings(given: &Given, warnings: &mut Vec<String>) {
+    for flag in table::all() {
+        let Some(text) = given.get(flag.name) else { continue };
+        if flag.kind == Kind::Urls {
+            addresses::warn_of_odd_urls(flag.name, text, warnings);
+        }
+        if flag.kind == Kind::Number
+            && let (Some(number), Ok(decimal)) = (syntax::integer(text), text.parse::<i64>())
+            && number != decimal
+        {
+            warnings.push(format!(
+                "--{}={text} begins with 0, so it is octal and means {number}, as in etcd. Remove \
+                 the leading zeros for a decimal number.",
+                flag.name
+            ));
+        }
+    }
 }
 
 /// No flag is dropped in silence.
@@ -330,7 +325,7 @@ fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), UsageE
             }
             Support::Moot => {
                 let (name, reason) = (flag.name, flag.text);
-                warnings.push(format!("--{name}={value} has no effect in quorra: {reason}"));
+                warnings.push(format!("--{name}={value} has no effect in quorra: {reason}."));
             }
         }
     }
@@ -400,7 +395,8 @@ mod tests {
             warnings,
             [
                 "unrecognized environment variable ETCD_NONSENSE=1",
-                "--max-wals=7 has no effect in quorra: files go as soon as nobody needs them"
+                "--max-wals=7 has no effect in quorra: old WAL and snapshot files are deleted as soon \
+                 as they are no longer needed."
             ]
         );
     }
@@ -414,8 +410,9 @@ mod tests {
         let Ok(Asked::Member(config, warnings)) = read_line("--name g", &environment) else {
             panic!("the file is good");
         };
-        let ignored =
-            |what| format!("{what} is ignored: all flags come from the config file {path}");
+        let ignored = |what| {
+            format!("{what} is ignored, because all settings come from the config file {path}")
+        };
         assert_eq!(warnings, [ignored("--name"), ignored("ETCD_ENABLE_V2")]);
         assert_eq!((config.name.as_str(), config.v2), ("f", true));
         std::fs::remove_file(path).expect("the file goes");
@@ -469,7 +466,8 @@ mod tests {
             ),
             (
                 "--enable-discovery-service --enable-v2=false",
-                "--enable-discovery-service needs --enable-v2",
+                "--enable-discovery-service needs --enable-v2, because it stores its tokens in \
+                 the v2 store",
             ),
             ("--heartbeat-interval 0", "--heartbeat-interval must be >0 (set to 0ms)"),
             (
@@ -481,17 +479,12 @@ mod tests {
                 "unexpected TLS version \"TLS1.1\" (must be one of: TLS1.2, TLS1.3)",
             ),
             (
-                "--peer-cert-allowed-cn a --peer-cert-allowed-hostname b",
+                "--peer-auto-tls --peer-cert-allowed-cn a --peer-cert-allowed-hostname b",
                 "AllowedCN and AllowedHostname are mutually exclusive (cn=\"a\", hostname=\"b\")",
             ),
             (
                 "--enable-distributed-tracing --distributed-tracing-sampling-rate 1000001",
                 "tracing sampling rate must be from 0 to 1000000",
-            ),
-            // It panicked.
-            (
-                "--self-signed-cert-validity 99999999",
-                "--self-signed-cert-validity must be from 1 to 1000 (set to 99999999)",
             ),
         ];
         for (line, reason) in verifying {
@@ -520,7 +513,7 @@ mod tests {
             ("--nonsense", "'--nonsense'"),
             ("--nam x", "'--name'"),
             ("--heartbeat-interval abc", "parse error"),
-            ("--cors x", "'--cors=<VALUE>'"),
+            ("--cors x", "'--cors=<ORIGINS>'"),
             ("--initial-cluster-state old", "initial-cluster-state"),
             ("--listen-peer-urls ftp://a:1", "URL scheme must be http, https, unix, or unixs"),
             ("--name", "--name"),

@@ -28,12 +28,14 @@ pub struct Security {
 
 impl Security {
     /// Reads the values and checks them against each other. Files are not looked at yet.
-    pub(super) fn read(values: &Values<'_>) -> Result<Self, String> {
+    pub(super) fn read(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<Self, String> {
+        let suites = values.list("cipher-suites");
         let protocol = Protocol::new(
             Version::parse(&values.text("tls-min-version"))?,
             Version::parse(&values.text("tls-max-version"))?,
-            &list(values, "cipher-suites"),
+            &suites,
         )?;
+        warnings.extend(protocol.skipped_suites_warning(&suites));
         let clients = Settings {
             cert_file: file(values, "cert-file"),
             key_file: file(values, "key-file"),
@@ -42,8 +44,8 @@ impl Security {
             trusted_ca_file: file(values, "trusted-ca-file"),
             crl_file: file(values, "client-crl-file"),
             client_cert_auth: values.boolean("client-cert-auth"),
-            allowed_common_names: list(values, "client-cert-allowed-cn"),
-            allowed_host_names: list(values, "client-cert-allowed-hostname"),
+            allowed_common_names: values.list("client-cert-allowed-cn"),
+            allowed_host_names: values.list("client-cert-allowed-hostname"),
             // etcd takes a client from wherever it comes.
             checks_address: false,
             self_signed: false,
@@ -59,40 +61,36 @@ impl Security {
             trusted_ca_file: file(values, "peer-trusted-ca-file"),
             crl_file: file(values, "peer-crl-file"),
             client_cert_auth: values.boolean("peer-client-cert-auth"),
-            allowed_common_names: list(values, "peer-cert-allowed-cn"),
-            allowed_host_names: list(values, "peer-cert-allowed-hostname"),
+            allowed_common_names: values.list("peer-cert-allowed-cn"),
+            allowed_host_names: values.list("peer-cert-allowed-hostname"),
             checks_address: !skips_address,
             self_signed: false,
             protocol,
         };
-        clients.check()?;
-        peers.check()?;
+        for (side, auto_tls) in [(&clients, "auto-tls"), (&peers, "peer-auto-tls")] {
+            let is_unused = side.is_empty() && !values.boolean(auto_tls);
+            match side.check() {
+                Err(reason) if is_unused => warnings.push(format!(
+                    "{reason}. This will stop the member from starting once TLS is configured."
+                )),
+                checked => checked?,
+            }
+        }
         Ok(Self {
             clients,
             peers,
             client_auto_tls: values.boolean("auto-tls"),
             peer_auto_tls: values.boolean("peer-auto-tls"),
             peer_secret_file: file(values, "peer-secret-file"),
-            self_signed_years: self_signed_years(values)?,
+            self_signed_years: values.number_within(
+                "self-signed-cert-validity",
+                1..=YEARS_MAX,
+                warnings,
+            ),
         })
     }
 }
 
-/// etcd takes any number, and its arithmetic wraps: a certificate may have expired before it was
-/// made.
-fn self_signed_years(values: &Values<'_>) -> Result<u32, String> {
-    let name = "self-signed-cert-validity";
-    let years = values.number(name);
-    let allowed = u32::try_from(years).ok().filter(|years| (1..=YEARS_MAX).contains(years));
-    allowed.ok_or_else(|| format!("--{name} must be from 1 to {YEARS_MAX} (set to {years})"))
-}
-
 fn file(values: &Values<'_>, name: &str) -> Option<PathBuf> {
     Some(values.text(name)).filter(|text| !text.is_empty()).map(PathBuf::from)
-}
-
-fn list(values: &Values<'_>, name: &str) -> Vec<String> {
-    let text = values.text(name);
-    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-    parts.map(str::to_string).collect()
 }

@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use super::UsageError;
+use super::{UsageError, table};
 
 /// The arguments, each of them as text.
 ///
@@ -30,6 +30,9 @@ pub fn environment(
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCD_"))?;
         Some(match value.into_string() {
             Ok(value) => Ok((name, value)),
+            Err(value) if !table::all().any(|flag| flag.variable() == name) => {
+                Ok((name, value.to_string_lossy().into_owned()))
+            }
             Err(value) => {
                 Err(UsageError::verifying(&format!("{name} is not valid UTF-8: {value:?}")))
             }
@@ -65,6 +68,7 @@ mod tests {
         assert_eq!(read(b"ETCD_NAME", b"a"), Ok(1));
         assert_eq!(read(b"OLDPWD", b"/\xff"), Ok(0));
         assert_eq!(read(b"ETCD_\xff", b"a"), Ok(0));
+        assert_eq!(read(b"ETCD_OF_ANOTHER_PROGRAM", b"\xff"), Ok(1));
         let refusal = read(b"ETCD_NAME", b"\xff").expect_err("that is no text");
         assert_eq!(refusal.code, 1);
         assert!(refusal.message.contains("ETCD_NAME is not valid UTF-8"), "{}", refusal.message);

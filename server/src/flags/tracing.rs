@@ -2,6 +2,7 @@
 
 use quorra_net::trace::SAMPLING_RATE_MAX;
 
+use super::syntax;
 use super::values::Values;
 use crate::otlp::Settings;
 use crate::urls::Url;
@@ -22,19 +23,30 @@ pub(super) fn read(
         return Ok(None);
     }
     let text = |name| values.text(&spelled(&format!("distributed-tracing-{name}")));
+    let sampling_rate = syntax::integer(&text("sampling-rate"))
+        .and_then(|rate| rate.try_into().ok())
+        .filter(|rate| *rate <= SAMPLING_RATE_MAX)
+        .ok_or_else(|| format!("tracing sampling rate must be from 0 to {SAMPLING_RATE_MAX}"))?;
     let collector = match text("address") {
-        url if url.contains("://") => Url::parse(&url)?,
-        address => Url::parse(&format!("http://{address}"))?,
+        url if url.contains("://") => Url::parse(url.trim_end_matches('/')),
+        address => Url::parse(&format!("http://{address}")),
+    };
+    let collector = match collector {
+        Ok(collector) => collector,
+        Err(reason) => {
+            warnings.push(format!(
+                "tracing is disabled, because --distributed-tracing-address is invalid: {reason}"
+            ));
+            return Ok(None);
+        }
     };
     if collector.port() == GRPC_PORT {
         warnings.push(format!(
-            "traces go to {collector} by OTLP/HTTP, not gRPC: collectors usually take that at 4318"
+            "traces are sent to {collector} with OTLP over HTTP, but port {GRPC_PORT} is usually \
+             for OTLP over gRPC. Set --distributed-tracing-address to the collector's HTTP port, \
+             usually 4318."
         ));
     }
-    let sampling_rate =
-        text("sampling-rate").parse().ok().filter(|rate| *rate <= SAMPLING_RATE_MAX).ok_or_else(
-            || format!("tracing sampling rate must be from 0 to {SAMPLING_RATE_MAX}"),
-        )?;
     let (service_name, instance_id) = (text("service-name"), text("instance-id"));
     Ok(Some(Settings { collector, service_name, instance_id, sampling_rate }))
 }

@@ -31,7 +31,7 @@ impl V3Discovery {
     /// None if it was not asked for.
     pub(super) fn read(values: &Values<'_>) -> Result<Option<Self>, String> {
         let (token, endpoints) =
-            (values.text("discovery-token"), values.text("discovery-endpoints"));
+            (values.text("discovery-token"), values.list("discovery-endpoints"));
         if token.is_empty() && endpoints.is_empty() {
             return Ok(None);
         }
@@ -44,7 +44,7 @@ impl V3Discovery {
         let is_secure =
             files.iter().any(Option::is_some) || !values.boolean("discovery-insecure-transport");
         let endpoint = |text: &str| match (text.contains("://"), is_secure) {
-            (true, _) => Url::parse(text),
+            (true, _) => Url::parse(text.trim_end_matches('/')),
             (false, true) => Url::parse(&format!("https://{text}")),
             (false, false) => Url::parse(&format!("http://{text}")),
         };
@@ -57,11 +57,7 @@ impl V3Discovery {
         };
         Ok(Some(Self {
             token,
-            endpoints: endpoints
-                .split(',')
-                .map(str::trim)
-                .map(endpoint)
-                .collect::<Result<_, _>>()?,
+            endpoints: endpoints.iter().map(|text| endpoint(text)).collect::<Result<_, _>>()?,
             dial_timeout: values.duration("discovery-dial-timeout"),
             request_timeout: values.duration("discovery-request-timeout"),
             user,

@@ -1,8 +1,9 @@
 //! What was given for a flag, in the form that the flag has.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Given, table};
+use super::{Given, syntax, table};
 use crate::urls::Url;
 
 /// The given values with the table's defaults behind them. Every value was checked against its
@@ -16,11 +17,30 @@ impl Values<'_> {
     }
 
     pub(super) fn boolean(&self, name: &str) -> bool {
-        table::boolean(&self.text(name)).unwrap_or_default()
+        syntax::boolean(&self.text(name)).unwrap_or_default()
     }
 
     pub(super) fn number(&self, name: &str) -> i64 {
-        self.text(name).parse().unwrap_or_default()
+        syntax::integer(&self.text(name)).unwrap_or_default()
+    }
+
+    /// A number within `range`. Any other is replaced by the flag's default, with a warning.
+    pub(super) fn number_within(
+        &self,
+        name: &str,
+        range: RangeInclusive<u32>,
+        warnings: &mut Vec<String>,
+    ) -> u32 {
+        let number = self.number(name);
+        u32::try_from(number).ok().filter(|number| range.contains(number)).unwrap_or_else(|| {
+            let default = table::find(name).map_or("", |flag| flag.default);
+            let (least, most) = range.into_inner();
+            warnings.push(format!(
+                "--{name}={number} is not in the range from {least} to {most}. The default, \
+                 {default}, is used instead."
+            ));
+            default.parse().unwrap_or(least)
+        })
     }
 
     pub(super) fn size(&self, name: &str) -> Result<u64, String> {
@@ -31,28 +51,39 @@ impl Values<'_> {
 
     /// Negative ones count as none.
     pub(super) fn duration(&self, name: &str) -> Duration {
-        table::duration(&self.text(name)).unwrap_or_default()
+        syntax::duration(&self.text(name)).unwrap_or_default()
     }
 
+    /// An empty value means the default, as in etcd.
     pub(super) fn urls(&self, name: &str) -> Result<Vec<Url>, String> {
-        if self.text(name).is_empty() {
-            return Ok(Vec::new());
+        let given = self.0.get(name).map(String::as_str).filter(|text| !text.is_empty());
+        match given.or_else(|| table::find(name).map(|flag| flag.default)) {
+            None | Some("") => Ok(Vec::new()),
+            Some(text) => Url::parse_list(text),
         }
-        Url::parse_list(&self.text(name))
+    }
+
+    /// The entries of a comma-separated list, without empty ones.
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
+        let text = self.text(name);
+        let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        entries.map(str::to_string).collect()
     }
 
     /// What `--cors` lists. Whether `*` was said or is the default makes a difference.
     pub(super) fn origins(&self) -> Vec<String> {
         let given = self.0.get("cors").filter(|text| !text.is_empty());
         let entries = given.into_iter().flat_map(|text| text.split(','));
-        entries.map(|entry| entry.trim().to_string()).collect()
+        let origin = |entry: &str| match entry.trim().split_once("://") {
+            Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
+            None => entry.trim().to_string(),
+        };
+        entries.map(origin).collect()
     }
 
     /// A list in which `*` stands for no limit.
     pub(super) fn names(&self, name: &str) -> Vec<String> {
-        let names: Vec<_> =
-            self.text(name).split(',').map(|part| part.trim().to_string()).collect();
-        let all = names.iter().any(|part| part == "*" || part.is_empty());
-        if all { Vec::new() } else { names }
+        let names = self.list(name);
+        if names.iter().any(|name| name == "*") { Vec::new() } else { names }
     }
 }

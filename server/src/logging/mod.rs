@@ -52,7 +52,7 @@ pub fn level(name: &str) -> Option<LevelFilter> {
     Some(match name.to_ascii_lowercase().as_str() {
         "debug" => LevelFilter::Debug,
         "" | "info" => LevelFilter::Info,
-        "warn" => LevelFilter::Warn,
+        "warn" | "warning" => LevelFilter::Warn,
         "error" | "dpanic" | "panic" | "fatal" => LevelFilter::Error,
         _ => return None,
     })

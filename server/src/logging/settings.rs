@@ -44,8 +44,12 @@ impl Output {
     /// # Errors
     /// `default` is not among others (etcd).
     pub fn parse_list(list: &str) -> Result<Vec<Self>, String> {
-        let names: Vec<_> =
-            list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        let mut names = Vec::new();
+        for name in list.split(',').map(str::trim) {
+            if !name.is_empty() && !names.contains(&name) {
+                names.push(name);
+            }
+        }
         if names.contains(&"default") && names.len() > 1 {
             return Err("multi logoutput for \"default\" is not supported yet".into());
         }
@@ -58,7 +62,12 @@ impl Output {
         match name {
             "default" | "stderr" | "systemd/journal" => Self::Stderr,
             "stdout" => Self::Stdout,
-            path => Self::File(PathBuf::from(path)),
+            path => {
+                // etcd's logger also takes a file as a URL.
+                let url =
+                    path.strip_prefix("file://localhost").or_else(|| path.strip_prefix("file://"));
+                Self::File(PathBuf::from(url.unwrap_or(path)))
+            }
         }
     }
 }
@@ -78,22 +87,30 @@ impl Rotation {
     /// Reads `--log-rotation-config-json`: sizes in megabytes, ages in days.
     ///
     /// # Errors
-    /// What it does not know, and what is not done here.
+    /// The text is not a JSON object, or a limit is not an integer.
     pub fn parse(json: &str) -> Result<Self, String> {
+        Self::read(json, &mut Vec::new())
+    }
+
+    /// Like [`Self::parse`], and adds a warning for each field that has no effect.
+    pub(crate) fn read(json: &str, warnings: &mut Vec<String>) -> Result<Self, String> {
         const FLAG: &str = "--log-rotation-config-json";
-        let fields: serde_json::Map<String, serde_json::Value> =
-            serde_json::from_str(json).map_err(|error| format!("{FLAG}: {error}"))?;
+        let fields: serde_json::Map<String, serde_json::Value> = serde_json::from_str(json)
+            .map_err(|error| format!("{FLAG} must be a JSON object: {error}"))?;
         let (mut megabytes, mut kept, mut days) = (100, 0, 0);
-        for (name, value) in &fields {
-            let number = value.as_u64().ok_or_else(|| format!("{FLAG}: {name} is no number"));
-            match name.as_str() {
+        for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+            let number = value.as_i64().ok_or_else(|| format!("{FLAG}: {name} must be an integer"));
+            // A negative limit counts as zero.
+            let number = number.map(|number| number.max(0).unsigned_abs());
+            let mut ignore = |reason| warnings.push(format!("{FLAG}: ignoring {name:?}: {reason}"));
+            match name.to_ascii_lowercase().as_str() {
                 "maxsize" => megabytes = number?,
                 "maxbackups" => kept = number?,
                 "maxage" => days = number?,
                 "localtime" | "compress" if value == &serde_json::Value::Bool(false) => {}
-                "localtime" => return Err(format!("{FLAG}: names of files are in UTC")),
-                "compress" => return Err(format!("{FLAG}: files are not compressed")),
-                _ => return Err(format!("{FLAG}: unknown field {name:?}")),
+                "localtime" => ignore("the names of rotated files always use UTC"),
+                "compress" => ignore("rotated files are not compressed"),
+                _ => ignore("the supported fields are maxsize, maxage and maxbackups"),
             }
         }
         let megabytes = if megabytes == 0 { 100 } else { megabytes };
@@ -119,6 +136,8 @@ mod tests {
             Ok(vec![Output::Stdout, file("/a/b"), Output::Stderr])
         );
         assert!(Output::parse_list("default,/a").is_err());
+        assert_eq!(Output::parse_list("default,default"), Ok(vec![Output::Stderr]));
+        assert_eq!(Output::parse_list("file:///a/b"), Ok(vec![file("/a/b")]));
     }
 
     #[test]
@@ -132,8 +151,17 @@ mod tests {
         assert_eq!(Rotation::parse(json), Ok(rotation));
         let all = Rotation { bytes_max: 100 << 20, kept_max: None, age_max: None };
         assert_eq!(Rotation::parse("{}"), Ok(all));
-        for bad in ["", "[]", r#"{"maxsize": -1}"#, r#"{"compress": true}"#, r#"{"nonsense": 1}"#] {
+        for bad in ["", "[]", r#"{"maxsize": "1"}"#] {
             assert!(Rotation::parse(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn rotation_fields_without_effect_are_warnings() {
+        let json = r#"{"MaxSize": 2, "maxage": -1, "compress": true, "localtime": true, "x": 1}"#;
+        let mut warnings = Vec::new();
+        let expected = Rotation { bytes_max: 2 << 20, kept_max: None, age_max: None };
+        assert_eq!(Rotation::read(json, &mut warnings), Ok(expected));
+        assert_eq!(warnings.len(), 3, "{warnings:?}");
     }
 }

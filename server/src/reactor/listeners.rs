@@ -13,7 +13,7 @@ use mio::event::Source;
 use mio::net::{TcpListener, UnixListener};
 use mio::{Interest, Registry, Token};
 use quorra_net::host::Listener;
-use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
+use socket2::{Domain, Type};
 
 use super::socket::Socket;
 use crate::tls::{ClientTls, ServerTls};
@@ -100,10 +100,20 @@ impl Drop for Server {
 impl Listening {
     /// Listens at a URL. The error is the operator's to read.
     pub fn bind(url: &Url, kind: Listener, secure: Option<Secure>) -> Result<Self, String> {
+        Self::bind_with(url, kind, secure, false)
+    }
+
+    /// Listens at a URL, with `SO_REUSEPORT` on a TCP socket if `reuse_port` is set.
+    pub(crate) fn bind_with(
+        url: &Url,
+        kind: Listener,
+        secure: Option<Secure>,
+        reuse_port: bool,
+    ) -> Result<Self, String> {
         let socket = match url.scheme {
             Scheme::Http | Scheme::Https => {
                 let address = url.bind_address()?;
-                bind_tcp(address)
+                bind_tcp(address, reuse_port)
                     .map(Server::Tcp)
                     .map_err(|error| format!("listen tcp {address}: bind: {error}"))?
             }
@@ -158,27 +168,26 @@ impl Listening {
 }
 
 /// Whoever listens on every address, of IPv4 or IPv6, means both, as far as there are both (as in Go).
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     if !address.ip().is_unspecified() {
-        return bind_one(address);
+        return bind_one(address, reuse_port);
     }
-    bind_both(address.port()).or_else(|_| bind_one((Ipv4Addr::UNSPECIFIED, address.port()).into()))
+    bind_one((Ipv6Addr::UNSPECIFIED, address.port()).into(), reuse_port)
+        .or_else(|_| bind_one((Ipv4Addr::UNSPECIFIED, address.port()).into(), reuse_port))
 }
 
-fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
-    let listener = TcpListener::bind(address)?;
-    // mio lets only 128 wait.
-    net::listen(&listener, WAITING_MAX)?;
-    Ok(listener)
-}
-
-fn bind_both(port: u16) -> io::Result<TcpListener> {
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = net::socket_with(AddressFamily::INET6, SocketType::STREAM, flags, None)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    sockopt::set_ipv6_v6only(&socket, false)?;
-    net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
-    net::listen(&socket, WAITING_MAX)?;
+fn bind_one(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.set_reuse_address(true)?;
+    if reuse_port {
+        socket.set_reuse_port(true)?;
+    }
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&address.into())?;
+    socket.listen(WAITING_MAX)?;
     Ok(TcpListener::from_std(socket.into()))
 }
 
@@ -209,10 +218,20 @@ mod tests {
     #[test]
     fn a_burst_of_connections_may_wait() {
         let allowed = fs::read_to_string("/proc/sys/net/core/somaxconn").expect("Linux tells");
-        let listener = bind_tcp((Ipv4Addr::LOCALHOST, 0).into()).expect("loopback has a port");
+        let listener =
+            bind_tcp((Ipv4Addr::LOCALHOST, 0).into(), false).expect("loopback has a port");
         let address = listener.local_addr().expect("it is bound");
         for _ in 0..allowed.trim().parse::<u32>().expect("a number").min(300) {
             TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("there is room");
+        }
+    }
+
+    #[test]
+    fn a_port_is_shared_only_if_both_listeners_reuse_it() {
+        for (first, second) in [(true, true), (true, false), (false, true)] {
+            let listener = bind_tcp((Ipv4Addr::LOCALHOST, 0).into(), first).expect("a free port");
+            let address = listener.local_addr().expect("it is bound");
+            assert_eq!(bind_tcp(address, second).is_ok(), first && second, "{first} {second}");
         }
     }
 }

@@ -5,6 +5,32 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{CipherSuite, ProtocolVersion, SupportedProtocolVersion};
 
+/// Suites that Go has and rustls does not: RSA key exchange, and CBC. A list may name them, but
+/// they are never offered.
+const LEGACY_SUITES: [&str; 8] = [
+    "TLS_RSA_WITH_AES_128_CBC_SHA",
+    "TLS_RSA_WITH_AES_256_CBC_SHA",
+    "TLS_RSA_WITH_AES_128_GCM_SHA256",
+    "TLS_RSA_WITH_AES_256_GCM_SHA384",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
+    "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
+];
+
+/// Go's suites with practical attacks. They are never offered either, and a list that names
+/// nothing else is refused.
+const BROKEN_SUITES: [&str; 8] = [
+    "TLS_RSA_WITH_RC4_128_SHA",
+    "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
+    "TLS_RSA_WITH_AES_128_CBC_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
+    "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
+    "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
+];
+
 /// A version of TLS that may be asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
@@ -91,11 +117,29 @@ impl Protocol {
             _ => most == Version::Tls13,
         });
         match protocol.versions.is_empty() {
-            true => Err("no cipher suite of TLS1.2 was given, and --tls-max-version forbids \
-                         TLS1.3"
+            true => Err("--cipher-suites names no supported suite of TLS 1.2, and \
+                         --tls-max-version forbids TLS 1.3. Add an ECDHE suite with AES-GCM or \
+                         ChaCha20, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
                 .into()),
             false => Ok(protocol),
         }
+    }
+
+    /// A warning if `suites`, from which this was made, names some that are not offered.
+    pub(crate) fn skipped_suites_warning(&self, suites: &[String]) -> Option<String> {
+        let skipped: Vec<_> =
+            suites.iter().map(String::as_str).filter(|it| is_skipped(it)).collect();
+        let consequence = match self.versions.contains(&&rustls::version::TLS12) {
+            true => "The other suites in the list are used.",
+            false => "No suite of TLS 1.2 remains, so clients and peers must use TLS 1.3.",
+        };
+        (!skipped.is_empty()).then(|| {
+            format!(
+                "--cipher-suites: ignoring {}, because RSA key exchange, CBC, 3DES and RC4 are \
+                 not supported. {consequence}",
+                skipped.join(", ")
+            )
+        })
     }
 
     pub(super) fn versions(&self) -> &[&'static SupportedProtocolVersion] {
@@ -115,10 +159,15 @@ fn is_named(suite: CipherSuite, name: &str) -> bool {
     right == name || (name.ends_with("_POLY1305") && right == format!("{name}_SHA256"))
 }
 
+fn is_skipped(name: &str) -> bool {
+    LEGACY_SUITES.contains(&name) || BROKEN_SUITES.contains(&name)
+}
+
 fn with_suites(names: &[String]) -> Result<CryptoProvider, String> {
     let mut provider = ring::default_provider();
     let known = provider.cipher_suites.clone();
-    for name in names {
+    let all_are_broken = names.iter().all(|name| BROKEN_SUITES.contains(&name.as_str()));
+    for name in names.iter().filter(|name| all_are_broken || !is_skipped(name)) {
         if !known.iter().any(|suite| is_named(suite.suite(), name)) {
             let all: Vec<_> = known
                 .iter()
@@ -168,8 +217,8 @@ mod tests {
             ])
         );
         assert_eq!(suites(&["TLS_AES_128_GCM_SHA256"]), Ok(vec!["TLS13_AES_128_GCM_SHA256"]));
-        let error = suites(&["TLS_RSA_WITH_AES_128_CBC_SHA"]).expect_err("no forward secrecy");
-        assert!(error.starts_with("unexpected TLS cipher suite \"TLS_RSA_WITH_AES_128_CBC_SHA\""));
+        let error = suites(&["TLS_AES_128_GCM_SHA256", "AES256-SHA"]).expect_err("OpenSSL's name");
+        assert!(error.starts_with("unexpected TLS cipher suite \"AES256-SHA\""));
         assert!(error.contains("quorra has TLS_AES_256_GCM_SHA384, "), "{error}");
     }
 
@@ -202,5 +251,20 @@ mod tests {
         let suite = ["TLS_AES_128_GCM_SHA256".to_string()];
         assert!(Protocol::new(Some(Version::Tls13), None, &suite).is_err());
         assert!(Protocol::new(None, Some(Version::Tls12), &suite).is_err());
+    }
+
+    #[test]
+    fn unsupported_suites_of_go_are_skipped_with_a_warning() {
+        let modern = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+        for old in LEGACY_SUITES.into_iter().chain(BROKEN_SUITES) {
+            assert_eq!(suites(&[old, modern]), suites(&[modern]), "{old}");
+        }
+        let names = [LEGACY_SUITES[0].to_string()];
+        let protocol = Protocol::new(None, None, &names).expect("TLS 1.3 remains");
+        assert_eq!(protocol.versions, [&rustls::version::TLS13]);
+        let warning = protocol.skipped_suites_warning(&names).expect("a warning");
+        assert!(warning.contains(&names[0]) && warning.ends_with("must use TLS 1.3."), "{warning}");
+        assert!(Protocol::new(None, Some(Version::Tls12), &names).is_err());
+        assert_eq!(protocol.skipped_suites_warning(&[modern.into()]), None);
     }
 }

@@ -416,3 +416,24 @@ fn a_learner_is_promoted_once_it_has_caught_up() {
     learner.wait_until_healthy();
     Api::V3.put(&learner, "k/1", "v").expect("it votes");
 }
+
+#[test]
+fn a_member_joins_with_a_list_in_which_others_have_no_name_yet() {
+    let mut cluster = Cluster::new("join-unnamed", 1).with(&["--max-learners=3"]);
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    let urls = free_urls(4);
+    for peer in &urls[1..] {
+        let body = json!({"peerURLs": [peer.to_string()], "isLearner": true});
+        wait_for("the cluster to accept a learner", || {
+            let response = ask(&cluster.members[0], "POST", "/v3/cluster/member/add", &body);
+            (response.status == 200).then_some(())
+        });
+    }
+    let all = format!("={},{},late={},={}", urls[2], list(&cluster.members), urls[1], urls[3]);
+    let mut late =
+        newcomer(&cluster, "late", &urls[0], &urls[1]).with(&["--initial-cluster", &all]);
+    late.start();
+    Api::V3.put(&cluster.members[0], "joined/1", "x").expect("the voter has quorum");
+    wait_for_key(&late, "joined/1");
+}

@@ -67,7 +67,7 @@ fn flags_that_make_no_sense_stop_the_start_with_etcds_words() {
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
         ),
         // GHSA-pm3m-32r3-7mfh: with this etcd compacted without end.
-        (&["--auto-compaction-retention=-1"], 1, "is neither a time nor a number"),
+        (&["--auto-compaction-retention=-1"], 1, "mode periodic takes a number of hours"),
         (&["leftover"], 1, "'leftover' is not a valid flag"),
     ];
     for (flags, code, reason) in rows {
@@ -223,8 +223,8 @@ fn a_config_file_with_a_mistake_stops_the_start_and_leaves_nothing() {
     let directory = Directory::new("config-mistakes");
     let (path, data_dir) = (directory.path().join("member.yml"), directory.path().join("data"));
     let rows = [
-        ("nonsense: 1", "unknown key \"nonsense\""),
-        ("name: b", "duplicate mapping key `name`"),
+        ("peer-transport-security: {ca-file: ca.pem}", "unknown key \"ca-file\""),
+        ("name: b: c", "invalid YAML"),
         ("heartbeat-interval: soon", "invalid value \"soon\" for heartbeat-interval"),
     ];
     for (mistake, reason) in rows {

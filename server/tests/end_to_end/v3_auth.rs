@@ -206,3 +206,15 @@ fn users_of_etcd_log_in_with_the_passwords_that_they_had_there() {
     let root = log_in(member, "root", "secret").expect("it is his password");
     assert_eq!(put(member, &root, "Yg=="), 200);
 }
+
+#[test]
+fn an_empty_auth_token_disables_password_logins() {
+    let mut cluster = Cluster::new("no-tokens", 1).with(&["--auth-token=", "--bcrypt-cost=4"]);
+    let member = &mut cluster.members[0];
+    member.start();
+    member.wait_until_healthy();
+    set_up(member);
+    assert!(log_in(member, "ann", "pass").is_err());
+    assert_eq!(put(member, "ann.1", "YQ=="), 401);
+    assert!(member.is_healthy());
+}

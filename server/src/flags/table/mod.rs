@@ -6,7 +6,9 @@
 mod others;
 mod working;
 
-use Kind::{Bool, Duration, Number, OneOf, Origins, Text, Urls};
+use super::syntax;
+use crate::urls::Url;
+use Kind::{Bool, Duration, Ignored, Number, OneOf, Origins, Size, Text, Urls};
 use others::{MOOT, REFUSED};
 use working::WORKING;
 
@@ -17,8 +19,10 @@ pub(super) enum Kind {
     Text,
     /// As Go reads it: `1 t T TRUE true True 0 f F FALSE false False`.
     Bool,
-    /// A decimal number, perhaps negative.
+    /// An integer as Go reads it, perhaps negative.
     Number,
+    /// A number of bytes, which may have a unit: `2GiB`.
+    Size,
     /// As Go writes it: `1h30m`, `300ms`, `0`.
     Duration,
     /// A list of URLs.
@@ -27,6 +31,8 @@ pub(super) enum Kind {
     Origins,
     /// One of these words.
     OneOf(&'static [&'static str]),
+    /// Any value or none: etcd does not parse it.
+    Ignored,
 }
 
 /// What becomes of a flag.
@@ -44,6 +50,8 @@ pub(super) enum Support {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flag {
     pub(super) name: &'static str,
+    /// What the help calls the value; empty for flags that the help only lists by name.
+    pub(super) placeholder: &'static str,
     pub(super) kind: Kind,
     pub(super) default: &'static str,
     pub(super) support: Support,
@@ -51,19 +59,74 @@ pub(super) struct Flag {
     pub(super) text: &'static str,
 }
 
+/// Flags that etcd 3.7 does not have, besides `--experimental-*` and `--proxy*`: those that it has
+/// removed, and Quorra's own.
+const UNKNOWN_TO_ETCD: [&str; 12] = [
+    "debug",
+    "discovery",
+    "discovery-proxy",
+    "enable-v2",
+    "log-output",
+    "log-package-levels",
+    "auto-promote",
+    "client-cert-allowed-cn",
+    "enable-discovery-service",
+    "memory-limit",
+    "peer-secret-file",
+    "ui",
+];
+
 impl Flag {
     /// The environment variable of the same meaning.
     pub(super) fn variable(&self) -> String {
         format!("ETCD_{}", self.name.to_uppercase().replace('-', "_"))
     }
+
+    pub(super) fn is_about_security(&self) -> bool {
+        self.support == working::SECURITY || self.name.starts_with("discovery-insecure-")
+    }
+
+    /// Whether an invalid variable or config key only causes a warning. etcd 3.7 starts with any
+    /// value of a setting that it does not know, and the name may belong to another program.
+    pub(super) fn tolerates_invalid_value(&self) -> bool {
+        let is_unknown_to_etcd = UNKNOWN_TO_ETCD.contains(&self.name)
+            || self.name.starts_with("experimental-")
+            || self.name.starts_with("proxy")
+            || self.kind == Ignored;
+        is_unknown_to_etcd && !self.is_about_security()
+    }
+
+    /// Checks the value of a variable or config key. For the settings that tolerate an invalid
+    /// value, this includes what would otherwise be refused only when the value is used.
+    pub(super) fn check_outside_command_line(&self, text: &str) -> Result<(), String> {
+        self.kind.check(text)?;
+        let is_negative = self.kind == Number && text.starts_with('-');
+        match self.name {
+            "discovery" if !text.contains(':') => Err("expected a URL".into()),
+            "log-output" => crate::logging::Output::parse_list(text).map(|_| ()),
+            _ if is_negative && self.tolerates_invalid_value() => {
+                Err("expected a number that is not negative".into())
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// All flags, the working ones first and in the order of the help.
 pub(super) fn all() -> impl Iterator<Item = Flag> {
-    let row =
-        |support| move |&(name, kind, default, text)| Flag { name, kind, default, support, text };
-    let working = WORKING.iter().map(|&(support, name, kind, default, text)| Flag {
+    let row = |support| {
+        move |&(name, kind, default, text)| Flag {
+            name,
+            placeholder: "",
+            kind,
+            default,
+            support,
+            text,
+        }
+    };
+    let working = WORKING.iter().map(|&(support, name, placeholder, kind, default, text)| Flag {
         name,
+        placeholder,
         kind,
         default,
         support,
@@ -81,73 +144,33 @@ pub(super) fn find(name: &str) -> Option<Flag> {
 impl Kind {
     /// Whether the text is a value of this kind; if not, why.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
-        let good = match self {
-            Text => true,
-            Bool => boolean(text).is_some(),
-            Number => text.parse::<i64>().is_ok(),
-            Duration => duration(text).is_some(),
+        let (good, expected) = match self {
+            Text | Ignored => return Ok(()),
+            Bool => (syntax::boolean(text).is_some(), "true or false"),
+            Number => (syntax::integer(text).is_some(), "an integer without a unit"),
+            Size => (syntax::size(text).is_some(), "a number of bytes, or a size such as 2GiB"),
+            Duration => (syntax::duration(text).is_some(), "a duration such as 500ms or 1h30m"),
+            OneOf(words) if words.contains(&text) => return Ok(()),
             OneOf(words) => {
-                let known = words.contains(&text);
-                return known.then_some(()).ok_or_else(|| format!("invalid value {text:?}"));
+                let words: Vec<_> = words.iter().copied().filter(|it| !it.is_empty()).collect();
+                return Err(format!("expected one of: {}", words.join(", ")));
             }
-            Urls | Origins if text.is_empty() => true,
+            Urls | Origins if text.is_empty() => return Ok(()),
             Origins => return text.split(',').try_for_each(|entry| origin(entry.trim())),
-            Urls => return crate::urls::Url::parse_list(text).map(|_| ()),
+            Urls => return Url::parse_list(text).map(|_| ()),
         };
-        good.then_some(()).ok_or_else(|| "parse error".to_string())
+        good.then_some(()).ok_or_else(|| format!("parse error: expected {expected}"))
     }
 }
 
 /// Whether an origin is one, or `*`. etcd wants a port, which browsers leave out where they can.
 fn origin(text: &str) -> Result<(), String> {
-    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
+    let lower = text.to_ascii_lowercase();
+    let rest = lower.strip_prefix("http://").or_else(|| lower.strip_prefix("https://"));
     let is_host = |rest: &str| !rest.is_empty() && !rest.contains(['/', '?', '#', '@', ' ']);
-    let good = text == "*" || rest.is_some_and(is_host);
+    let good = text == "*" || rest.is_some_and(is_host) || Url::parse(text).is_ok();
     good.then_some(()).ok_or_else(|| format!("{text:?} is neither * nor http[s]://HOST[:PORT]"))
 }
-
-/// A boolean as Go's `strconv.ParseBool` reads it.
-pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
-        "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),
-        _ => None,
-    }
-}
-
-/// A duration as Go's `time.ParseDuration` reads it; a negative one is none at all.
-pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(std::time::Duration::ZERO);
-    }
-    let mut seconds = None;
-    while !rest.is_empty() {
-        let unit = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        let number: f64 = rest[..rest.len() - unit.len()].parse().ok()?;
-        let named = UNITS.iter().filter(|(name, _)| unit.starts_with(name));
-        let (name, unit_seconds) = named.max_by_key(|(name, _)| name.len())?;
-        rest = &unit[name.len()..];
-        seconds = Some(seconds.unwrap_or(0.0) + number * unit_seconds);
-    }
-    let seconds = if negative { seconds.map(|_| 0.0) } else { seconds };
-    std::time::Duration::try_from_secs_f64(seconds?).ok()
-}
-
-/// Go's units of time, in seconds. It writes the micro sign, and reads the Greek letter too.
-const UNITS: [(&str, f64); 8] = [
-    ("ns", 1e-9),
-    ("us", 1e-6),
-    ("\u{b5}s", 1e-6),
-    ("\u{3bc}s", 1e-6),
-    ("ms", 1e-3),
-    ("s", 1.0),
-    ("m", 60.0),
-    ("h", 3600.0),
-];
 
 #[cfg(test)]
 mod tests {
@@ -163,27 +186,6 @@ mod tests {
             assert_eq!(flag.kind.check(flag.default), Ok(()), "--{}", flag.name);
         }
         assert!(seen.len() > 150, "etcd's table has more flags than {}", seen.len());
-    }
-
-    #[test]
-    fn durations_are_gos() {
-        let rows = [
-            ("0", 0),
-            ("10m", 600_000),
-            ("1h30m", 5_400_000),
-            ("+1.5s", 1_500),
-            ("300ms", 300),
-            ("2000\u{b5}s", 2),
-            ("2000\u{3bc}s", 2),
-            ("-2s", 0),
-        ];
-        for (good, millis) in rows {
-            let expected = std::time::Duration::from_millis(millis);
-            assert_eq!(duration(good), Some(expected), "{good}");
-        }
-        for bad in ["", "10", "m", "1.2.3s", "1d", "s1"] {
-            assert_eq!(duration(bad), None, "{bad}");
-        }
     }
 
     #[test]
@@ -216,6 +218,13 @@ mod tests {
     fn every_flag_has_a_help_or_tells_why_it_does_not_work() {
         for flag in all() {
             assert!(!flag.text.is_empty(), "--{}", flag.name);
+            if matches!(flag.support, Support::Works(_)) {
+                assert!(
+                    flag.text.ends_with('.') && !flag.placeholder.is_empty(),
+                    "--{}",
+                    flag.name
+                );
+            }
         }
     }
 }

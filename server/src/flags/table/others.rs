@@ -3,39 +3,37 @@
 //! The release that a default was taken from is the latest one that has the flag.
 
 use super::Kind;
-use super::Kind::{Bool, Duration, Number, OneOf, Text};
+use super::Kind::{Bool, Duration, Ignored, Number, OneOf, Text};
 
-const COMPARISON: &str = "members compare their states by themselves all the time";
-const V3_DISCOVERY: &str = "discovery asks anew each time: no connection has to be kept alive";
-const V2_ON_V3: &str = "v2 has a store of its own; --enable-v2 is all it takes";
+const COMPARISON: &str = "members compare their state hashes continuously";
+const V3_DISCOVERY: &str = "discovery does not keep an idle connection open";
+const V2_ON_V3: &str = "the v2 API has its own store, so v2 clients would not find the keys that \
+    etcd kept for them in the v3 store. Remove this setting, use --enable-v2, and copy those keys";
 
 /// Name, kind, default, reason: only the default is accepted, for that reason.
 #[rustfmt::skip]
 pub(super) const REFUSED: &[(&str, Kind, &str, &str)] = &[
     ("experimental-enable-v2v3", Text, "", V2_ON_V3),
-    ("socket-reuse-port", Bool, "false", "two members must not share an address"),
 ];
 
-const BBOLT: &str = "the data is not in a bbolt file";
-const CHECKSUMS: &str = "all that is on disk is checked by its checksums at each start";
-const FILES: &str = "files go as soon as nobody needs them";
-const LOG_FLAG: &str = "--log-level and --log-outputs are what there is";
-const OLD: &str = "etcd itself has ignored it since 0.4";
-const SCHEDULING: &str = "long work is done in slices between requests";
-const SLOW: &str = "how long requests take is told by /metrics, not by the log";
-const PEER_SILENCE: &str = "members find out about a silent connection within 5 s";
-const DOWNGRADE: &str = "the leader sees to the version of the cluster at all times";
-
-/// How far etcd has gone with giving up v2.
-const V2_STAGES: &[&str] =
-    &["", "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"];
+const BBOLT: &str = "the data is not stored in a bbolt file";
+const CHECKSUMS: &str = "the checksums of all data on disk are verified at every start";
+const FILES: &str = "old WAL and snapshot files are deleted as soon as they are no longer needed";
+const LOG_FLAG: &str = "there is one log level for all packages, set by --log-level";
+const OLD: &str = "it is a flag of etcd 0.4 or of etcd's tests, which etcd ignores too";
+const SCHEDULING: &str = "compaction runs in short steps between requests";
+const SLOW: &str = "request latency is reported in /metrics, and this threshold is not used";
+const PEER_SILENCE: &str = "a peer connection always times out after 5 seconds without traffic";
+const DOWNGRADE: &str = "the leader checks the cluster version continuously";
+const MLOCK: &str = "memory is not locked, so it can be swapped out";
+const CATCH_UP: &str = "--snapshot-count sets how many entries are kept for slow followers";
 
 /// Name, kind, default, reason: any value is accepted, with a warning that it has no effect.
 #[rustfmt::skip]
 pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("backend-batch-interval", Duration, "0", BBOLT),
     ("backend-batch-limit", Number, "0", BBOLT),
-    ("backend-bbolt-freelist-type", OneOf(&["", "array", "map"]), "map", BBOLT),
+    ("backend-bbolt-freelist-type", Text, "map", BBOLT),
     ("bootstrap-defrag-threshold-megabytes", Number, "0", BBOLT),
     ("compact-hash-check-time", Duration, "1m", COMPARISON),
     ("compaction-batch-limit", Number, "1000", SCHEDULING),
@@ -44,8 +42,8 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("discovery-keepalive-time", Duration, "2s", V3_DISCOVERY),
     ("discovery-keepalive-timeout", Duration, "6s", V3_DISCOVERY),
     ("downgrade-check-time", Duration, "5s", DOWNGRADE),
-    ("enable-pprof", Bool, "false", "there is no Go runtime to profile; use perf"),
-    ("experimental-backend-bbolt-freelist-type", OneOf(&["", "array", "map"]), "array", BBOLT),
+    ("enable-pprof", Bool, "false", "there is no Go runtime to profile. Use perf instead"),
+    ("experimental-backend-bbolt-freelist-type", Text, "array", BBOLT),
     ("experimental-bootstrap-defrag-threshold-megabytes", Number, "0", BBOLT),
     ("experimental-compact-hash-check-enabled", Bool, "false", COMPARISON),
     ("experimental-compact-hash-check-time", Duration, "1m", COMPARISON),
@@ -54,40 +52,40 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-corrupt-check-time", Duration, "0s", COMPARISON),
     ("experimental-downgrade-check-time", Duration, "5s", DOWNGRADE),
     ("experimental-initial-corrupt-check", Bool, "false", CHECKSUMS),
-    ("experimental-memory-mlock", Bool, "false", "the memory of a member may be swapped"),
-    ("experimental-snapshot-catchup-entries", Number, "5000", "--snapshot-count is what is kept"),
-    ("experimental-stop-grpc-service-on-defrag", Bool, "false", "nothing has to be defragmented"),
+    ("experimental-memory-mlock", Bool, "false", MLOCK),
+    ("experimental-snapshot-catchup-entries", Number, "5000", CATCH_UP),
+    ("experimental-stop-grpc-service-on-defrag", Bool, "false", "defragmentation does not block requests"),
     ("experimental-txn-mode-write-with-shared-buffer", Bool, "true", BBOLT),
     ("experimental-warning-apply-duration", Duration, "100ms", SLOW),
     ("experimental-warning-unary-request-duration", Duration, "300ms", SLOW),
     ("initial-election-tick-advance", Bool, "true",
-        "a member that starts waits for a whole election timeout"),
+        "a member always waits for a full election timeout after it starts"),
     ("log-package-levels", Text, "", LOG_FLAG),
-    ("logger", OneOf(&["capnslog", "zap"]), "zap", "lines are always those of zap"),
+    ("logger", OneOf(&["capnslog", "zap"]), "zap", "log lines always have the format of zap"),
     ("max-snapshots", Number, "5", FILES),
     ("max-wals", Number, "5", FILES),
-    ("memory-mlock", Bool, "false", "the memory of a member may be swapped"),
+    ("memory-mlock", Bool, "false", MLOCK),
     ("raft-read-timeout", Duration, "5s", PEER_SILENCE),
     ("raft-write-timeout", Duration, "5s", PEER_SILENCE),
-    ("snapshot-catchup-entries", Number, "5000", "--snapshot-count is what is kept"),
-    ("socket-reuse-address", Bool, "false", "addresses are always reused"),
-    ("v2-deprecation", OneOf(V2_STAGES), "write-only",
-        "v2 stays; --enable-v2=false stops serving it"),
+    ("snapshot-catchup-entries", Number, "5000", CATCH_UP),
+    ("socket-reuse-address", Bool, "false", "SO_REUSEADDR is always set"),
+    ("v2-deprecation", Text, "write-only",
+        "v2 data is always kept. To stop serving the v2 API, set --enable-v2=false"),
     ("warning-apply-duration", Duration, "100ms", SLOW),
     ("warning-unary-request-duration", Duration, "300ms", SLOW),
-    ("cluster-active-size", Text, "", OLD),
-    ("cluster-remove-delay", Text, "", OLD),
-    ("cluster-sync-interval", Text, "", OLD),
-    ("config", Text, "", OLD),
-    ("force", Bool, "false", OLD),
-    ("max-result-buffer", Text, "", OLD),
-    ("max-retry-attempts", Text, "", OLD),
-    ("peer-election-timeout", Text, "", OLD),
-    ("peer-heartbeat-interval", Text, "", OLD),
-    ("retry-interval", Text, "", OLD),
-    ("snapshot", Bool, "false", OLD),
-    ("v", Bool, "false", OLD),
-    ("vv", Bool, "false", OLD),
-    ("test.coverprofile", Text, "", OLD),
-    ("test.outputdir", Text, "", OLD),
+    ("cluster-active-size", Ignored, "", OLD),
+    ("cluster-remove-delay", Ignored, "", OLD),
+    ("cluster-sync-interval", Ignored, "", OLD),
+    ("config", Ignored, "", OLD),
+    ("force", Ignored, "false", OLD),
+    ("max-result-buffer", Ignored, "", OLD),
+    ("max-retry-attempts", Ignored, "", OLD),
+    ("peer-election-timeout", Ignored, "", OLD),
+    ("peer-heartbeat-interval", Ignored, "", OLD),
+    ("retry-interval", Ignored, "", OLD),
+    ("snapshot", Ignored, "false", OLD),
+    ("v", Ignored, "false", OLD),
+    ("vv", Ignored, "false", OLD),
+    ("test.coverprofile", Ignored, "", OLD),
+    ("test.outputdir", Ignored, "", OLD),
 ];

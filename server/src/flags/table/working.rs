@@ -1,207 +1,336 @@
 //! The flags that work, in the order of the help.
 
-use super::Kind::{Bool, Duration, Number, OneOf, Origins, Text, Urls};
+use super::Kind::{Bool, Duration, Number, OneOf, Origins, Size, Text, Urls};
 use super::{Kind, Support};
 
 const MEMBER: Support = Support::Works("Member");
 const CLUSTERING: Support = Support::Works("Clustering");
 const PROXY: Support = Support::Works("Proxy (v2)");
-const SECURITY: Support = Support::Works("Security");
+pub(super) const SECURITY: Support = Support::Works("Security");
 const PROFILING: Support = Support::Works("Profiling and Monitoring");
 const UNSAFE: Support = Support::Works("Unsafe");
 const LOGGING: Support = Support::Works("Logging");
 
-/// The help of a flag's former name, which stands right behind it.
-const FORMER: &str = "The same, as it was called before.";
-
-/// Heading, name, kind, default, help.
+/// Heading, name, placeholder, kind, default, help.
 #[rustfmt::skip]
-pub(super) const WORKING: &[(Support, &str, Kind, &str, &str)] = &[
-    (MEMBER, "name", Text, "default", "This member's name for people."),
-    (MEMBER, "config-file", Text, "",
-        "Take all flags from this file, in etcd's YAML; all other flags are ignored then."),
-    (MEMBER, "data-dir", Text, "", "Where this member keeps its data [default: NAME.quorra]."),
-    (MEMBER, "wal-dir", Text, "", "Directory for the WAL [default: DATA-DIR/member/wal]."),
-    (MEMBER, "snapshot-count", Number, "100000",
-        "Log entries that are kept behind a checkpoint for members that lag, up to 64 MB."),
-    (MEMBER, "heartbeat-interval", Number, "100", "Milliseconds between a leader's heartbeats."),
-    (MEMBER, "election-timeout", Number, "1000",
-        "Milliseconds without a leader before an election."),
-    (MEMBER, "listen-peer-urls", Urls, "http://localhost:2380",
-        "Where to listen for other members, separated by commas."),
-    (MEMBER, "listen-client-urls", Urls, "http://localhost:2379",
-        "Where to listen for clients, separated by commas."),
-    (MEMBER, "listen-client-http-urls", Urls, "",
-        "Where to listen for all but gRPC; --listen-client-urls are for gRPC alone then."),
-    (MEMBER, "quota-backend-bytes", Number, "0",
-        "Refuse v3's writes above this size of v3's data; 0 is 2 GiB, negative is no limit."),
-    (MEMBER, "auto-compaction-mode", OneOf(&["periodic", "revision"]), "periodic",
-        "Whether the retention is a time ('periodic') or a number of revisions ('revision')."),
-    (MEMBER, "auto-compaction-retention", Text, "0",
-        "How much of the past of v3's keys is kept: 8 (hours), 30m, or revisions; 0 is all of it."),
-    (MEMBER, "memory-limit", Number, "0",
-        "Bytes of memory above which only reads and deletions are served; 0 is 80 % of the machine's \
-         or of the control group's, negative is no limit."),
-    (MEMBER, "max-request-bytes", Number, "1572864", "The largest request of a client."),
-    (MEMBER, "max-txn-ops", Number, "128", "The operations of a transaction at most."),
-    (MEMBER, "max-concurrent-streams", Number, "4294967295",
-        "Streams that a client may have open on a connection, up to 16384."),
-    (MEMBER, "grpc-keepalive-min-time", Duration, "5s",
-        "How often a client may ping at most; behind TLS as it likes."),
-    (MEMBER, "grpc-keepalive-interval", Duration, "2h", "A client silent for so long is pinged."),
-    (MEMBER, "grpc-keepalive-timeout", Duration, "20s", "How long it may take to answer that."),
-    (MEMBER, "watch-progress-notify-interval", Duration, "10m",
-        "How often a watch without events is told how far it has come, if it wants to be."),
-    (MEMBER, "experimental-watch-progress-notify-interval", Duration, "10m",
-        "The same, as etcd up to 3.6 calls it."),
-    (MEMBER, "enable-grpc-gateway", Bool, "true", "Serve the v3 API as JSON below /v3/ as well."),
-    (MEMBER, "ui", OneOf(&["read", "edit", "off"]), "read",
-        "What the page at /ui/ may do: 'read', or 'edit' keys as well; 'off' takes it away."),
-    (MEMBER, "pre-vote", Bool, "true", "Ask whether an election can be won before starting it."),
-    (MEMBER, "enable-v2", Bool, "true", "Serve the v2 API beside v3."),
-    (CLUSTERING, "initial-advertise-peer-urls", Urls, "http://localhost:2380",
-        "Where the other members reach this one."),
-    (CLUSTERING, "feature-gates", Text, "",
-        "SetMemberLocalAddr=true, LeaseCheckpoint=true: the same as the experimental flags for them."),
-    (CLUSTERING, "experimental-set-member-localaddr", Bool, "false",
-        "Dial members from the IP that is advertised to them."),
-    (CLUSTERING, "experimental-enable-lease-checkpoint", Bool, "false",
-        "Log every 5 minutes what long leases have left: a new leader goes on from there."),
-    (CLUSTERING, "experimental-enable-lease-checkpoint-persist", Bool, "false",
-        "Needs the flag above, and adds nothing: what leases have left is always kept on disk."),
-    (CLUSTERING, "initial-cluster", Text, "",
-        "The first members, as NAME=URL,.. [default: NAME=INITIAL-ADVERTISE-PEER-URL]."),
-    (CLUSTERING, "initial-cluster-state", OneOf(&["new", "existing"]), "new",
-        "'new', or 'existing' to join a cluster."),
-    (CLUSTERING, "initial-cluster-token", Text, "etcd-cluster",
-        "Keeps clusters with equal addresses apart."),
-    (CLUSTERING, "advertise-client-urls", Urls, "http://localhost:2379",
-        "Where clients reach this member."),
-    (CLUSTERING, "discovery", Text, "",
-        "The discovery URL at which the first members find each other."),
-    (CLUSTERING, "discovery-fallback", OneOf(&["exit", "proxy"]), "proxy",
-        "What a member does that finds the discovered cluster full: 'proxy' or 'exit'."),
-    (CLUSTERING, "discovery-proxy", Text, "", "An HTTP proxy on the way to the discovery service."),
-    (CLUSTERING, "discovery-srv", Text, "",
-        "The domain whose service records (_etcd-server[-ssl]._tcp) tell the first members."),
-    (CLUSTERING, "discovery-srv-name", Text, "",
-        "Look for the records of that name: _etcd-server[-ssl]-NAME._tcp."),
-    (CLUSTERING, "discovery-token", Text, "",
-        "Names the new cluster at a v3 cluster that brings its members together."),
-    (CLUSTERING, "discovery-endpoints", Text, "", "Where that one is, separated by commas."),
-    (CLUSTERING, "discovery-dial-timeout", Duration, "2s", "How long connecting to it may take."),
-    (CLUSTERING, "discovery-request-timeout", Duration, "5s", "How long a request may take."),
-    (CLUSTERING, "discovery-user", Text, "", "A user there, as NAME or NAME:PASSWORD."),
-    (CLUSTERING, "discovery-password", Text, "", "His password."),
-    (CLUSTERING, "discovery-insecure-transport", Bool, "true",
-        "Without certificates, take endpoints without a scheme for http."),
-    (CLUSTERING, "discovery-insecure-skip-tls-verify", Bool, "false",
-        "Take any certificate for that cluster's."),
-    (CLUSTERING, "discovery-cacert", Text, "",
-        "The authorities that may have signed its certificates, PEM."),
-    (CLUSTERING, "discovery-cert", Text, "", "The certificate that is shown to it, PEM."),
-    (CLUSTERING, "discovery-key", Text, "", "Its key, PEM."),
-    (CLUSTERING, "enable-discovery-service", Bool, "false",
-        "Be a discovery service too: /new?size=N makes a token for --discovery."),
-    (CLUSTERING, "strict-reconfig-check", Bool, "true",
-        "Refuse membership changes that would cost the quorum."),
-    (CLUSTERING, "max-learners", Number, "1", "How many learners the cluster may have at a time."),
-    (CLUSTERING, "auto-promote", Bool, "false",
-        "As leader, promote each learner that has kept up for ten election timeouts."),
-    (CLUSTERING, "force-new-cluster", Bool, "false",
-        "Begin again alone with the data of a cluster that is lost; removes all others."),
-    (PROXY, "proxy", OneOf(&["off", "readonly", "on"]), "off",
-        "Start as a proxy of --initial-cluster, not as a member: 'off', 'readonly' or 'on'."),
-    (PROXY, "proxy-failure-wait", Number, "5000",
-        "Milliseconds that an endpoint is left alone after it has failed."),
-    (PROXY, "proxy-refresh-interval", Number, "30000",
-        "Milliseconds between looking for the cluster's members."),
-    (PROXY, "proxy-dial-timeout", Number, "1000",
-        "Milliseconds that connecting to an endpoint may take."),
-    (PROXY, "proxy-write-timeout", Number, "5000",
-        "Milliseconds that an endpoint may take none of a request; 0 is no limit."),
-    (PROXY, "proxy-read-timeout", Number, "0",
-        "Milliseconds that an endpoint may say nothing, which ends watches; 0 is no limit."),
-    (SECURITY, "cors", Origins, "*",
-        "Origins whose pages may call from browsers; those of a default '*' may only read."),
-    (SECURITY, "host-whitelist", Text, "*", "Host names that requests may carry."),
-    (SECURITY, "cert-file", Text, "", "The certificate that is shown to clients, PEM."),
-    (SECURITY, "key-file", Text, "", "Its key, PEM."),
-    (SECURITY, "client-cert-auth", Bool, "false",
-        "Demand a certificate of clients; its common name is their user."),
-    (SECURITY, "trusted-ca-file", Text, "",
-        "The authorities that may have signed clients' certificates, PEM."),
-    (SECURITY, "client-crl-file", Text, "", "Clients' certificates that are revoked, PEM or DER."),
-    (SECURITY, "client-cert-allowed-cn", Text, "",
-        "Common names of which a client's certificate must have one, separated by commas."),
-    (SECURITY, "client-cert-allowed-hostname", Text, "",
-        "Names for one of which a client's certificate must be valid, separated by commas."),
-    (SECURITY, "client-cert-file", Text, "",
-        "Accepted for etcd's sake: the JSON gateway needs no connection to its own member."),
-    (SECURITY, "client-key-file", Text, "", "See client-cert-file."),
-    (SECURITY, "auto-tls", Bool, "false", "Clients' TLS with a certificate made by this member."),
-    (SECURITY, "peer-cert-file", Text, "", "The certificate that is shown to members, PEM."),
-    (SECURITY, "peer-key-file", Text, "", "Its key, PEM."),
-    (SECURITY, "peer-client-cert-file", Text, "",
-        "The certificate that is shown when dialing members, if it is another one, PEM."),
-    (SECURITY, "peer-client-key-file", Text, "", "Its key, PEM."),
-    (SECURITY, "peer-client-cert-auth", Bool, "false", "Demand a certificate of members."),
-    (SECURITY, "peer-trusted-ca-file", Text, "",
-        "The authorities that may have signed members' certificates, PEM."),
-    (SECURITY, "peer-crl-file", Text, "", "Members' certificates that are revoked, PEM or DER."),
-    (SECURITY, "peer-cert-allowed-cn", Text, "",
-        "Common names of which a member's certificate must have one, separated by commas."),
-    (SECURITY, "peer-cert-allowed-hostname", Text, "",
-        "Names for one of which a member's certificate must be valid, separated by commas."),
-    (SECURITY, "peer-skip-client-san-verification", Bool, "false",
-        "Take a member's certificate from other hosts than those it names."),
-    (SECURITY, "experimental-peer-skip-client-san-verification", Bool, "false", FORMER),
-    (SECURITY, "peer-auto-tls", Bool, "false", "Peers' TLS with a certificate made by this member."),
-    (SECURITY, "peer-secret-file", Text, "",
-        "A file with a secret that every member is given: whoever lacks it is not heard as a member."),
-    (SECURITY, "self-signed-cert-validity", Number, "1",
-        "Years that a certificate made by this member lasts."),
-    (SECURITY, "cipher-suites", Text, "",
-        "The cipher suites that may be agreed on, by Go's names, separated by commas."),
-    (SECURITY, "tls-min-version", Text, "TLS1.2", "The oldest TLS: TLS1.2 or TLS1.3."),
-    (SECURITY, "tls-max-version", Text, "", "The newest TLS: TLS1.2 or TLS1.3."),
-    (SECURITY, "bcrypt-cost", Number, "10",
-        "The cost of hashing a password, 4 to 31; each step doubles it."),
-    (SECURITY, "auth-token", Text, "simple",
-        "How v3 users who have logged in are known: 'simple', or signed tokens by \
-         'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m'."),
-    (SECURITY, "auth-token-ttl", Number, "300",
-        "Seconds that a simple token lasts after it was used."),
-    (PROFILING, "metrics", OneOf(&["basic", "extensive"]), "basic",
-        "'extensive' makes /metrics tell how long calls took as well."),
-    (PROFILING, "listen-metrics-urls", Urls, "",
-        "Where to serve nothing but /metrics and /health, separated by commas."),
-    (PROFILING, "enable-distributed-tracing", Bool, "false",
-        "Send spans of v3's calls to an OpenTelemetry collector."),
-    (PROFILING, "experimental-enable-distributed-tracing", Bool, "false", FORMER),
-    (PROFILING, "distributed-tracing-address", Text, "localhost:4318",
-        "Where it takes OTLP over HTTP: HOST:PORT, or https://HOST:PORT."),
-    (PROFILING, "experimental-distributed-tracing-address", Text, "localhost:4318", FORMER),
-    (PROFILING, "distributed-tracing-service-name", Text, "etcd",
-        "What the cluster is called in traces."),
-    (PROFILING, "experimental-distributed-tracing-service-name", Text, "etcd", FORMER),
-    (PROFILING, "distributed-tracing-instance-id", Text, "",
-        "What this member is called in traces."),
-    (PROFILING, "experimental-distributed-tracing-instance-id", Text, "", FORMER),
-    (PROFILING, "distributed-tracing-sampling-rate", Number, "0",
-        "How many of a million calls that bring no trace begin one."),
-    (PROFILING, "experimental-distributed-tracing-sampling-rate", Number, "0", FORMER),
-    (UNSAFE, "unsafe-no-fsync", Bool, "false",
-        "Never wait for the disk: a power cut loses acknowledged writes, and the cluster with them."),
-    (LOGGING, "log-level", Text, "info", "debug, info, warn or error."),
-    (LOGGING, "debug", Bool, "false", "The same as --log-level=debug."),
-    (LOGGING, "log-format", OneOf(&["json", "console"]), "json",
-        "How a line looks: 'json', or 'console' for fields between tabs."),
-    (LOGGING, "log-outputs", Text, "default",
-        "'stderr' (the default), 'stdout', or paths of files, separated by commas."),
-    (LOGGING, "log-output", Text, "default", FORMER),
-    (LOGGING, "enable-log-rotation", Bool, "false", "Put the log's file aside when it has grown."),
-    (LOGGING, "log-rotation-config-json", Text,
+pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
+    (MEMBER, "name", "NAME", Text, "default",
+        "Human-readable name of this member. It must match this member's entry in \
+         --initial-cluster."),
+    (MEMBER, "config-file", "FILE", Text, "",
+        "Read all settings from this YAML file, which has the format of etcd's config file. All \
+         other flags and ETCD_* variables are then ignored."),
+    (MEMBER, "data-dir", "DIR", Text, "",
+        "Directory in which this member stores its data. The default is NAME.quorra in the \
+         working directory, where NAME is the value of --name."),
+    (MEMBER, "wal-dir", "DIR", Text, "",
+        "Directory for the write-ahead log (WAL), for example on a disk of its own. It must be given \
+         at every start [default: DATA-DIR/member/wal]."),
+    (MEMBER, "snapshot-count", "ENTRIES", Number, "100000",
+        "Number of Raft log entries to keep after a snapshot, so that a lagging follower can \
+         catch up without a snapshot transfer. At most 64 MiB of entries are kept. 0 means the \
+         default."),
+    (MEMBER, "heartbeat-interval", "MS", Number, "100",
+        "Time between the leader's heartbeats, in milliseconds. It must be at most a fifth of \
+         --election-timeout."),
+    (MEMBER, "election-timeout", "MS", Number, "1000",
+        "Time that a follower waits without hearing from the leader before it starts an election, \
+         in milliseconds. It must be at least 5 times --heartbeat-interval and at most 50000."),
+    (MEMBER, "listen-peer-urls", "URLS", Urls, "http://localhost:2380",
+        "URLs on which to listen for other members. Each host must be an IP address or localhost."),
+    (MEMBER, "listen-client-urls", "URLS", Urls, "http://localhost:2379",
+        "URLs on which to listen for clients. Each host must be an IP address or localhost. If \
+         you set this flag, also set --advertise-client-urls."),
+    (MEMBER, "listen-client-http-urls", "URLS", Urls, "",
+        "Separate URLs on which to listen for HTTP clients. If this is set, --listen-client-urls \
+         serves only gRPC. By default, --listen-client-urls serves both."),
+    (MEMBER, "socket-reuse-port", "BOOL", Bool, "false",
+        "Set SO_REUSEPORT on all TCP listeners, so that a port can be bound while another process \
+         still uses it. Never give two members the same address, because connections would be \
+         split between them."),
+    (MEMBER, "quota-backend-bytes", "BYTES", Number, "0",
+        "Maximum size of the v3 data, in bytes. Above it, the NOSPACE alarm is raised and writes \
+         that add data are rejected. 0 means 2 GiB, and a negative value means no quota."),
+    (MEMBER, "auto-compaction-mode", "MODE", OneOf(&["", "periodic", "revision"]), "periodic",
+        "How to interpret --auto-compaction-retention: 'periodic' keeps history for a time, and \
+         'revision' keeps a number of revisions."),
+    (MEMBER, "auto-compaction-retention", "RETENTION", Text, "0",
+        "How much v3 history automatic compaction keeps. In periodic mode, give a number of hours \
+         such as 8 or a duration such as 30m. In revision mode, give a number of revisions. 0 \
+         disables automatic compaction."),
+    (MEMBER, "memory-limit", "SIZE", Size, "0",
+        "Memory use above which writes that add data are rejected; reads and deletes still work. \
+         Give bytes or a size such as 2GiB or 512M (M and MiB count in 1024s, MB in 1000s). 0 \
+         means 80% of the memory of the host or cgroup, and a negative number means no limit."),
+    (MEMBER, "max-request-bytes", "BYTES", Number, "1572864",
+        "Maximum size of a client request, in bytes. A value above 67108864 (64 MiB) is capped at \
+         that size, with a warning."),
+    (MEMBER, "max-txn-ops", "COUNT", Number, "128",
+        "Maximum number of operations in one transaction."),
+    (MEMBER, "max-concurrent-streams", "COUNT", Number, "4294967295",
+        "Maximum number of concurrent streams on one client connection. The default, 0 and any \
+         value above 16384 all mean 16384."),
+    (MEMBER, "grpc-keepalive-min-time", "DURATION", Duration, "5s",
+        "Minimum time that a gRPC client must wait between keepalive pings. It is not enforced on \
+         TLS connections. 0 means 5m."),
+    (MEMBER, "grpc-keepalive-interval", "DURATION", Duration, "2h",
+        "Time after which the member pings an idle gRPC client. The minimum is 1s, and 0 means \
+         the default."),
+    (MEMBER, "grpc-keepalive-timeout", "DURATION", Duration, "20s",
+        "Time that the member waits for a gRPC client to respond to a ping before it closes the \
+         connection. 0 means the default."),
+    (MEMBER, "watch-progress-notify-interval", "DURATION", Duration, "10m",
+        "Time between progress notifications on an idle watch that requested them. The minimum is \
+         100ms, and 0 means the default."),
+    (MEMBER, "experimental-watch-progress-notify-interval", "DURATION", Duration, "10m",
+        "Deprecated name of --watch-progress-notify-interval."),
+    (MEMBER, "enable-grpc-gateway", "BOOL", Bool, "true",
+        "Also serve the v3 API as JSON over HTTP, under /v3/."),
+    (MEMBER, "ui", "MODE", OneOf(&["read", "edit", "off"]), "read",
+        "What the dashboard at /ui/ allows: 'read' shows the cluster and its keys, 'edit' also \
+         allows changing keys, and 'off' disables the dashboard."),
+    (MEMBER, "pre-vote", "BOOL", Bool, "true",
+        "Use Raft's pre-vote phase, so that a member that rejoins after a network partition does \
+         not disrupt the leader."),
+    (MEMBER, "enable-v2", "BOOL", Bool, "true",
+        "Serve the v2 API in addition to the v3 API. The v2 API has its own keys and users, so \
+         enabling v3 authentication does not protect it."),
+    (CLUSTERING, "initial-advertise-peer-urls", "URLS", Urls, "http://localhost:2380",
+        "URLs at which the other members reach this member. They must match this member's entries \
+         in --initial-cluster. After the first start, change them with 'quorractl member update'."),
+    (CLUSTERING, "feature-gates", "GATES", Text, "",
+        "Feature gates, as a list of NAME=true or NAME=false. The flag can be repeated. \
+         LeaseCheckpoint preserves the remaining TTL of leases across leader changes. \
+         SetMemberLocalAddr connects to peers from the advertised IP address. Both are off by \
+         default, and other gates have no effect."),
+    (CLUSTERING, "experimental-set-member-localaddr", "BOOL", Bool, "false",
+        "Connect to other members from the first IP address in --initial-advertise-peer-urls that \
+         is not loopback. This is the same as --feature-gates=SetMemberLocalAddr=true."),
+    (CLUSTERING, "experimental-enable-lease-checkpoint", "BOOL", Bool, "false",
+        "Replicate the remaining TTL of long leases every 5 minutes, so that a new leader does \
+         not reset them. This is the same as --feature-gates=LeaseCheckpoint=true."),
+    (CLUSTERING, "experimental-enable-lease-checkpoint-persist", "BOOL", Bool, "false",
+        "This flag changes nothing: when lease checkpoints are enabled, they are always stored on \
+         disk."),
+    (CLUSTERING, "initial-cluster", "MEMBERS", Text, "",
+        "Initial members of the cluster, as a list of NAME=PEER-URL. It is used only at the first \
+         start. The default is a cluster of this member alone, at --initial-advertise-peer-urls."),
+    (CLUSTERING, "initial-cluster-state", "STATE", OneOf(&["new", "existing"]), "new",
+        "Use 'new' to bootstrap a cluster, or 'existing' to join a running cluster after \
+         'quorractl member add'. It is used only at the first start."),
+    (CLUSTERING, "initial-cluster-token", "TOKEN", Text, "etcd-cluster",
+        "Token from which the cluster ID and member IDs are derived at bootstrap. Give each \
+         cluster its own, so that clusters with the same peer URLs get different IDs."),
+    (CLUSTERING, "advertise-client-urls", "URLS", Urls, "http://localhost:2379",
+        "URLs at which clients reach this member. They are published in the member list."),
+    (CLUSTERING, "discovery", "URL", Text, "",
+        "URL of a v2 discovery service, including the token, at which the initial members find \
+         each other. Use it instead of --initial-cluster."),
+    (CLUSTERING, "discovery-fallback", "ACTION", OneOf(&["exit", "proxy"]), "proxy",
+        "What to do if the cluster at the --discovery URL is already full: 'proxy' starts a v2 \
+         proxy, and 'exit' exits with an error."),
+    (CLUSTERING, "discovery-proxy", "URL", Text, "",
+        "HTTP proxy through which to reach the --discovery URL. By default, no proxy is used."),
+    (CLUSTERING, "discovery-srv", "DOMAIN", Text, "",
+        "DNS domain whose SRV records _etcd-server-ssl._tcp and _etcd-server._tcp list the \
+         initial members. Use it instead of --initial-cluster."),
+    (CLUSTERING, "discovery-srv-name", "SUFFIX", Text, "",
+        "Suffix for the SRV records of --discovery-srv, as in _etcd-server-ssl-SUFFIX._tcp. It \
+         lets several clusters share one domain."),
+    (CLUSTERING, "discovery-token", "TOKEN", Text, "",
+        "Token under which the initial members register for v3 discovery. It requires \
+         --discovery-endpoints."),
+    (CLUSTERING, "discovery-endpoints", "ENDPOINTS", Text, "",
+        "Client endpoints of the cluster that provides v3 discovery, as a list of URLs or \
+         HOST:PORT. It requires --discovery-token. Use both instead of --initial-cluster."),
+    (CLUSTERING, "discovery-dial-timeout", "DURATION", Duration, "2s",
+        "Timeout for connecting to one of the --discovery-endpoints."),
+    (CLUSTERING, "discovery-request-timeout", "DURATION", Duration, "5s",
+        "Timeout for a request to the --discovery-endpoints."),
+    (CLUSTERING, "discovery-user", "USER", Text, "",
+        "User with which to authenticate at the --discovery-endpoints, as NAME or NAME:PASSWORD."),
+    (CLUSTERING, "discovery-password", "PASSWORD", Text, "",
+        "Password for --discovery-user."),
+    (CLUSTERING, "discovery-insecure-transport", "BOOL", Bool, "true",
+        "Connect without TLS to --discovery-endpoints that have no scheme, unless \
+         --discovery-cacert, --discovery-cert or --discovery-key is set."),
+    (CLUSTERING, "discovery-insecure-skip-tls-verify", "BOOL", Bool, "false",
+        "Do not verify the TLS certificates of the --discovery-endpoints. Use this only for \
+         testing."),
+    (CLUSTERING, "discovery-cacert", "FILE", Text, "",
+        "PEM file with the CA certificates that verify the --discovery-endpoints. The default is \
+         the system's CAs."),
+    (CLUSTERING, "discovery-cert", "FILE", Text, "",
+        "PEM file with the client certificate to present to the --discovery-endpoints."),
+    (CLUSTERING, "discovery-key", "FILE", Text, "",
+        "PEM file with the private key for --discovery-cert."),
+    (CLUSTERING, "enable-discovery-service", "BOOL", Bool, "false",
+        "Also act as a v2 discovery service: a request to /new?size=N returns a URL for \
+         --discovery. It requires --enable-v2."),
+    (CLUSTERING, "strict-reconfig-check", "BOOL", Bool, "true",
+        "Reject membership changes that would cause the cluster to lose quorum."),
+    (CLUSTERING, "max-learners", "COUNT", Number, "1",
+        "Maximum number of learners in the cluster at one time."),
+    (CLUSTERING, "auto-promote", "BOOL", Bool, "false",
+        "While this member is the leader, promote each learner that has kept up with the log for \
+         ten election timeouts."),
+    (CLUSTERING, "force-new-cluster", "BOOL", Bool, "false",
+        "Restart as a one-member cluster with this member's data, removing all other members. Use \
+         it for one start only, after quorum is lost for good. Never use it while the other \
+         members still have quorum: it creates a second cluster, and both accept writes."),
+    (PROXY, "proxy", "MODE", OneOf(&["off", "readonly", "on"]), "off",
+        "Run as a v2 proxy for the members in --initial-cluster instead of as a member: 'on' \
+         forwards all requests, 'readonly' forwards only GET requests, and 'off' runs a member."),
+    (PROXY, "proxy-failure-wait", "MS", Number, "5000",
+        "Time for which the v2 proxy avoids an endpoint after it has failed, in milliseconds."),
+    (PROXY, "proxy-refresh-interval", "MS", Number, "30000",
+        "Time between the v2 proxy's updates of the member list, in milliseconds. The minimum is \
+         1."),
+    (PROXY, "proxy-dial-timeout", "MS", Number, "1000",
+        "Timeout for the v2 proxy to connect to an endpoint, in milliseconds. The minimum is 1."),
+    (PROXY, "proxy-write-timeout", "MS", Number, "5000",
+        "Time that the v2 proxy waits for an endpoint to accept more of a request, in \
+         milliseconds. 0 means no timeout."),
+    (PROXY, "proxy-read-timeout", "MS", Number, "0",
+        "Time that the v2 proxy waits for more of a response from an endpoint, in milliseconds. \
+         It also applies to idle watches. 0 means no timeout."),
+    (SECURITY, "cors", "ORIGINS", Origins, "*",
+        "Origins from which browsers may send cross-origin requests, or '*' for all. If this flag \
+         is not set, all origins may read but none may write. An explicit '*' also allows all \
+         origins to write."),
+    (SECURITY, "host-whitelist", "HOSTS", Text, "*",
+        "Host names that are accepted in the Host header of HTTP requests without TLS, as a \
+         defense against DNS rebinding. '*' accepts all."),
+    (SECURITY, "cert-file", "FILE", Text, "",
+        "PEM file with the TLS certificate that this member presents to clients. An https client \
+         URL requires it or --auto-tls."),
+    (SECURITY, "key-file", "FILE", Text, "",
+        "PEM file with the private key for --cert-file."),
+    (SECURITY, "client-cert-auth", "BOOL", Bool, "false",
+        "Require clients to present a certificate signed by a CA in --trusted-ca-file. When \
+         authentication is enabled, the certificate's common name is the user name."),
+    (SECURITY, "trusted-ca-file", "FILE", Text, "",
+        "PEM file with the CA certificates that verify client certificates. If it is set, every \
+         TLS client must present a certificate."),
+    (SECURITY, "client-crl-file", "FILE", Text, "",
+        "Certificate revocation list for client certificates, in PEM or DER format."),
+    (SECURITY, "client-cert-allowed-cn", "NAMES", Text, "",
+        "Accept only client certificates that have one of these common names. By default, any \
+         name is accepted. It cannot be combined with --client-cert-allowed-hostname."),
+    (SECURITY, "client-cert-allowed-hostname", "HOSTS", Text, "",
+        "Accept only client certificates that are valid for one of these host names or IP \
+         addresses. By default, any name is accepted."),
+    (SECURITY, "client-cert-file", "FILE", Text, "",
+        "PEM file with the certificate that etcd's JSON gateway presents to its own member. A \
+         Quorra member does not need it, because its gateway opens no connection."),
+    (SECURITY, "client-key-file", "FILE", Text, "",
+        "PEM file with the private key for --client-cert-file."),
+    (SECURITY, "auto-tls", "BOOL", Bool, "false",
+        "Generate a self-signed certificate for https client URLs, unless --cert-file is set."),
+    (SECURITY, "peer-cert-file", "FILE", Text, "",
+        "PEM file with the TLS certificate that this member presents to other members. An https \
+         peer URL requires it or --peer-auto-tls."),
+    (SECURITY, "peer-key-file", "FILE", Text, "",
+        "PEM file with the private key for --peer-cert-file."),
+    (SECURITY, "peer-client-cert-file", "FILE", Text, "",
+        "PEM file with the certificate that this member presents when it connects to other \
+         members. The default is --peer-cert-file."),
+    (SECURITY, "peer-client-key-file", "FILE", Text, "",
+        "PEM file with the private key for --peer-client-cert-file."),
+    (SECURITY, "peer-client-cert-auth", "BOOL", Bool, "false",
+        "Require other members to present a certificate signed by a CA in --peer-trusted-ca-file."),
+    (SECURITY, "peer-trusted-ca-file", "FILE", Text, "",
+        "PEM file with the CA certificates that verify other members. If it is set, every member \
+         that connects over TLS must present a certificate. The default is the system's CAs."),
+    (SECURITY, "peer-crl-file", "FILE", Text, "",
+        "Certificate revocation list for the certificates of other members, in PEM or DER format."),
+    (SECURITY, "peer-cert-allowed-cn", "NAMES", Text, "",
+        "Accept only peer certificates that have one of these common names. By default, any name \
+         is accepted. It cannot be combined with --peer-cert-allowed-hostname."),
+    (SECURITY, "peer-cert-allowed-hostname", "HOSTS", Text, "",
+        "Accept only peer certificates that are valid for one of these host names or IP \
+         addresses. By default, any name is accepted."),
+    (SECURITY, "peer-skip-client-san-verification", "BOOL", Bool, "false",
+        "Accept a peer's certificate even if its subject alternative names do not match the \
+         address from which the peer connects."),
+    (SECURITY, "experimental-peer-skip-client-san-verification", "BOOL", Bool, "false",
+        "Deprecated name of --peer-skip-client-san-verification."),
+    (SECURITY, "peer-auto-tls", "BOOL", Bool, "false",
+        "Generate a self-signed certificate for https peer URLs, unless --peer-cert-file is set. \
+         This encrypts peer traffic but does not verify the other members' certificates."),
+    (SECURITY, "peer-secret-file", "FILE", Text, "",
+        "File with a secret of 16 bytes to 64 KiB that all members share. A peer that does not \
+         have the same secret is rejected."),
+    (SECURITY, "self-signed-cert-validity", "YEARS", Number, "1",
+        "Validity of the certificates that --auto-tls and --peer-auto-tls generate, in years, \
+         from 1 to 1000."),
+    (SECURITY, "cipher-suites", "SUITES", Text, "",
+        "TLS cipher suites to allow for clients and peers, by their IANA names. The default is \
+         all supported suites. Suites with RSA key exchange, CBC, 3DES or RC4 are ignored with a \
+         warning. If the list names a TLS 1.3 suite, it restricts TLS 1.3 too."),
+    (SECURITY, "tls-min-version", "VERSION", Text, "TLS1.2",
+        "Minimum TLS version for clients and peers: TLS1.2 or TLS1.3."),
+    (SECURITY, "tls-max-version", "VERSION", Text, "",
+        "Maximum TLS version for clients and peers: TLS1.2 or TLS1.3. The default is TLS1.3."),
+    (SECURITY, "bcrypt-cost", "COST", Number, "10",
+        "Cost factor for hashing passwords with bcrypt, from 4 to 31. Each step doubles the time \
+         that hashing takes."),
+    (SECURITY, "auth-token", "OPTIONS", Text, "simple",
+        "Type of token that v3 clients get when they log in: 'simple', or a JWT with options such \
+         as 'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m'. An empty value on the \
+         command line disables password logins."),
+    (SECURITY, "auth-token-ttl", "SECONDS", Number, "300",
+        "Time after its last use at which a simple token expires, in seconds. 0 means the \
+         default."),
+    (PROFILING, "metrics", "LEVEL", Text, "basic",
+        "Level of detail of /metrics: 'basic', or 'extensive' to add latency histograms for gRPC \
+         requests."),
+    (PROFILING, "listen-metrics-urls", "URLS", Urls, "",
+        "Additional URLs that serve only metrics and health checks. The client URLs serve them in \
+         any case."),
+    (PROFILING, "enable-distributed-tracing", "BOOL", Bool, "false",
+        "Send traces of v3 requests to the OpenTelemetry collector at \
+         --distributed-tracing-address."),
+    (PROFILING, "experimental-enable-distributed-tracing", "BOOL", Bool, "false",
+        "Deprecated name of --enable-distributed-tracing."),
+    (PROFILING, "distributed-tracing-address", "ADDRESS", Text, "localhost:4318",
+        "Address at which the OpenTelemetry collector accepts OTLP over HTTP (not gRPC), as \
+         HOST:PORT or https://HOST:PORT."),
+    (PROFILING, "experimental-distributed-tracing-address", "ADDRESS", Text, "localhost:4318",
+        "Deprecated name of --distributed-tracing-address."),
+    (PROFILING, "distributed-tracing-service-name", "NAME", Text, "etcd",
+        "Service name in traces. Use the same name for all members of a cluster."),
+    (PROFILING, "experimental-distributed-tracing-service-name", "NAME", Text, "etcd",
+        "Deprecated name of --distributed-tracing-service-name."),
+    (PROFILING, "distributed-tracing-instance-id", "ID", Text, "",
+        "Service instance ID in traces. Give each member its own. By default, there is none."),
+    (PROFILING, "experimental-distributed-tracing-instance-id", "ID", Text, "",
+        "Deprecated name of --distributed-tracing-instance-id."),
+    (PROFILING, "distributed-tracing-sampling-rate", "RATE", Number, "0",
+        "Number of requests per million that start a new trace, from 0 to 1000000. It applies \
+         only to requests that are not already part of a trace."),
+    (PROFILING, "experimental-distributed-tracing-sampling-rate", "RATE", Number, "0",
+        "Deprecated name of --distributed-tracing-sampling-rate."),
+    (UNSAFE, "unsafe-no-fsync", "BOOL", Bool, "false",
+        "Never call fsync. A power failure can then lose acknowledged writes and destroy the \
+         cluster. Use this only for testing."),
+    (LOGGING, "log-level", "LEVEL", Text, "info",
+        "Minimum level of the messages to log: debug, info, warn or error."),
+    (LOGGING, "debug", "BOOL", Bool, "false",
+        "Log debug messages. This is the same as --log-level=debug."),
+    (LOGGING, "log-format", "FORMAT", OneOf(&["", "json", "console"]), "json",
+        "Format of log lines: 'json', or 'console' for tab-separated fields."),
+    (LOGGING, "log-outputs", "OUTPUTS", Text, "default",
+        "Where to write the log, as a list of 'stderr', 'stdout' and file paths. 'default' and \
+         'systemd/journal' mean stderr."),
+    (LOGGING, "log-output", "OUTPUTS", Text, "default",
+        "Deprecated name of --log-outputs."),
+    (LOGGING, "enable-log-rotation", "BOOL", Bool, "false",
+        "Rotate the log file as --log-rotation-config-json specifies. --log-outputs must then \
+         name exactly one file."),
+    (LOGGING, "log-rotation-config-json", "JSON", Text,
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
-        "Megabytes of a file, days and number of those put aside (0 is no limit)."),
+        "Log rotation settings as a JSON object. maxsize is the size in MiB at which the file is \
+         rotated. maxage (in days) and maxbackups limit the rotated files that are kept, and 0 \
+         means no limit. localtime and compress have no effect."),
 ];

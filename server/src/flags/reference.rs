@@ -1,0 +1,115 @@
+//! Generates `docs/reference/configuration.md` from the flag table, and checks that it is current.
+
+use std::fs;
+use std::path::Path;
+
+use super::table::{self, Flag, Support};
+use super::{Config, Source, file};
+
+const REGENERATE: &str = "QUORRA_UPDATE_DOCS=1 cargo test -p quorra --lib flags::reference";
+
+const INTRODUCTION: &str = "\
+Quorra takes the flags, environment variables and config file of etcd 3.4 to 3.7. At startup it logs the settings
+that are in effect, in a line with the message `configuration`.
+
+- Write a flag as `--name value` or `--name=value`, with one dash or two. A boolean flag takes a value only after
+  `=`, as in `--enable-v2=false`. If a flag is repeated, the last value counts; `--feature-gates` adds up.
+- Each flag has an environment variable. An empty variable counts as unset. Setting both a flag and its variable is
+  an error.
+- With `--config-file`, all other flags and variables are ignored, with a warning for each.
+- A `<DURATION>` is a number with a unit, such as `500ms`, `30s` or `1h30m`. Lists are separated by commas.
+- Integers are parsed as in Go, so `0x10` is 16 and `010` is 8.
+- etcd 3.7 does not read the variables and config keys of removed flags or of Quorra's own flags. Quorra applies a
+  valid value, and ignores an invalid one with a warning unless the setting is about security.
+
+## Config file
+
+The file is YAML or JSON, in UTF-8 or in UTF-16 with a byte order mark, and at most 1 MiB. Only its first YAML
+document is read. A key is the name of a flag, in any letter case, unless the tables below name another config key.
+A duration that is a bare number is in nanoseconds.
+
+An unknown key causes a warning. In a transport-security section it is an error, unless its value is empty or false.
+If a key is repeated, the last value counts.
+";
+
+const EXAMPLE: &str = "\
+name: infra1
+data-dir: /var/lib/quorra
+listen-client-urls: https://10.0.0.1:2379
+advertise-client-urls: https://10.0.0.1:2379
+listen-peer-urls: https://10.0.0.1:2380
+initial-advertise-peer-urls: https://10.0.0.1:2380
+initial-cluster: infra1=https://10.0.0.1:2380,infra2=https://10.0.0.2:2380,infra3=https://10.0.0.3:2380
+initial-cluster-token: production
+enable-v2: false
+auto-compaction-retention: 8h
+quota-backend-bytes: 8589934592
+memory-limit: 12GiB
+log-outputs: [stderr]
+client-transport-security:
+  cert-file: /etc/quorra/server.crt
+  key-file: /etc/quorra/server.key
+  trusted-ca-file: /etc/quorra/ca.crt
+  client-cert-auth: true
+peer-transport-security:
+  cert-file: /etc/quorra/peer.crt
+  key-file: /etc/quorra/peer.key
+  trusted-ca-file: /etc/quorra/ca.crt
+  client-cert-auth: true
+";
+
+fn page() -> String {
+    let mut page = format!(
+        "# Configuration reference\n\n\
+         <!-- Generated from server/src/flags. To update it, run: {REGENERATE} -->\n\n\
+         {INTRODUCTION}\n```yaml\n{EXAMPLE}```\n"
+    );
+    let mut section = None;
+    for flag in table::all() {
+        if section.replace(flag.support) != Some(flag.support) {
+            let (heading, column) = match flag.support {
+                Support::Works(heading) => (heading, "Description"),
+                Support::Refused => {
+                    ("Flags that are refused unless they have their default", "Reason")
+                }
+                Support::Moot => ("Flags that are accepted but have no effect", "Reason"),
+            };
+            page += &format!("\n## {heading}\n\nFlag | Variable | Default | {column}\n");
+            page += "---|---|---|---\n";
+        }
+        page += &row(flag);
+    }
+    page
+}
+
+fn row(flag: Flag) -> String {
+    let code = |text: &str| if text.is_empty() { String::new() } else { format!("`{text}`") };
+    let usage = match flag.placeholder {
+        "" | "BOOL" => format!("--{}", flag.name),
+        placeholder => format!("--{} <{placeholder}>", flag.name),
+    };
+    let (first, rest) = flag.text.trim_end_matches('.').split_at(1);
+    let text = format!("{}{rest}.", first.to_uppercase()).replace('*', "\\*").replace('_', "\\_");
+    let key = file::keys::nested_path(flag.name).map(|path| format!(" Config key: `{path}`."));
+    let [usage, variable, default] = [&usage, &flag.variable(), flag.default].map(code);
+    format!("{usage} | {variable} | {default} | {text}{}\n", key.unwrap_or_default())
+}
+
+#[test]
+fn the_reference_page_is_current() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
+    if std::env::var_os("QUORRA_UPDATE_DOCS").is_some() {
+        fs::write(&path, page()).expect("the page can be written");
+    }
+    let is_current = fs::read_to_string(&path).is_ok_and(|written| written == page());
+    assert!(is_current, "docs/reference/configuration.md is stale. Run: {REGENERATE}");
+}
+
+#[test]
+fn the_example_is_accepted_without_warnings() {
+    let mut warnings = Vec::new();
+    let given = file::parse(EXAMPLE.as_bytes(), &mut warnings).expect("it parses");
+    let config = Config::read(&given, Source::File, &mut warnings).expect("it is valid");
+    assert_eq!(config.memory_bytes_max, Some(12 << 30));
+    assert_eq!(warnings, [""; 0]);
+}
