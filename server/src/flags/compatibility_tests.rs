@@ -159,6 +159,9 @@ fn a_trailing_comma_does_not_open_the_host_whitelist() {
 #[test]
 fn settings_of_unused_features_do_not_stop_the_start() {
     warned("--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "mutually exclusive");
+    let half = "--cert-file=a --client-cert-file=b";
+    warned(half, "must both be present");
+    assert!(read(&format!("{half} --listen-metrics-urls=https://127.0.0.1:1")).is_err());
     let line = "--enable-distributed-tracing --distributed-tracing-address=collector";
     assert_eq!(warned(line, "tracing is disabled").tracing, None);
 }

@@ -220,6 +220,10 @@ impl Config {
             true => listed,
             false => addresses::default_cluster(&name, &advertise_peer_urls),
         };
+        // A proxy also uses the client TLS settings to connect to members.
+        let mut served =
+            listen_client_urls.iter().chain(&listen_http_urls).chain(&listen_metrics_urls);
+        let uses_client_tls = may_be_proxy || served.any(|url| url.scheme.is_secure());
         let (auth_token, issues_tokens) = auth_token(&values, source, warnings)?;
         Ok(Self {
             data_dir: PathBuf::from(data_dir),
@@ -268,7 +272,7 @@ impl Config {
             discovery_service: discovery_service(&values)?,
             cors: values.origins(),
             host_whitelist: values.names("host-whitelist"),
-            security: Security::read(&values, warnings)?,
+            security: Security::read(&values, uses_client_tls, warnings)?,
             bcrypt_cost: values.number_within("bcrypt-cost", 4..=31, warnings),
             auth_token,
             issues_tokens,

@@ -28,7 +28,11 @@ pub struct Security {
 
 impl Security {
     /// Reads the values and checks them against each other. Files are not looked at yet.
-    pub(super) fn read(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<Self, String> {
+    pub(super) fn read(
+        values: &Values<'_>,
+        uses_client_tls: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, String> {
         let suites = values.list("cipher-suites");
         let protocol = Protocol::new(
             Version::parse(&values.text("tls-min-version"))?,
@@ -67,10 +71,10 @@ impl Security {
             self_signed: false,
             protocol,
         };
-        for (side, auto_tls) in [(&clients, "auto-tls"), (&peers, "peer-auto-tls")] {
-            let is_unused = side.is_empty() && !values.boolean(auto_tls);
+        let uses_peer_tls = !peers.is_empty() || values.boolean("peer-auto-tls");
+        for (side, is_used) in [(&clients, uses_client_tls), (&peers, uses_peer_tls)] {
             match side.check() {
-                Err(reason) if is_unused => warnings.push(format!(
+                Err(reason) if !is_used => warnings.push(format!(
                     "{reason}. This will stop the member from starting once TLS is configured."
                 )),
                 checked => checked?,
