@@ -162,7 +162,7 @@ impl Files {
     pub(super) fn require(&self, bytes: u64) -> io::Result<()> {
         for file in [File::Segment(0), File::Checkpoint(0)] {
             let system = rustix::fs::statvfs(self.directory(file))?;
-            if system.f_bavail.saturating_mul(system.f_frsize) < bytes {
+            if !has_room(&system, bytes) {
                 return Err(ErrorKind::StorageFull.into());
             }
         }
@@ -188,5 +188,28 @@ impl Files {
 
     fn sync_directory(&self, file: File) -> io::Result<()> {
         fs::File::open(self.directory(file))?.sync_all()
+    }
+}
+
+/// A file system that reports no blocks at all (ramfs, tmpfs with `size=0`, some FUSE file systems)
+/// has no size limit. It is not full.
+fn has_room(system: &rustix::fs::StatVfs, bytes: u64) -> bool {
+    system.f_blocks == 0 || system.f_bavail.saturating_mul(system.f_frsize) >= bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_without_a_size_is_not_full() {
+        let mut system = rustix::fs::statvfs("/").expect("the root has a file system");
+        system.f_frsize = 4096;
+        for (blocks, available, expected) in
+            [(0, 0, true), (9, 0, false), (9, 1, false), (9, 2, true)]
+        {
+            (system.f_blocks, system.f_bavail) = (blocks, available);
+            assert_eq!(has_room(&system, 8192), expected, "{available} of {blocks} blocks");
+        }
     }
 }
