@@ -18,6 +18,7 @@ mod meter;
 mod operator;
 mod rejections;
 mod socket;
+mod systemd;
 mod waiter;
 
 use std::collections::VecDeque;

@@ -3,7 +3,8 @@
 use quorra_core::raft::Notice;
 use quorra_core::replica::StopReason;
 use quorra_net::host::Level;
-use sd_notify::NotifyState;
+
+use super::systemd::notify;
 
 /// A line of the host's own.
 pub(super) fn log(level: Level, line: &str) {
@@ -75,19 +76,13 @@ pub(super) fn notice(notice: Notice) {
 /// Clients are served from now on.
 pub(super) fn ready() {
     log::info!("ready to serve client requests");
-    notify(NotifyState::Ready);
+    notify("READY=1");
 }
 
 /// The member goes.
 pub(super) fn stopping(signal: &str) {
     log::info!(signal; "stopping: handing leadership over");
-    notify(NotifyState::Stopping);
-}
-
-fn notify(state: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(&[state]) {
-        log::warn!(error:% = error; "cannot reach the service manager");
-    }
+    notify("STOPPING=1");
 }
 
 /// Why the member ends, in one line.
