@@ -1,33 +1,36 @@
 //! True randomness, for seeds and secrets: the system's generator.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 
 use bytes::Bytes;
 
-/// The open generator.
+/// The system's generator, checked to work.
 #[derive(Debug)]
-pub struct Entropy {
-    file: File,
-}
+pub struct Entropy(());
 
 impl Entropy {
-    /// Opens the generator.
+    /// Checks that the generator works, so that a failure is an error at startup.
     pub fn open() -> io::Result<Self> {
-        Ok(Self { file: File::open("/dev/urandom")? })
+        fill(&mut [0]).map(Self)
     }
 
     /// A seed for one start of a member.
     pub fn seed(&mut self) -> io::Result<u64> {
         let mut bytes = [0; 8];
-        self.file.read_exact(&mut bytes)?;
+        fill(&mut bytes)?;
         Ok(u64::from_le_bytes(bytes))
     }
 
     /// As many bytes that nobody can guess.
     pub fn secret(&mut self, length: usize) -> io::Result<Bytes> {
         let mut secret = vec![0; length];
-        self.file.read_exact(&mut secret)?;
+        fill(&mut secret)?;
         Ok(secret.into())
     }
+}
+
+fn fill(bytes: &mut [u8]) -> io::Result<()> {
+    getrandom::fill(bytes).map_err(|error| {
+        io::Error::other(format!("cannot get random bytes from the operating system: {error}"))
+    })
 }

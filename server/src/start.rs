@@ -117,7 +117,7 @@ fn is_proxy(config: &Config) -> Result<bool, String> {
 fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<Ended, String> {
     let peer_key = peer_secret::read(config)?;
     let descriptor_limit = descriptors::raise_limit();
-    let mut entropy = Entropy::open().map_err(|error| format!("/dev/urandom: {error}"))?;
+    let mut entropy = Entropy::open().map_err(|error| error.to_string())?;
     let mut data_dir = DataDir::lock(&config.data_dir, config.wal_dir.as_deref())?;
     // What is made in it only its owner can read, but who may write to it can replace all that.
     if data_dir.root().metadata().is_ok_and(|root| root.mode() & 0o022 != 0) {
@@ -155,7 +155,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let clock = Clock::start();
     let incarnation =
         data_dir.next_incarnation(clock.now().wall).map_err(|error| error.to_string())?;
-    let seed = entropy.seed().map_err(|error| format!("/dev/urandom: {error}"))?;
+    let seed = entropy.seed().map_err(|error| error.to_string())?;
     let options = replica_options(config, first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, found, first, clock.now());
     let replica = recover(forced(config, recovery), &data_dir)?;
@@ -179,7 +179,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
     // Ids of spans are seen outside: they must not give the replica's seed away.
-    let seed = entropy.seed().map_err(|error| format!("/dev/urandom: {error}"))?;
+    let seed = entropy.seed().map_err(|error| error.to_string())?;
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
     let host =
         Host::new(options, replica, clock.now()).with_tracer(tracer).with_commit(crate::COMMIT);

@@ -31,7 +31,7 @@ pub fn run(
     peer_urls: impl FnOnce() -> Result<Vec<urls::Url>, String>,
 ) -> Result<Ended, String> {
     let descriptor_limit = descriptors::raise_limit();
-    let mut entropy = Entropy::open().map_err(|error| format!("/dev/urandom: {error}"))?;
+    let mut entropy = Entropy::open().map_err(|error| error.to_string())?;
     let kept = Directory::kept(&config.data_dir).map_err(|error| error.to_string())?;
     let peers = match kept {
         Some(peers) => {

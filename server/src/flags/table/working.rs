@@ -25,7 +25,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          working directory, where NAME is the value of --name."),
     (MEMBER, "wal-dir", "DIR", Text, "",
         "Directory for the write-ahead log (WAL), for example on a disk of its own. It must be given \
-         at every start [default: DATA-DIR/member/wal]."),
+         at every start. The default is member/wal in the data directory."),
     (MEMBER, "snapshot-count", "ENTRIES", Number, "100000",
         "Number of Raft log entries to keep after a snapshot, so that a lagging follower can \
          catch up without a snapshot transfer. At most 64 MiB of entries are kept. 0 means the \
