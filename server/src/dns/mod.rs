@@ -1,25 +1,27 @@
-//! Service records (RFC 2782): the names under which a domain tells where its members are.
+//! The DNS lookups that the standard library lacks: SRV records (RFC 2782) for `--discovery-srv`,
+//! and all names of an address for the verification of peers.
 //!
-//! The system's resolver knows only addresses, so this asks the name servers of
-//! `/etc/resolv.conf` itself: one question, over UDP, and over TCP where the answer did not fit.
-//! Only an answer with the question's number *and* the question in it counts; anything else that
-//! arrives is noise, and the wait goes on. Server names are not searched for in other domains.
+//! The `domain` crate speaks the protocol. This module adds the order in which Go's resolver tries
+//! search domains and name servers, and Go's error texts.
 
 mod discovery;
-mod exchange;
-mod message;
+mod lookup;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+
+use domain::base::{Rtype, ToName};
+use domain::resolv::stub::Answer;
 
 pub use discovery::{client_endpoints, server_cluster};
-pub use message::Service;
+pub use lookup::Service;
 pub use settings::Settings;
 
-use message::{Question, Resolution};
+use lookup::DomainName;
+use settings::Search;
 
 /// How many aliases lead from the question to the answer at most.
 const ALIASES_MAX: usize = 8;
@@ -61,12 +63,14 @@ impl fmt::Display for DnsError {
             write!(f, " on {server}")?;
         }
         match &self.reason {
-            Reason::BadName => f.write_str(": not a domain name"),
+            Reason::BadName => f.write_str(": this is not a valid domain name"),
             Reason::NoSuchHost => f.write_str(": no such host"),
-            Reason::NotOffered => f.write_str(": the service is not offered there"),
-            Reason::Aliases => f.write_str(": too many aliases"),
+            Reason::NotOffered => {
+                f.write_str(": the SRV record says that the service is not available")
+            }
+            Reason::Aliases => f.write_str(": the CNAME records form a loop or too long a chain"),
             Reason::Refused(code) => write!(f, ": server misbehaving ({code})"),
-            Reason::Malformed(what) => write!(f, ": cannot understand the answer: {what}"),
+            Reason::Malformed(what) => write!(f, ": cannot parse the DNS response: {what}"),
             Reason::Unreachable(why) => write!(f, ": {why}"),
         }
     }
@@ -74,65 +78,94 @@ impl fmt::Display for DnsError {
 
 impl std::error::Error for DnsError {}
 
+/// The last server that was queried, and why the lookup failed.
+type Failure = (Option<SocketAddr>, Reason);
+
 /// Asks name servers.
 #[derive(Clone, Debug)]
 pub struct Resolver {
     settings: Settings,
+    search: Search,
 }
 
 impl Resolver {
-    /// One that asks the servers of `/etc/resolv.conf`.
+    /// One that uses the servers and search domains of `/etc/resolv.conf`.
     #[must_use]
     pub fn system() -> Self {
-        Self::new(Settings::system())
+        let (settings, search) = settings::system();
+        Self { settings, search }
     }
 
-    /// One that asks these servers.
+    /// One that asks these servers, and has no search domains.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
-        Self { settings }
+        Self { settings, search: Search::default() }
     }
 
     /// The service records of a name, those of the lowest priority number first and otherwise in
-    /// the server's order; never empty.
+    /// the server's order; never empty. The first search domain that has any is used.
     pub fn services(&self, name: &str) -> Result<Vec<Service>, DnsError> {
-        let mut asked = name.to_string();
-        let failed = |server, reason| DnsError { name: name.to_string(), server, reason };
-        for _ in 0..ALIASES_MAX {
-            let number = exchange::random_number()
-                .map_err(|error| failed(None, Reason::Unreachable(error.to_string())))?;
-            let question = Question::new(&asked, number);
-            let question = question.ok_or_else(|| failed(None, Reason::BadName))?;
-            let (server, answer) =
-                self.ask(&question).map_err(|(server, reason)| failed(server, reason))?;
-            match answer {
-                Resolution::Alias(target) => asked = target,
-                Resolution::Services(mut services) => {
-                    if services.iter().any(|service| service.host.is_empty()) {
-                        return Err(failed(Some(server), Reason::NotOffered));
-                    }
+        let failed = |(server, reason)| DnsError { name: name.to_string(), server, reason };
+        let mut failure = (None, Reason::BadName);
+        for candidate in self.search.candidates(name) {
+            match self.records((candidate, Rtype::SRV), lookup::services) {
+                Ok((server, services)) if services.iter().any(|it| it.host.is_empty()) => {
+                    return Err(failed((Some(server), Reason::NotOffered)));
+                }
+                Ok((_, mut services)) => {
                     services.sort_by_key(|service| service.priority);
                     return Ok(services);
                 }
+                // A timeout or a server failure explains more than a later "no such host".
+                Err(next) if matches!(failure.1, Reason::BadName | Reason::NoSuchHost) => {
+                    failure = next;
+                }
+                Err(_) => {}
             }
         }
-        Err(failed(None, Reason::Aliases))
+        Err(failed(failure))
+    }
+
+    /// The names in all PTR records of an address; never empty.
+    pub(crate) fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        let name = DomainName::reverse_from_addr(address).map_err(|_| (None, Reason::BadName));
+        match name.and_then(|name| self.records((name, Rtype::PTR), lookup::pointers)) {
+            Ok((_, names)) => Ok(names),
+            Err((server, reason)) => Err(DnsError { name: address.to_string(), server, reason }),
+        }
+    }
+
+    /// Follows CNAME records until `read` finds records. Also returns the server that had them.
+    fn records<T>(
+        &self,
+        (mut name, kind): (DomainName, Rtype),
+        read: fn(&Answer, &DomainName) -> Result<Vec<T>, Reason>,
+    ) -> Result<(SocketAddr, Vec<T>), Failure> {
+        for _ in 0..ALIASES_MAX {
+            let (server, answer) = self.query(&name, kind)?;
+            let failed = |reason| (Some(server), reason);
+            let owner = answer.canonical_name().ok_or_else(|| failed(Reason::Aliases))?.to_vec();
+            let records = read(&answer, &owner).map_err(failed)?;
+            if !records.is_empty() {
+                return Ok((server, records));
+            }
+            if owner == name {
+                return Err(failed(Reason::NoSuchHost));
+            }
+            name = owner;
+        }
+        Err((None, Reason::Aliases))
     }
 
     /// Asks one server after the other, all of them as often as the settings say. That there is no
     /// such name is an answer; trouble with one server is a reason to ask the next.
-    fn ask(
-        &self,
-        question: &Question,
-    ) -> Result<(SocketAddr, Resolution), (Option<SocketAddr>, Reason)> {
-        let mut last = (None, Reason::Unreachable("no name server is known".into()));
+    fn query(&self, name: &DomainName, kind: Rtype) -> Result<(SocketAddr, Answer), Failure> {
+        let mut last = (None, Reason::Unreachable("no name server is configured".into()));
         for _ in 0..self.settings.attempts {
             for server in &self.settings.servers {
-                match exchange::ask(*server, question, self.settings.timeout) {
+                match lookup::query(*server, (name.clone(), kind), self.settings.timeout) {
                     Ok(answer) => return Ok((*server, answer)),
-                    Err(reason @ (Reason::NoSuchHost | Reason::Aliases)) => {
-                        return Err((Some(*server), reason));
-                    }
+                    Err(Reason::NoSuchHost) => return Err((Some(*server), Reason::NoSuchHost)),
                     Err(reason) => last = (Some(*server), reason),
                 }
             }

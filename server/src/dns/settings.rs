@@ -1,15 +1,17 @@
 //! Which servers are asked, and how patiently: `/etc/resolv.conf` (resolv.conf(5)).
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-const PATH: &str = "/etc/resolv.conf";
-const PORT: u16 = 53;
+use domain::resolv::stub::conf::ResolvConf;
+
+use super::DomainName;
+
 /// The bounds of the system's resolver.
 const SERVERS_MAX: usize = 3;
-const TIMEOUT_MAX: u64 = 30;
-const ATTEMPTS_MAX: u32 = 5;
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+const ATTEMPTS_MAX: usize = 5;
 
 /// How names are asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,48 +28,51 @@ impl Settings {
     /// Those of this machine; without a file, a server on the machine itself.
     #[must_use]
     pub fn system() -> Self {
-        Self::parse(&fs::read_to_string(PATH).unwrap_or_default())
-    }
-
-    /// Reads the file's text. What cannot be understood is passed over, as everybody does.
-    fn parse(text: &str) -> Self {
-        let mut settings =
-            Self { servers: Vec::new(), timeout: Duration::from_secs(5), attempts: 2 };
-        for line in text.lines().filter(|line| !line.starts_with(['#', ';'])) {
-            let mut words = line.split_whitespace();
-            match words.next() {
-                Some("nameserver") => settings.servers.extend(words.next().and_then(server)),
-                Some("options") => words.for_each(|option| settings.set(option)),
-                _ => {}
-            }
-        }
-        settings.servers.truncate(SERVERS_MAX);
-        if settings.servers.is_empty() {
-            settings.servers.push(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)));
-        }
-        settings
-    }
-
-    fn set(&mut self, option: &str) {
-        match option.split_once(':') {
-            Some(("timeout", seconds)) => {
-                if let Ok(seconds) = seconds.parse::<u64>() {
-                    self.timeout = Duration::from_secs(seconds.clamp(1, TIMEOUT_MAX));
-                }
-            }
-            Some(("attempts", count)) => {
-                if let Ok(count) = count.parse::<u32>() {
-                    self.attempts = count.clamp(1, ATTEMPTS_MAX);
-                }
-            }
-            _ => {}
-        }
+        system().0
     }
 }
 
-fn server(text: &str) -> Option<SocketAddr> {
-    let ip: IpAddr = text.parse().ok()?;
-    Some(SocketAddr::new(ip, PORT))
+/// The domains that are appended to a name that does not end with a dot.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Search {
+    pub(super) domains: Vec<String>,
+    /// A name with at least this many dots is tried as it is before the search domains, not after.
+    pub(super) dots: usize,
+}
+
+impl Search {
+    /// The valid names to query for `name`, in order.
+    pub(super) fn candidates(&self, name: &str) -> Vec<DomainName> {
+        let domains = self.domains.iter().filter(|_| !name.ends_with('.'));
+        let mut names: Vec<_> = domains.map(|domain| format!("{name}.{domain}")).collect();
+        let position = if name.matches('.').count() >= self.dots { 0 } else { names.len() };
+        names.insert(position, name.to_string());
+        names.iter().filter_map(|name| DomainName::vec_from_str(name).ok()).collect()
+    }
+}
+
+pub(super) fn system() -> (Settings, Search) {
+    let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+    parse(&read("/etc/resolv.conf"), read("/proc/sys/kernel/hostname").trim())
+}
+
+/// Without a `search` or `domain` line, the search domain is the domain of the host's own name.
+fn parse(text: &str, host_name: &str) -> (Settings, Search) {
+    let mut conf = ResolvConf::new();
+    let default = host_name.split_once('.').map(|(_, domain)| format!("domain {domain}"));
+    for line in default.as_deref().into_iter().chain(text.lines()) {
+        // The parser stops at the first line that it does not understand; other resolvers skip it.
+        let _skipped = conf.parse(&mut line.as_bytes());
+    }
+    conf.finalize();
+    let ResolvConf { servers, options } = conf;
+    let settings = Settings {
+        servers: servers.iter().take(SERVERS_MAX).map(|server| server.addr).collect(),
+        timeout: options.timeout.clamp(Duration::from_secs(1), TIMEOUT_MAX),
+        attempts: options.attempts.clamp(1, ATTEMPTS_MAX) as u32,
+    };
+    let domains = options.search.as_slice().iter().filter(|domain| !domain.is_root());
+    (settings, Search { domains: domains.map(ToString::to_string).collect(), dots: options.ndots })
 }
 
 #[cfg(test)]
@@ -77,9 +82,9 @@ mod tests {
     #[test]
     fn files_are_read_as_the_system_reads_them() {
         let text = "# ours\n; old\nsearch example.org\nnameserver 10.0.0.1\nnameserver ::1\n\
-                    nameserver fe80::1%eth0\nnameserver 10.0.0.2\nnameserver 10.0.0.3\n\
+                    lookup file bind\nnameserver 10.0.0.2\nnameserver 10.0.0.3\n\
                     options ndots:2 timeout:1 attempts:9 rotate\noptions timeout:x\n";
-        let settings = Settings::parse(text);
+        let settings = parse(text, "").0;
         let servers: Vec<_> = settings.servers.iter().map(ToString::to_string).collect();
         assert_eq!(servers, ["10.0.0.1:53", "[::1]:53", "10.0.0.2:53"]);
         assert_eq!((settings.timeout, settings.attempts), (Duration::from_secs(1), 5));
@@ -87,8 +92,24 @@ mod tests {
 
     #[test]
     fn without_a_server_the_machine_itself_is_asked() {
-        let settings = Settings::parse("options timeout:99 attempts:0");
+        let settings = parse("options timeout:99 attempts:0", "").0;
         assert_eq!(settings.servers, [SocketAddr::from(([127, 0, 0, 1], 53))]);
         assert_eq!((settings.timeout, settings.attempts), (Duration::from_secs(30), 1));
+    }
+
+    #[test]
+    fn search_domains_are_tried_in_the_order_of_go() {
+        for (text, name, expected) in [
+            ("search x.test test\noptions trust-ad ndots:5", "a.b", "a.b.x.test a.b.test a.b"),
+            ("search x.test test", "a.b", "a.b a.b.x.test a.b.test"),
+            ("search x.test test", "a.b.", "a.b"),
+            ("search x.test\ndomain y.test", "a", "a.y.test a"),
+            ("search .", "a", "a"),
+            ("", "a", "a.own.test a"),
+        ] {
+            let names = parse(text, "host.own.test").1.candidates(name);
+            let names: Vec<_> = names.iter().map(ToString::to_string).collect();
+            assert_eq!(names.join(" "), expected, "{text}");
+        }
     }
 }

@@ -8,9 +8,8 @@ use std::time::Duration;
 use domain::base::iana::{Class, Rcode};
 use domain::base::message_builder::AnswerBuilder;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
-use domain::rdata::{Cname, Srv, Txt};
+use domain::rdata::{Cname, Ptr, Srv, Txt};
 
-use super::message::Heard;
 use super::*;
 use crate::flags::ServiceRecords;
 use crate::urls::{self, Url};
@@ -75,7 +74,7 @@ fn question(bytes: &[u8]) -> Message<Vec<u8>> {
 
 fn resolver(servers: &[&Server]) -> Resolver {
     let servers = servers.iter().map(|server| server.address).collect();
-    Resolver::new(Settings { servers, timeout: Duration::from_millis(300), attempts: 1 })
+    Resolver::new(Settings { servers, timeout: Duration::from_secs(3), attempts: 1 })
 }
 
 /// What is found of a service whose server says this.
@@ -209,7 +208,7 @@ fn what_makes_no_sense_is_an_error() {
         bytes.truncate(bytes.len() - 3);
         vec![bytes]
     });
-    assert_eq!(cut_off, Err(Reason::Malformed("a bad record")));
+    assert_eq!(cut_off, Err(Reason::Malformed("a record is malformed")));
     let looping_name = one(|asked| {
         let mut bytes = good(asked).remove(0);
         let place = u16::try_from(bytes.len() - 2).expect("short");
@@ -222,10 +221,10 @@ fn what_makes_no_sense_is_an_error() {
         bytes.extend(target);
         vec![bytes]
     });
-    assert_eq!(looping_name, Err(Reason::Malformed("a bad record")));
+    assert_eq!(looping_name, Err(Reason::Malformed("a record is malformed")));
     let no_host =
         one(|asked| with(asked, |answer| service(answer, NAME, 0, "a=http://b:1,c.example.org")));
-    assert_eq!(no_host, Err(Reason::Malformed("a bad record")));
+    assert_eq!(no_host, Err(Reason::Malformed("a record is malformed")));
 }
 
 #[test]
@@ -327,29 +326,24 @@ fn clients_find_members_by_either_lookup() {
 }
 
 #[test]
-fn no_damage_to_an_answer_does_harm() {
-    let question = Question::new(NAME, 7).expect("a name");
-    let asked = Message::from_octets(question.bytes.clone()).expect("a message");
-    let whole = with(&asked, |answer| {
-        alias(answer, NAME, "b.example.org");
-        service(answer, "b.example.org", 0, "a.example.org");
-    });
-    let whole = &whole[0];
-    assert!(matches!(question.understand(whole), Heard::Resolved(Ok(Resolution::Services(_)))));
-    let cut = (0..whole.len()).map(|length| whole[..length].to_vec());
-    let changed = (0..whole.len()).flat_map(|place| {
-        [0x01, 0x3f, 0x80, 0xc0, 0xff].map(|bits| {
-            let mut bytes = whole.clone();
-            bytes[place] ^= bits;
-            bytes
+fn search_domains_are_tried_until_one_has_records() {
+    let server = serve(vec![By::Udp(denies), By::Udp(good)]);
+    let search = Search { domains: vec!["test".into(), "org".into(), "unused".into()], dots: 5 };
+    let resolver = Resolver { search, ..resolver(&[&server]) };
+    let services = resolver.services("_etcd-server._tcp.example").expect("the second has them");
+    assert_eq!(services, [Service { priority: 0, host: "a.example.org".into(), port: 2380 }]);
+}
+
+#[test]
+fn all_ptr_records_of_an_address_are_returned() {
+    let server = serve(vec![By::Udp(|asked| {
+        with(asked, |answer| {
+            for target in ["a.clients.test", "not,a.host.test", "m0.members.test"] {
+                let record = (name("4.3.2.10.in-addr.arpa"), Class::IN, 60, Ptr::new(name(target)));
+                answer.push(record).expect("there is room");
+            }
         })
-    });
-    for bytes in cut.chain(changed) {
-        if let Heard::Resolved(Ok(Resolution::Services(services))) = question.understand(&bytes) {
-            assert!(!services.is_empty());
-            let plain =
-                |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
-            assert!(services.iter().all(|service| plain(&service.host)), "{services:?}");
-        }
-    }
+    })]);
+    let names = resolver(&[&server]).names([10, 2, 3, 4].into());
+    assert_eq!(names, Ok(vec!["a.clients.test".into(), "m0.members.test".into()]));
 }

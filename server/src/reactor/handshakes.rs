@@ -281,7 +281,7 @@ impl Porch {
         let (Some(names), Some(address)) = (names, guest.address()) else {
             return self.hand_over(token);
         };
-        if names.addresses.contains(&address) {
+        if names.addresses.iter().any(|named| named.to_canonical() == address) {
             return self.hand_over(token);
         }
         let (sender, waker) = (self.origins.0.clone(), self.waker.clone());
@@ -291,7 +291,7 @@ impl Porch {
             let _gone = waker.wake();
         };
         if let Err(error) = std::thread::Builder::new().name("origin".into()).spawn(check) {
-            self.refuse(token, &format!("cannot look up its names: {error}"));
+            self.refuse(token, &format!("cannot look up the DNS names of the peer: {error}"));
             self.forget(token);
         }
         Ok(())

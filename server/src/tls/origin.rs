@@ -5,15 +5,31 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 use quorra_net::host::Identity;
 
+use crate::dns::{DnsError, Resolver};
+
 /// A certificate with DNS names is taken from an address only if one of the address's names is
 /// among them or below one of the wildcards, or if one of them has the address.
 pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
+    check_with(address, names, || {
+        let hosts = std::fs::read("/etc/hosts").unwrap_or_default();
+        match names_in_hosts_file(&String::from_utf8_lossy(&hosts), address) {
+            names if names.is_empty() => Resolver::system().names(address),
+            names => Ok(names),
+        }
+    })
+}
+
+fn check_with(
+    address: IpAddr,
+    names: &Identity,
+    reverse_lookup: impl FnOnce() -> Result<Vec<String>, DnsError>,
+) -> Result<(), String> {
     if names.dns_names.is_empty() {
         let valid: Vec<_> = names.addresses.iter().map(IpAddr::to_string).collect();
         return Err(format!("x509: certificate is valid for {}, not {address}", valid.join(", ")));
     }
-    let own = dns_lookup::lookup_addr(&address);
-    if own.as_ref().is_ok_and(|own| names.dns_names.iter().any(|name| covers(name, own))) {
+    let own = reverse_lookup();
+    if own.iter().flatten().any(|own| names.dns_names.iter().any(|name| covers(name, own))) {
         return Ok(());
     }
     let has_address = |name: &&String| {
@@ -24,8 +40,27 @@ pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
     {
         return Ok(());
     }
-    let reason = own.err().map(|error| format!(" ({error})")).unwrap_or_default();
-    Err(format!("tls: \"{address}\" does not match any of DNSNames {:?}{reason}", names.dns_names))
+    let reason = match own {
+        Ok(own) => format!("the reverse lookup returned {own:?}"),
+        Err(error) => error.to_string(),
+    };
+    Err(format!(
+        "tls: \"{address}\" does not match any of DNSNames {:?} ({reason})",
+        names.dns_names
+    ))
+}
+
+/// All names and aliases of an address. The C library returns only the first.
+fn names_in_hosts_file(text: &str, address: IpAddr) -> Vec<String> {
+    let mut names = Vec::new();
+    for line in text.lines() {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        let listed = words.next().and_then(|word| word.parse::<IpAddr>().ok());
+        if listed.is_some_and(|listed| listed.to_canonical() == address) {
+            names.extend(words.map(str::to_string));
+        }
+    }
+    names
 }
 
 fn covers(name: &str, own: &str) -> bool {
@@ -48,14 +83,26 @@ mod tests {
             ..Identity::default()
         };
         let loopback = IpAddr::from([127, 0, 0, 1]);
+        let check = |address, names: &Identity| {
+            check_with(address, names, || {
+                Ok(vec!["a.clients.test".into(), "m0.members.test".into()])
+            })
+        };
         assert_eq!(check(loopback, &names(&["localhost"], &[])), Ok(()));
+        assert_eq!(check(loopback, &names(&["*.members.test"], &[])), Ok(()), "the second name");
         assert_eq!(
             check(loopback, &names(&[], &[[10, 0, 0, 1]])),
             Err("x509: certificate is valid for 10.0.0.1, not 127.0.0.1".into())
         );
-        let error = check(loopback, &names(&["a.invalid"], &[[10, 0, 0, 1]]));
-        let error = error.expect_err("RFC 6761: nobody has that name");
+        let error = check(loopback, &names(&["*.other.test"], &[[10, 0, 0, 1]]));
+        let error = error.expect_err("no name of the address is below the wildcard");
         assert!(error.starts_with("tls: \"127.0.0.1\" does not match any of DNSNames"), "{error}");
+    }
+
+    #[test]
+    fn the_hosts_file_gives_all_names_of_an_address() {
+        let text = "10.0.0.1 a a.test # b\n10.0.0.2 c\n# 10.0.0.1 d\n10.0.0.1\te.test\n";
+        assert_eq!(names_in_hosts_file(text, [10, 0, 0, 1].into()), ["a", "a.test", "e.test"]);
     }
 
     #[test]

@@ -1,0 +1,90 @@
+//! One query to one name server with the stub resolver of the `domain` crate, and the records that
+//! the response has for the name.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use domain::base::iana::Rcode;
+use domain::base::{Name, Rtype};
+use domain::rdata::{Ptr, Srv};
+use domain::resolv::StubResolver;
+use domain::resolv::stub::Answer;
+use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
+
+use super::Reason;
+
+pub(super) type DomainName = Name<Vec<u8>>;
+
+const BAD_RECORD: Reason = Reason::Malformed("a record is malformed");
+
+/// A place where a service is offered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    /// Lower ones are to be tried first.
+    pub priority: u16,
+    /// The machine, without the dot at the end; empty where the service is not offered.
+    pub host: String,
+    /// The port there.
+    pub port: u16,
+}
+
+/// Returns the response if it is not an error. Blocks for at most `timeout`.
+pub(super) fn query(
+    server: SocketAddr,
+    question: (DomainName, Rtype),
+    timeout: Duration,
+) -> Result<Answer, Reason> {
+    let mut conf = ResolvConf::new();
+    conf.servers.push(ServerConf::new(server, Transport::UdpTcp));
+    conf.options.timeout = timeout;
+    let run = || StubResolver::run_with_conf(conf, async move |stub| stub.query(question).await);
+    // The resolver starts an async runtime, which is not possible on a thread that already has one.
+    let answer = std::thread::Builder::new()
+        .name("dns".into())
+        .spawn(run)
+        .and_then(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+    let answer = answer.map_err(|error| match error.kind() {
+        io::ErrorKind::TimedOut => Reason::Unreachable("i/o timeout".into()),
+        _ => Reason::Unreachable(error.to_string()),
+    })?;
+    match answer.header().rcode() {
+        _ if answer.is_truncated() => Err(Reason::Malformed("it is truncated over TCP too")),
+        Rcode::NOERROR => Ok(answer),
+        Rcode::NXDOMAIN => Err(Reason::NoSuchHost),
+        code => Err(Reason::Refused(code.to_string())),
+    }
+}
+
+/// The SRV records of `owner`.
+pub(super) fn services(answer: &Answer, owner: &DomainName) -> Result<Vec<Service>, Reason> {
+    let mut services = Vec::new();
+    for record in answer.answer().map_err(|_| BAD_RECORD)?.limit_to_in::<Srv<_>>() {
+        let record = record.map_err(|_| BAD_RECORD)?;
+        if record.owner() == owner {
+            let data = record.data();
+            let host = host(data.target()).ok_or(BAD_RECORD)?;
+            services.push(Service { priority: data.priority(), host, port: data.port() });
+        }
+    }
+    Ok(services)
+}
+
+/// The host names in the PTR records of `owner`.
+pub(super) fn pointers(answer: &Answer, owner: &DomainName) -> Result<Vec<String>, Reason> {
+    let mut names = Vec::new();
+    for record in answer.answer().map_err(|_| BAD_RECORD)?.limit_to_in::<Ptr<_>>() {
+        let record = record.map_err(|_| BAD_RECORD)?;
+        if record.owner() == owner {
+            names.extend(host(record.data().ptrdname()));
+        }
+    }
+    Ok(names)
+}
+
+/// The name without its final dot. None if it has characters that would change the meaning of a
+/// list of URLs, or of a comparison with a wildcard.
+fn host(name: &impl ToString) -> Option<String> {
+    let host = name.to_string().trim_end_matches('.').to_string();
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)).then_some(host)
+}
