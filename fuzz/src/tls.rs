@@ -27,17 +27,17 @@ static SIDES: LazyLock<Sides> = LazyLock::new(|| {
         .and_then(|parameters| parameters.self_signed(&key))
         .expect("good parameters");
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key of our own");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(certificate.der().clone()).expect("a certificate of our own");
     let client = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
-        .expect("ring has what they need")
+        .expect("the provider has what they need")
         .with_root_certificates(roots)
         .with_no_client_auth();
     let server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("ring has what they need")
+        .expect("the provider has what they need")
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)
         .expect("they belong together");

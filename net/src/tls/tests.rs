@@ -25,17 +25,17 @@ fn named(names: &[&str]) -> CertificateParams {
 /// A client and a server that trusts nobody in particular.
 fn pair() -> (Filter, Filter) {
     let (certificate, key) = certificate(named(&["localhost"]));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).expect("a certificate of our own");
     let client = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
-        .expect("ring has what they need")
+        .expect("the provider has what they need")
         .with_root_certificates(roots)
         .with_no_client_auth();
     let server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("ring has what they need")
+        .expect("the provider has what they need")
         .with_no_client_auth()
         .with_single_cert(vec![certificate], key)
         .expect("they belong together");

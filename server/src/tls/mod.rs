@@ -19,6 +19,7 @@ mod expiry;
 mod files;
 pub(crate) mod origin;
 mod protocol;
+mod provider;
 mod reason;
 mod self_signed;
 mod server;

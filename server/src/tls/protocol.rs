@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, ProtocolVersion, SupportedProtocolVersion};
+
+use super::provider::provider;
 
 /// Suites that Go has and rustls does not: RSA key exchange, and CBC. A list may name them, but
 /// they are never offered.
@@ -70,7 +72,7 @@ impl Default for Protocol {
     fn default() -> Self {
         Self {
             versions: vec![&rustls::version::TLS12, &rustls::version::TLS13],
-            provider: Arc::new(ring::default_provider()),
+            provider: Arc::new(provider()),
         }
     }
 }
@@ -164,7 +166,7 @@ fn is_skipped(name: &str) -> bool {
 }
 
 fn with_suites(names: &[String]) -> Result<CryptoProvider, String> {
-    let mut provider = ring::default_provider();
+    let mut provider = provider();
     let known = provider.cipher_suites.clone();
     let all_are_broken = names.iter().all(|name| BROKEN_SUITES.contains(&name.as_str()));
     for name in names.iter().filter(|name| all_are_broken || !is_skipped(name)) {

@@ -11,7 +11,7 @@ use quorra_net::tls::is_in_force;
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
 };
-use rustls::crypto::ring::sign::any_supported_type;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use time::{Duration, OffsetDateTime};
 
 use super::files;
