@@ -11,7 +11,7 @@ use quorra_net::host::Listener;
 
 use crate::flags::Config;
 use crate::reactor::{Listening, Secure};
-use crate::tls::{ClientTls, ServerTls, Settings, self_signed};
+use crate::tls::{ClientTls, ServerTls, Settings, self_signed, warn_about_certificates};
 use crate::urls::{Scheme, Url};
 
 /// Where the data directory keeps certificates of the member's own making (etcd).
@@ -49,6 +49,7 @@ impl MemberTls {
             return Err(text.into());
         }
         check_peers(&peers, peer_urls)?;
+        warn_about_certificates(&[&clients, &peers]);
         let server = |kind, settings: &Settings, urls: &[Url]| {
             let wanted = urls.iter().any(|url| url.scheme.is_secure());
             wanted.then(|| ServerTls::new(kind, settings).map(Arc::new)).transpose()
@@ -77,6 +78,7 @@ impl MemberTls {
         let clients =
             with_own(&security.clients, security.client_auto_tls, &directory, urls, years)?;
         check_clients(&clients, urls)?;
+        warn_about_certificates(&[&clients, &security.peers]);
         let as_client = match clients.is_empty() {
             true => security.peers.clone(),
             false => Settings { allowed_common_names: Vec::new(), ..clients.clone() },

@@ -4,15 +4,8 @@ use std::net::IpAddr;
 
 use quorra_core::time::WallTime;
 use rustls::pki_types::CertificateDer;
-use x509_cert::attr::AttributeTypeAndValue;
-use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner};
-use x509_cert::der::asn1::{BmpString, ObjectIdentifier};
-use x509_cert::der::{Decode, Tag, Tagged};
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
-
-/// X.520, 6.2.2.
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+use x509_parser::asn1_rs::{Any, Tag};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// Whom a certificate names that a trusted authority has signed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,41 +24,52 @@ pub struct Identity {
 /// The names in a certificate that was verified; none if it cannot be read.
 #[must_use]
 pub fn identity(certificate: &CertificateDer<'_>) -> Option<Identity> {
-    let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
-    let subject = certificate.tbs_certificate;
-    let mut identity = Identity { common_name: common_name(&subject), ..Identity::default() };
-    for name in alternative_names(&subject) {
+    let certificate = parse(certificate)?;
+    // The last common name of the subject counts, as in Go.
+    let common_name = certificate.subject().iter_common_name().last();
+    let common_name = common_name.and_then(|name| attribute_text(name.attr_value()));
+    let mut identity =
+        Identity { common_name: common_name.unwrap_or_default(), ..Identity::default() };
+    let alternatives = certificate.subject_alternative_name().ok()?;
+    for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
         match name {
-            GeneralName::DnsName(name) => identity.dns_names.push(name.to_string()),
-            GeneralName::IpAddress(octets) => identity.addresses.extend(address(octets.as_bytes())),
+            GeneralName::DNSName(name) => identity.dns_names.push((*name).to_string()),
+            GeneralName::IPAddress(octets) => identity.addresses.extend(address(octets)),
             _ => {}
         }
     }
     Some(identity)
 }
 
-/// The last common name of the subject counts, as in Go.
-fn common_name(subject: &TbsCertificateInner<Raw>) -> String {
-    let attributes = subject.subject.0.iter().flat_map(|set| set.0.iter());
-    let names = attributes.filter(|attribute| attribute.oid == COMMON_NAME);
-    names.filter_map(text).next_back().unwrap_or_default()
+/// Parses a certificate that is followed by nothing else.
+pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
+    let (rest, certificate) = X509Certificate::from_der(der).ok()?;
+    rest.is_empty().then_some(certificate)
 }
 
-fn text(attribute: &AttributeTypeAndValue) -> Option<String> {
-    let value = &attribute.value;
+/// The text of an attribute of a subject or issuer. None if Go refuses its string type, or if it has
+/// characters that the type does not allow.
+#[must_use]
+pub fn attribute_text(value: &Any<'_>) -> Option<String> {
+    let bytes = value.data;
+    let utf8 = || String::from_utf8(bytes.to_vec()).ok();
+    let only = |allowed: fn(&u8) -> bool| utf8().filter(|_| bytes.iter().all(allowed));
     match value.tag() {
-        Tag::BmpString => value.decode_as::<BmpString>().ok().map(|text| text.to_string()),
-        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::TeletexString => {
-            String::from_utf8(value.value().to_vec()).ok()
+        Tag::Utf8String => utf8(),
+        Tag::Ia5String => only(u8::is_ascii),
+        Tag::NumericString => only(|byte| byte.is_ascii_digit() || *byte == b' '),
+        Tag::PrintableString => {
+            only(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte))
+        }
+        // In practice this type holds UTF-8 or Latin-1.
+        Tag::T61String => utf8().or_else(|| Some(bytes.iter().copied().map(char::from).collect())),
+        Tag::BmpString => {
+            let (units, []) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks() else {
+                return None;
+            };
+            units.iter().map(|unit| char::from_u32(u16::from_be_bytes(*unit).into())).collect()
         }
         _ => None,
-    }
-}
-
-fn alternative_names(subject: &TbsCertificateInner<Raw>) -> Vec<GeneralName> {
-    match subject.get::<SubjectAltName>() {
-        Ok(Some((_, names))) => names.0,
-        Ok(None) | Err(_) => Vec::new(),
     }
 }
 
@@ -81,10 +85,9 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
 /// read.
 #[must_use]
 pub fn is_in_force(certificate: &CertificateDer<'_>, at: u64) -> bool {
-    CertificateInner::<Raw>::from_der(certificate).is_ok_and(|certificate| {
-        let validity = certificate.tbs_certificate.validity;
-        let from = validity.not_before.to_unix_duration().as_secs();
-        (from..=validity.not_after.to_unix_duration().as_secs()).contains(&at)
+    parse(certificate).zip(i64::try_from(at).ok()).is_some_and(|(certificate, at)| {
+        let validity = certificate.validity();
+        (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&at)
     })
 }
 
@@ -100,6 +103,6 @@ pub struct Expiry {
 /// A certificate's last moment in force, in the year 2262 at the latest; none if it cannot be read.
 #[must_use]
 pub fn not_after(certificate: &CertificateDer<'_>) -> Option<WallTime> {
-    let validity = CertificateInner::<Raw>::from_der(certificate).ok()?.tbs_certificate.validity;
-    Some(WallTime(validity.not_after.to_unix_duration().as_nanos().try_into().unwrap_or(i64::MAX)))
+    let seconds = parse(certificate)?.validity().not_after.timestamp();
+    Some(WallTime(seconds.max(0).saturating_mul(1_000_000_000)))
 }

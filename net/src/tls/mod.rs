@@ -15,7 +15,7 @@
 mod identity;
 mod signature;
 
-pub use identity::{Expiry, Identity, identity, is_in_force, not_after};
+pub use identity::{Expiry, Identity, attribute_text, identity, is_in_force, not_after};
 pub use signature::Signature;
 
 use std::io::{self, Read, Write};

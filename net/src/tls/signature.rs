@@ -1,18 +1,10 @@
 //! What stands in a certificate about its signature.
-//!
-//! rustls refuses forms that Go's users have: of version 1, which is what `openssl x509 -req` makes without
-//! further ado, and of an authority that shows itself. Whoever takes those checks them with this.
 
 use rustls::pki_types::CertificateDer;
-use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner, Version};
-use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
-use x509_cert::der::{Decode, Encode, Reader, SliceReader};
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints};
+use x509_parser::asn1_rs::Any;
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-/// RFC 5280, 4.2.1.12.
-const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
-const SERVERS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
-const CLIENTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+use super::identity::parse;
 
 /// A certificate in the pieces that a signature is checked with; all in DER, algorithms without their
 /// outer tag.
@@ -44,50 +36,48 @@ impl Signature {
     /// The pieces of a certificate; none if it is none.
     #[must_use]
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let whole = AnyRef::from_der(certificate).ok()?;
-        let mut pieces = SliceReader::new(whole.value()).ok()?;
-        let content = pieces.tlv_bytes().ok()?.to_vec();
-        let algorithm = AnyRef::decode(&mut pieces).ok()?.value().to_vec();
-        let signature = BitStringRef::decode(&mut pieces).ok()?.as_bytes()?.to_vec();
-        let subject = CertificateInner::<Raw>::from_der(certificate).ok()?.tbs_certificate;
-        let key = &subject.subject_public_key_info;
-        let key_algorithm = key.algorithm.to_der().ok()?;
-        let key_algorithm = AnyRef::from_der(&key_algorithm).ok()?.value().to_vec();
+        let parsed = parse(certificate)?;
+        let key = parsed.public_key();
         Some(Self {
-            subject: subject.subject.to_der().ok()?,
-            issuer: subject.issuer.to_der().ok()?,
-            content,
-            algorithm,
-            signature,
-            key_algorithm,
-            key: key.subject_public_key.as_bytes()?.to_vec(),
-            may_sign: may_sign(&subject),
-            is_limited: !matches!(subject.get::<NameConstraints>(), Ok(None)),
-            purposes: purposes(&subject),
+            subject: parsed.subject().as_raw().to_vec(),
+            issuer: parsed.issuer().as_raw().to_vec(),
+            content: parsed.tbs_certificate.as_ref().to_vec(),
+            algorithm: element(certificate, 1)?.to_vec(),
+            signature: parsed.signature_value.data.to_vec(),
+            key_algorithm: element(key.raw, 0)?.to_vec(),
+            key: key.subject_public_key.data.to_vec(),
+            may_sign: may_sign(&parsed),
+            is_limited: !matches!(parsed.name_constraints(), Ok(None)),
+            purposes: purposes(&parsed),
         })
     }
 }
 
-fn may_sign(subject: &TbsCertificateInner<Raw>) -> bool {
-    let is_authority = match subject.get::<BasicConstraints>() {
-        Ok(Some((_, constraints))) => constraints.ca,
-        Ok(None) => subject.version != Version::V3,
-        Err(_) => false,
-    };
-    let may_use_key = match subject.get::<KeyUsage>() {
-        Ok(Some((_, usage))) => usage.key_cert_sign(),
-        Ok(None) => true,
-        Err(_) => false,
-    };
-    is_authority && may_use_key
+/// The content of an element of a DER sequence.
+fn element(sequence: &[u8], position: usize) -> Option<&[u8]> {
+    let mut rest = Any::from_der(sequence).ok()?.1.data;
+    for _ in 0..position {
+        rest = Any::from_der(rest).ok()?.0;
+    }
+    Some(Any::from_der(rest).ok()?.1.data)
 }
 
-fn purposes(subject: &TbsCertificateInner<Raw>) -> (bool, bool) {
-    let named = match subject.get::<ExtendedKeyUsage>() {
-        Ok(None) => return (true, true),
-        Ok(Some((_, ExtendedKeyUsage(named)))) => named,
-        Err(_) => Vec::new(),
+fn may_sign(certificate: &X509Certificate<'_>) -> bool {
+    let is_ca = match certificate.basic_constraints() {
+        Ok(Some(constraints)) => constraints.value.ca,
+        Ok(None) => certificate.version() != X509Version::V3,
+        Err(_) => false,
     };
-    let is_for = |purpose| named.contains(&purpose) || named.contains(&ANY_PURPOSE);
-    (is_for(SERVERS), is_for(CLIENTS))
+    let may_use_key = certificate.key_usage().is_ok_and(|usage| {
+        usage.is_none_or(|usage| usage.value.flags == 0 || usage.value.key_cert_sign())
+    });
+    is_ca && may_use_key
+}
+
+fn purposes(certificate: &X509Certificate<'_>) -> (bool, bool) {
+    match certificate.extended_key_usage().map(|usage| usage.map(|usage| usage.value)) {
+        Ok(None) => (true, true),
+        Ok(Some(usage)) => (usage.any || usage.server_auth, usage.any || usage.client_auth),
+        Err(_) => (false, false),
+    }
 }

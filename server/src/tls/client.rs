@@ -12,7 +12,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection};
 
 use super::Protocol;
-use super::authority::{AllowedNames, Credulous, Demands};
+use super::authority::{AllowedNames, Demands, Verifier};
 use super::server::own_pair;
 use super::settings::Settings;
 use crate::reloading::Reloading;
@@ -70,7 +70,7 @@ impl ClientTls {
         let files = files.into_iter().flatten().cloned().collect();
         let server_name = options.server_name.clone();
         let config =
-            Reloading::new("of outgoing connections", files, move || configuration(&options))?;
+            Reloading::new("outgoing connections", files, move || configuration(&options))?;
         Ok(Self { config: Arc::new(config), server_name })
     }
 
@@ -118,8 +118,9 @@ impl ClientTls {
     /// Whom the server's certificate must name.
     fn name(&self, host: &str) -> io::Result<ServerName<'static>> {
         let name = self.server_name.as_deref().unwrap_or(host);
-        ServerName::try_from(name.to_string()).map_err(|error| {
-            io::Error::new(io::ErrorKind::InvalidInput, format!("tls: {name:?}: {error}"))
+        ServerName::try_from(name.to_string()).map_err(|_| {
+            let reason = format!("tls: {name:?} is not a valid host name or IP address");
+            io::Error::new(io::ErrorKind::InvalidInput, reason)
         })
     }
 }
@@ -131,7 +132,7 @@ fn configuration(options: &ClientTlsOptions) -> Result<ClientConfig, String> {
         .map_err(|error| error.to_string())?
         .dangerous();
     let builder = if options.insecure_skip_verify {
-        builder.with_custom_certificate_verifier(Arc::new(Credulous(protocol.clone())))
+        builder.with_custom_certificate_verifier(Arc::new(Verifier::insecure(protocol)))
     } else {
         let demands = Demands {
             trusted_ca_file: options.trusted_ca_file.clone(),
@@ -141,7 +142,7 @@ fn configuration(options: &ClientTlsOptions) -> Result<ClientConfig, String> {
                 hosts: options.allowed_host_names.clone(),
             },
         };
-        builder.with_custom_certificate_verifier(demands.of_servers(protocol)?)
+        builder.with_custom_certificate_verifier(demands.verifier(protocol)?)
     };
     let mut config = match (&options.cert_file, &options.key_file) {
         (Some(certificate), Some(key)) => {

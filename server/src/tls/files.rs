@@ -1,12 +1,19 @@
 //! What TLS files hold. Every error names its file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use rustls::RootCertStore;
-use rustls::pki_types::pem::{Error, PemObject};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use quorra_net::tls::Signature;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
+use super::pem::{self, Block};
+use super::x509::Certificate;
+
+pub(super) const DAMAGED: &str = "a PEM block has a missing section end marker or invalid base64";
+/// The first byte of a DER file.
+const SEQUENCE: u8 = 0x30;
 /// The largest file that is read: a bundle of all the web's authorities has a quarter of a MiB.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -19,58 +26,80 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     fs::read(path).map_err(failed)
 }
 
-fn malformed(path: &Path, what: &str, error: &Error) -> String {
-    match error {
-        Error::NoItemsFound => format!("{}: no {what} found in the file", path.display()),
-        error => format!("{}: {error}", path.display()),
+/// The certificates of a PEM file that have one of these labels; at least one. As in etcd, damaged
+/// blocks are skipped.
+fn labelled(path: &Path, labels: &[&str]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut blocks = pem::blocks(&read(path)?);
+    blocks.retain(|block| labels.contains(&&*block.label));
+    let reason = if blocks.is_empty() { "no PEM certificate found in the file" } else { DAMAGED };
+    let found: Vec<_> = blocks.into_iter().filter_map(|block| block.der).map(Into::into).collect();
+    match found.is_empty() {
+        true => Err(format!("{}: {reason}", path.display())),
+        false => Ok(found),
     }
+}
+
+/// Whether reading the certificates of a file skips a damaged one.
+pub(super) fn has_damaged_certificate(path: &Path) -> bool {
+    let blocks = pem::blocks(&read(path).unwrap_or_default());
+    blocks.iter().any(|block| block.label.ends_with("CERTIFICATE") && block.der.is_none())
 }
 
 /// The chain of a PEM file, the own certificate first.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let bytes = read(path)?;
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
-        .collect::<Result<_, _>>()
-        .map_err(|error| malformed(path, "PEM certificate", &error))?;
-    match chain.is_empty() {
-        true => Err(malformed(path, "PEM certificate", &Error::NoItemsFound)),
-        false => Ok(chain),
-    }
+    labelled(path, &["CERTIFICATE"])
 }
 
-/// The first private key of a PEM file: PKCS #8, PKCS #1 or SEC 1.
+/// The first private key of a PEM file: PKCS #8, PKCS #1 or SEC 1. As in Go, the content decides
+/// which of them it is, not the label.
 pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let bytes = read(path)?;
-    PrivateKeyDer::from_pem_slice(&bytes)
-        .map_err(|error| malformed(path, "PEM private key", &error))
+    let blocks = pem::blocks(&read(path)?);
+    let block = blocks.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
+    let key = block.ok_or("no PEM private key found in the file").and_then(Block::private_key);
+    key.map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
-/// The authorities of a PEM bundle. What is no usable certificate is an error: an authority that
-/// is missing would be noticed by whoever it has signed, and late.
-pub(super) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let authorities = certificates(path)?;
-    let mut roots = RootCertStore::empty();
-    for authority in &authorities {
-        roots
-            .add(authority.clone())
-            .map_err(|error| format!("{}: unusable certificate: {error}", path.display()))?;
+/// The CAs of a PEM bundle. A block that is not a certificate is an error. A certificate that only
+/// older versions of etcd accept is skipped with a warning, unless no other is left.
+pub(super) fn authorities(path: &Path) -> Result<Vec<Certificate>, String> {
+    let (mut cas, mut skipped) = (Vec::new(), Vec::new());
+    for der in labelled(path, &["CERTIFICATE", "X509 CERTIFICATE"])? {
+        match Certificate::parse(&der) {
+            Ok(ca) => cas.push(ca),
+            Err(reason) if Signature::of(&der).is_some() => skipped.push(reason),
+            Err(reason) => return Err(format!("{}: {reason}", path.display())),
+        }
     }
-    Ok(authorities)
+    if cas.is_empty() {
+        return Err(format!("{}: {}", path.display(), skipped.join("; ")));
+    }
+    for reason in skipped {
+        log::warn!(path:% = path.display(), error = reason.as_str(); "ignoring a trusted CA");
+    }
+    Ok(cas)
 }
 
-/// The revocation lists of a file, PEM or DER.
-pub(super) fn revocation_lists(
-    path: &Path,
-) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
-    let bytes = read(path)?;
-    if bytes.first() == Some(&0x30) {
-        return Ok(vec![CertificateRevocationListDer::from(bytes)]);
+/// The serial numbers that the CRLs of a PEM or DER file revoke. As in etcd, the file itself is
+/// trusted: the issuer, signature and dates of a CRL are not checked.
+pub(super) fn revoked_serials(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
+    let file = read(path)?;
+    let lists = match file.first() {
+        Some(&SEQUENCE) => vec![Some(file)],
+        _ => {
+            let blocks = pem::blocks(&file).into_iter().filter(|block| block.label == "X509 CRL");
+            blocks.map(|block| block.der).collect()
+        }
+    };
+    if lists.is_empty() {
+        return Err(format!("{}: no revocation list found in the file", path.display()));
     }
-    let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(&bytes)
-        .collect::<Result<_, _>>()
-        .map_err(|error| malformed(path, "revocation list", &error))?;
-    match lists.is_empty() {
-        true => Err(malformed(path, "revocation list", &Error::NoItemsFound)),
-        false => Ok(lists),
+    let mut serials = BTreeSet::new();
+    for der in lists {
+        // Skipping a damaged CRL would accept the certificates that it revokes.
+        let Some(Ok((_, list))) = der.as_deref().map(CertificateRevocationList::from_der) else {
+            return Err(format!("{}: the CRL is damaged; generate it again", path.display()));
+        };
+        serials.extend(list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be()));
     }
+    Ok(serials)
 }

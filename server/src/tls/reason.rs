@@ -1,8 +1,13 @@
 //! Why TLS has failed, in words for the log.
 
 use std::io;
+use std::time::{Duration, UNIX_EPOCH};
 
+use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
+
+/// The last date that RFC 3339 can express.
+const LAST_SECOND_OF_9999: u64 = 253_402_300_799;
 
 /// The reason in one line. Where Go's has become a word that operators search for, it is Go's.
 pub(crate) fn reason(error: &Error) -> String {
@@ -14,34 +19,47 @@ pub(crate) fn reason(error: &Error) -> String {
     }
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+pub(super) fn of_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => "certificate signed by unknown authority".into(),
         CertificateError::Revoked => "the certificate is revoked".into(),
         CertificateError::BadSignature => {
-            "the certificate's signature is not its authority's".into()
+            "the handshake signature does not match the key of the certificate".into()
+        }
+        CertificateError::ExpiredContext { time, not_after } => outside(*time, "after", *not_after),
+        CertificateError::NotValidYetContext { time, not_before } => {
+            outside(*time, "before", *not_before)
         }
         CertificateError::Other(other) => other.0.to_string(),
         error => error.to_string(),
     }
 }
 
+fn outside(now: UnixTime, order: &str, limit: UnixTime) -> String {
+    let date = |at: UnixTime| {
+        let seconds = at.as_secs().min(LAST_SECOND_OF_9999);
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds))
+    };
+    let (now, limit) = (date(now), date(limit));
+    format!("certificate has expired or is not yet valid: current time {now} is {order} {limit}")
+}
+
 /// Go's name of the alert, and what it means here.
 fn of_alert(alert: AlertDescription) -> String {
     let (name, meaning) = match alert {
         AlertDescription::UnknownCA => {
-            ("unknown certificate authority", "does not know our certificate's authority")
+            ("unknown certificate authority", "does not trust the CA of our certificate")
         }
-        AlertDescription::CertificateRequired => ("certificate required", "demands a certificate"),
+        AlertDescription::CertificateRequired => ("certificate required", "requires a certificate"),
         AlertDescription::CertificateExpired => {
-            ("expired certificate", "finds our certificate expired")
+            ("expired certificate", "reports that our certificate has expired")
         }
         AlertDescription::CertificateRevoked => {
-            ("revoked certificate", "finds our certificate revoked")
+            ("revoked certificate", "reports that our certificate is revoked")
         }
         // Go knows no other alert for a certificate that it does not like.
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            ("bad certificate", "does not take our certificate")
+            ("bad certificate", "refused our certificate; its log has the reason")
         }
         _ => return format!("received fatal alert: {alert:?}"),
     };
@@ -67,7 +85,7 @@ mod tests {
         let error = io::Error::new(io::ErrorKind::InvalidData, inner);
         assert_eq!(
             readable(error).to_string(),
-            "remote error: tls: certificate required (the other side demands a certificate)"
+            "remote error: tls: certificate required (the other side requires a certificate)"
         );
         let plain = io::Error::new(io::ErrorKind::TimedOut, "timed out");
         assert_eq!(readable(plain).to_string(), "timed out");

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorra_net::host::{Identity, Listener, Security};
-use quorra_net::tls::{FIRST_HAND, Filter, Signature, identity};
-use rustls::pki_types::CertificateDer;
+use quorra_net::tls::{FIRST_HAND, Filter, identity};
 use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
-use rustls::{InconsistentKeys, ServerConfig, ServerConnection};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ServerConfig, ServerConnection};
 
-use super::authority::{AllowedNames, Demands, is_of_version_1};
+use super::authority::{AllowedNames, Demands};
 use super::settings::Settings;
+use super::x509::Certificate;
 use super::{Protocol, files};
 use crate::reloading::Reloading;
 
@@ -33,9 +33,9 @@ impl ServerTls {
         let of = settings.clone();
         let make = move || configuration(kind, &of, (&certificate, &key));
         let what = match kind {
-            Listener::Client | Listener::Rpc | Listener::Http => "of clients' listeners",
-            Listener::Metrics => "of the listeners for metrics",
-            Listener::Peer => "of peers' listeners",
+            Listener::Client | Listener::Rpc | Listener::Http => "client listeners",
+            Listener::Metrics => "metrics listeners",
+            Listener::Peer => "peer listeners",
         };
         let files = [
             &settings.cert_file,
@@ -90,7 +90,7 @@ fn configuration(
                 hosts: settings.allowed_host_names.clone(),
             },
         };
-        builder.with_client_cert_verifier(demands.of_clients(protocol)?)
+        builder.with_client_cert_verifier(demands.verifier(protocol)?)
     } else {
         builder.with_no_client_auth()
     };
@@ -108,38 +108,22 @@ fn configuration(
     Ok(config)
 }
 
-/// Reads a certificate and its key. Of one of version 1 rustls cannot tell whether they belong together.
+/// Reads a certificate and its key, and checks that they belong together.
 pub(super) fn own_pair(
     protocol: &Protocol,
     certificate: &Path,
     key: &Path,
 ) -> Result<CertifiedKey, String> {
-    let (chain, provider) = (files::certificates(certificate)?, protocol.provider());
-    let own = match CertifiedKey::from_der(chain.clone(), files::key(key)?, &provider) {
-        Err(verdict) if is_of_version_1(&verdict) => {
-            let loaded = provider.key_provider.load_private_key(files::key(key)?);
-            loaded.and_then(|key| match is_key_of(&*key, &chain[0]) {
-                true => Ok(CertifiedKey::new(chain, key)),
-                false => Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)),
-            })
-        }
-        own => own,
-    };
-    own.map_err(|error| pair_error(certificate, key, &error))
-}
-
-fn is_key_of(key: &dyn SigningKey, certificate: &CertificateDer<'_>) -> bool {
-    let (public, shown) = (key.public_key(), Signature::of(certificate));
-    public.zip(shown).is_some_and(|(public, shown)| public.as_ref().ends_with(&shown.key))
-}
-
-/// Why a certificate and a key are of no use together.
-fn pair_error(certificate: &Path, key: &Path, error: &rustls::Error) -> String {
-    let files = format!("{}, {}", certificate.display(), key.display());
-    match error {
-        rustls::Error::InconsistentKeys(_) => {
-            format!("tls: private key does not match public key ({files})")
-        }
-        error => format!("tls: {error} ({files})"),
+    let (chain, private) = (files::certificates(certificate)?, files::key(key)?);
+    let failed =
+        |reason: &str| format!("tls: {reason} ({}, {})", certificate.display(), key.display());
+    let leaf = Certificate::parse(&chain[0]).map_err(|reason| failed(&reason))?;
+    leaf.check_key().map_err(|reason| failed(&reason))?;
+    let private = protocol.provider().key_provider.load_private_key(private).map_err(|_| {
+        failed("failed to parse private key: it is damaged, or not of the certificate's key type")
+    })?;
+    match private.public_key().is_some_and(|public| *public == *leaf.public_key) {
+        true => Ok(CertifiedKey::new(chain, private)),
+        false => Err(failed("private key does not match public key")),
     }
 }

@@ -10,6 +10,8 @@ use rcgen::{
     date_time_ymd,
 };
 
+mod verification;
+
 use super::*;
 use crate::data_dir::tests::Scratch;
 

@@ -101,8 +101,8 @@ fn a_member_with_a_strangers_certificate_is_refused_with_the_reason_in_both_logs
     wait_for("the stranger to learn that it is refused", || {
         let log = third.log();
         (log.contains(
-            "remote error: tls: unknown certificate authority (the other side does not know our \
-             certificate's authority)",
+            "remote error: tls: unknown certificate authority (the other side does not trust the CA \
+             of our certificate)",
         ) && log.contains(&first.peer.to_string()))
         .then_some(())
     });
