@@ -36,6 +36,7 @@ pub(crate) use review::warn_about_certificates;
 pub use self_signed::self_signed;
 pub use server::ServerTls;
 pub use settings::Settings;
+pub(crate) use x509::KeyKind;
 
 #[cfg(test)]
 mod tests;

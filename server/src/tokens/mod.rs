@@ -7,17 +7,18 @@
 //! A signature takes a processor up to some milliseconds, so a thread of its own makes and checks them.
 //! The keys are read again when their files change.
 
-mod provider;
+mod es512;
+mod keys;
 mod settings;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation, decode, encode};
 use quorra_core::replica::Bearer;
 use quorra_core::time::WallTime;
 use serde::{Deserialize, Serialize};
 
-pub use settings::{AuthToken, SignedTokens};
+pub use settings::{AuthToken, SignMethod, SignedTokens};
 
 use crate::reloading::Reloading;
 
@@ -55,7 +56,6 @@ impl Tokens {
     /// # Errors
     /// The keys cannot be read, or are no pair.
     pub fn new(settings: SignedTokens) -> Result<Self, String> {
-        provider::install();
         let (algorithm, private, public) =
             (settings.algorithm, settings.private_key.clone(), settings.public_key.clone());
         let files = [&private, &public].into_iter().flatten().cloned().collect();
@@ -71,17 +71,12 @@ impl Tokens {
         let key = keys.signing.as_ref()?;
         let end = (now + self.settings.ttl).0 / NANOSECONDS;
         let claims = Claims { username, revision, exp: u64::try_from(end).unwrap_or_default() };
-        encode(&Header::new(self.settings.algorithm), &claims, key).ok()
+        encode_with(self.settings.algorithm, &claims, key)
     }
 
     /// What a token says, if it was signed with our key and has not expired.
     pub fn read(&self, token: &str) -> Option<Bearer> {
-        let mut validation = Validation::new(self.settings.algorithm);
-        validation.leeway = 0;
-        validation.validate_aud = false;
-        validation.validate_nbf = true;
-        validation.required_spec_claims.clear();
-        let shown = decode::<Shown>(token, &self.keys.current().reading, &validation).ok()?.claims;
+        let shown = decode_with(self.settings.algorithm, token, &self.keys.current().reading)?;
         // What is beyond all numbers becomes the last of them.
         let end = shown.exp.map_or(i64::MAX, |end| (end * NANOSECONDS as f64) as i64);
         let revision = shown.revision as u64;
@@ -89,52 +84,53 @@ impl Tokens {
     }
 }
 
+fn encode_with(method: SignMethod, claims: &Claims, key: &EncodingKey) -> Option<String> {
+    match method {
+        SignMethod::Standard(algorithm) => encode(&Header::new(algorithm), claims, key).ok(),
+        SignMethod::Es512 => es512::encode(claims, key),
+    }
+}
+
+fn decode_with(method: SignMethod, token: &str, key: &DecodingKey) -> Option<Shown> {
+    let SignMethod::Standard(algorithm) = method else { return es512::decode(token, key) };
+    let mut validation = Validation::new(algorithm);
+    validation.leeway = 0;
+    validation.validate_aud = false;
+    validation.validate_nbf = true;
+    validation.required_spec_claims.clear();
+    Some(decode(token, key, &validation).ok()?.claims)
+}
+
 impl Keys {
     fn read(
-        algorithm: Algorithm,
+        method: SignMethod,
         private: Option<&PathBuf>,
         public: Option<&PathBuf>,
     ) -> Result<Self, String> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-        };
-        let wrong = |path: &PathBuf| {
-            let path = path.display().to_string();
-            move |error| format!("{path} is no key for {algorithm:?}: {error}")
-        };
-        let signing = match private {
-            Some(path) => {
-                let key = provider::private_key(algorithm, &read(path)?);
-                Some(key.map_err(wrong(path))?)
+        let private = private.map(|path| read_key(path, method, keys::private_key)).transpose()?;
+        let public = public.map(|path| read_key(path, method, keys::public_key)).transpose()?;
+        match (private, public) {
+            (Some((_, own)), Some(public))
+                if own.try_get_as_bytes().ok() != public.try_get_as_bytes().ok() =>
+            {
+                Err("--auth-token: the pub-key does not belong to the priv-key".into())
             }
-            None => None,
-        };
-        let reading = match (public, &signing, private) {
-            (Some(path), ..) => {
-                provider::public_key(algorithm, &read(path)?).map_err(wrong(path))?
-            }
-            (None, Some(key), Some(path)) => {
-                provider::public_of(algorithm, key).map_err(wrong(path))?
-            }
-            _ => return Err("--auth-token=jwt needs a pub-key or a priv-key".into()),
-        };
-        let keys = Self { signing, reading };
-        if keys.are_a_pair(algorithm) {
-            Ok(keys)
-        } else {
-            Err("the pub-key and the priv-key of --auth-token are no pair".into())
+            (Some((signing, reading)), _) => Ok(Self { signing: Some(signing), reading }),
+            (None, Some(reading)) => Ok(Self { signing: None, reading }),
+            (None, None) => Err("--auth-token=jwt needs a pub-key or a priv-key".into()),
         }
     }
+}
 
-    /// Whether what one signs the other can read.
-    fn are_a_pair(&self, algorithm: Algorithm) -> bool {
-        let Some(signing) = &self.signing else { return true };
-        let signed = jsonwebtoken::crypto::sign(b"test", signing, algorithm);
-        let checked = signed.and_then(|signature| {
-            jsonwebtoken::crypto::verify(&signature, b"test", &self.reading, algorithm)
-        });
-        checked.unwrap_or(false)
-    }
+fn read_key<T>(
+    path: &Path,
+    method: SignMethod,
+    parse: fn(SignMethod, &[u8]) -> Result<T, String>,
+) -> Result<T, String> {
+    let file = std::fs::read(path).map_err(|error| error.to_string());
+    file.and_then(|file| parse(method, &file)).map_err(|reason| {
+        format!("--auth-token: cannot use {} as a key for {method}: {reason}", path.display())
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What `--auth-token` says.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,13 +19,31 @@ pub enum AuthToken {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedTokens {
     /// `sign-method`
-    pub algorithm: Algorithm,
+    pub algorithm: SignMethod,
     /// `priv-key`; without one tokens are only read.
     pub private_key: Option<PathBuf>,
     /// `pub-key`
     pub public_key: Option<PathBuf>,
     /// `ttl`
     pub ttl: Duration,
+}
+
+/// The signature algorithm of JWTs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignMethod {
+    /// One that the jsonwebtoken crate implements.
+    Standard(Algorithm),
+    /// ECDSA on P-521 with SHA-512.
+    Es512,
+}
+
+impl fmt::Display for SignMethod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Standard(algorithm) => write!(f, "{algorithm:?}"),
+            Self::Es512 => f.write_str("ES512"),
+        }
+    }
 }
 
 /// What etcd gives a token.
@@ -41,13 +60,17 @@ impl AuthToken {
         match parts.next() {
             Some("simple") => return Ok(Self::Simple),
             Some("jwt") => {}
-            _ => return Err(wrong(format!("{flag:?} is neither 'simple' nor 'jwt,..'"))),
+            _ => {
+                return Err(wrong(format!(
+                    "{flag:?} must be 'simple', or 'jwt' followed by options"
+                )));
+            }
         }
         let (mut private_key, mut public_key, mut algorithm, mut ttl) = (None, None, None, None);
         let mut seen = Vec::new();
         for part in parts {
             let Some((name, value)) = part.split_once('=') else {
-                return Err(wrong(format!("{part:?} is no option=value")));
+                return Err(wrong(format!("{part:?} does not have the form option=value")));
             };
             if seen.contains(&name) {
                 return Err(wrong(format!("{name} is given twice")));
@@ -58,7 +81,7 @@ impl AuthToken {
                 "pub-key" => public_key = Some(PathBuf::from(value)),
                 "sign-method" => algorithm = Some(method(value).map_err(wrong)?),
                 "ttl" => ttl = Some(time(value).map_err(wrong)?),
-                _ => log::warn!("--auth-token: there is no option {name:?}; it is ignored"),
+                _ => log::warn!("--auth-token: ignoring the unknown option {name:?}"),
             }
         }
         let algorithm = algorithm.ok_or_else(|| wrong("jwt needs a sign-method".into()))?;
@@ -70,14 +93,18 @@ impl AuthToken {
     }
 }
 
-fn method(name: &str) -> Result<Algorithm, String> {
-    name.parse().map_err(|_| match name {
-        "ES512" => "ES512 is not supported; ES384 is".to_owned(),
-        _ => format!("{name:?} is no sign-method"),
-    })
+fn method(name: &str) -> Result<SignMethod, String> {
+    match (name, name.parse()) {
+        ("ES512", _) => Ok(SignMethod::Es512),
+        (_, Ok(algorithm)) => Ok(SignMethod::Standard(algorithm)),
+        _ => Err(format!(
+            "the sign-method {name:?} is unknown; use EdDSA, or RS, PS, ES or HS followed by 256, \
+             384 or 512"
+        )),
+    }
 }
 
 fn time(text: &str) -> Result<Duration, String> {
     let time = humantime::parse_duration(text).ok().filter(|time| !time.is_zero());
-    time.ok_or_else(|| format!("the ttl {text:?} is no time"))
+    time.ok_or_else(|| format!("the ttl {text:?} is not a positive duration such as 5m"))
 }

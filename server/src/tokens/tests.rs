@@ -1,5 +1,10 @@
 use std::time::Duration;
 
+use aws_lc_rs::encoding::AsDer;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use jsonwebtoken::Algorithm;
 use quorra_core::time::WallTime;
 
 use super::*;
@@ -37,7 +42,9 @@ fn who_has_a_token_is_known_by_everybody_with_the_public_key() {
     for (method, algorithm) in [
         ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
         ("ES384", &rcgen::PKCS_ECDSA_P384_SHA384),
+        ("ES512", &rcgen::PKCS_ECDSA_P521_SHA512),
         ("EdDSA", &rcgen::PKCS_ED25519),
+        ("RS256", &rcgen::PKCS_RSA_SHA256),
     ] {
         let (private, public) = files(method, algorithm);
         let (private, public) = (private.display(), public.display());
@@ -73,7 +80,6 @@ fn what_is_no_setting_is_told() {
         "jwt,sign-method=RS256",
         "jwt,pub-key=a",
         "jwt,pub-key=a,sign-method=none",
-        "jwt,pub-key=a,sign-method=ES512",
         "jwt,pub-key=a,sign-method=RS256,ttl=0s",
         "jwt,pub-key=a,pub-key=b,sign-method=RS256",
         "jwt,pub-key,sign-method=RS256",
@@ -81,7 +87,10 @@ fn what_is_no_setting_is_told() {
         assert!(AuthToken::parse(flag).is_err(), "{flag}");
     }
     let given = settings("jwt,pub-key=a,priv-key=b,sign-method=PS384,ttl=10m");
-    assert_eq!((given.algorithm, given.ttl), (Algorithm::PS384, Duration::from_secs(600)));
+    assert_eq!(
+        (given.algorithm, given.ttl),
+        (SignMethod::Standard(Algorithm::PS384), Duration::from_secs(600))
+    );
 }
 
 /// Tokens that somebody else had signed with the operator's key were refused for the form of their end.
@@ -91,7 +100,8 @@ fn what_others_sign_is_read_as_etcd_reads_it() {
     let flag = format!("jwt,sign-method=ES256,priv-key={}", private.display());
     let tokens = Tokens::new(settings(&flag)).expect("one key is enough");
     let key = std::fs::read(&private).expect("it was written");
-    let key = provider::private_key(Algorithm::ES256, &key).expect("it is a key");
+    let key =
+        keys::private_key(SignMethod::Standard(Algorithm::ES256), &key).expect("it is a key").0;
     let seconds = now().0 / NANOSECONDS;
     let rows = [
         (serde_json::json!({}), true),
@@ -109,5 +119,21 @@ fn what_others_sign_is_read_as_etcd_reads_it() {
             is_good.then_some(3),
             "{claims}"
         );
+    }
+}
+
+#[test]
+fn a_sec1_key_is_read_whatever_its_label_and_a_wrong_curve_is_named() {
+    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
+    let sec1 = STANDARD.encode(pair.private_key().as_der().expect("it can be encoded").as_ref());
+    for label in ["EC PRIVATE KEY", "PRIVATE KEY"] {
+        let file = format!("-----BEGIN {label}-----\n{sec1}\n-----END {label}-----\n");
+        let method = SignMethod::Standard(Algorithm::ES256);
+        let (signing, reading) = keys::private_key(method, file.as_bytes()).expect(label);
+        let claims = Claims { username: "ann".into(), revision: 1, exp: u64::from(u32::MAX) };
+        let token = encode_with(method, &claims, &signing).expect("it is signed");
+        assert_eq!(decode_with(method, &token, &reading).expect("it is valid").username, "ann");
+        let error = keys::private_key(SignMethod::Es512, file.as_bytes()).err();
+        assert_eq!(error.as_deref(), Some("this sign-method needs a P-521 key"));
     }
 }

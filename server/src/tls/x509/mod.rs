@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use rustls::{CertificateError, Error, OtherError};
 
+pub(crate) use algorithms::KeyKind;
 pub(super) use certificate::Certificate;
 pub(super) use chain::{Purpose, verify};
 
