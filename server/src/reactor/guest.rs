@@ -31,6 +31,7 @@ pub(super) struct Guest {
     /// When it must be gone from here.
     pub(super) until: Instant,
     stage: Stage,
+    hello_records: tls::HelloRecords,
     /// It has said enough to be answered.
     answered: bool,
     /// What it has said behind its handshake, or, in plain text, at all.
@@ -85,7 +86,8 @@ impl Guest {
     /// Somebody who was just accepted.
     pub(super) fn new(socket: Socket, listener: usize, remote: String, until: Instant) -> Self {
         let (stage, answered, early) = (Stage::Silent, false, Vec::new());
-        Self { socket, listener, remote, until, stage, answered, early }
+        let hello_records = tls::HelloRecords::default();
+        Self { socket, listener, remote, until, stage, hello_records, answered, early }
     }
 
     /// Whether it has cost us nothing yet, or was refused: it loses little if it goes.
@@ -180,7 +182,7 @@ impl Guest {
             }
         }
         let Stage::Shaking(filter) = &mut self.stage else { return None };
-        let error = filter.receive(bytes, &mut self.early).err()?;
+        let error = filter.receive(&self.hello_records.pass(bytes), &mut self.early).err()?;
         // The alert says why; whether it still arrives is the guest's loss.
         let _unread = flush(filter, &mut self.socket);
         self.leave();

@@ -12,7 +12,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::x509::{self, Certificate, Purpose, refusal};
-use super::{Protocol, files};
+use super::{Protocol, files, server_name};
 
 /// What the other side's certificate is held against.
 #[derive(Clone, Debug, Default)]
@@ -190,7 +190,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls12(message, certificate, signature)
+        self.verify_tls12(&server_name::as_sent(message), certificate, signature)
     }
 
     fn verify_tls13_signature(

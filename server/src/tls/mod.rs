@@ -25,6 +25,7 @@ mod reason;
 mod review;
 mod self_signed;
 mod server;
+mod server_name;
 mod settings;
 mod x509;
 
@@ -35,6 +36,7 @@ pub(crate) use reason::{readable, reason};
 pub(crate) use review::warn_about_certificates;
 pub use self_signed::self_signed;
 pub use server::ServerTls;
+pub(crate) use server_name::HelloRecords;
 pub use settings::Settings;
 pub(crate) use x509::KeyKind;
 

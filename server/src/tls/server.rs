@@ -12,7 +12,7 @@ use rustls::{ServerConfig, ServerConnection};
 use super::authority::{AllowedNames, Demands};
 use super::settings::Settings;
 use super::x509::Certificate;
-use super::{Protocol, files};
+use super::{Protocol, files, server_name};
 use crate::reloading::Reloading;
 
 /// The TLS of a listener.
@@ -78,7 +78,7 @@ fn configuration(
     (certificate, key): (&PathBuf, &PathBuf),
 ) -> Result<ServerConfig, String> {
     let protocol = &settings.protocol;
-    let builder = ServerConfig::builder_with_provider(protocol.provider())
+    let builder = ServerConfig::builder_with_provider(server_name::adapt(&protocol.provider()))
         .with_protocol_versions(protocol.versions())
         .map_err(|error| error.to_string())?;
     let builder = if settings.demands_certificate() {

@@ -115,6 +115,29 @@ fn watchers_hear_their_headers_at_once_and_each_event_when_it_happens() {
     }
 }
 
+/// HAProxy with `sni req.hdr(host)` sends the port as part of the server name. In TLS 1.3 the first
+/// group is one that the member lacks, so that the ClientHello is sent twice.
+#[test]
+fn a_server_name_with_a_port_is_ignored() {
+    let fortress = Fortress::start("tls-server-name");
+    let own = Pair::at(&fortress.directory, "client");
+    let request = fortress.directory.join("request");
+    fs::write(&request, "GET /version HTTP/1.0\r\n\r\n").expect("a file");
+    for version in ["-tls1_2", "-tls1_3"] {
+        let output = Command::new("openssl")
+            .args(["s_client", "-quiet", version, "-groups", "X448:P-521:P-256"])
+            .args(["-connect", &fortress.cluster.members[0].client.address])
+            .args(["-servername", "localhost:2379"])
+            .args(["-cert".as_ref(), own.certificate.as_path(), "-key".as_ref(), &own.key])
+            .stdin(fs::File::open(&request).expect("it was written"))
+            .output();
+        let Ok(output) = output else {
+            return eprintln!("openssl is not installed: its part is left out");
+        };
+        assert!(String::from_utf8_lossy(&output.stdout).contains("etcdserver"), "{output:?}");
+    }
+}
+
 #[test]
 fn etcdctl_works_with_certificates_over_both_apis() {
     works_over_both_apis("etcdctl", &Fortress::start("tls-etcdctl"));
