@@ -1,14 +1,16 @@
 //! A store made of another one's nodes, with the indices and the time to live that they had.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::Store;
 use super::auth::Auth;
 use super::history::History;
 use super::tree::{Builder, Content, DirectoryId, Node, key};
+use super::{Event, Store};
+use crate::limits::V2_HISTORY_EVENTS;
 use crate::time::WallTime;
 
 /// A node as it was, with all below it.
@@ -65,6 +67,32 @@ impl Store {
             history.push(index, None);
         }
         Ok(Self::loaded(index, tree.finish(), history, Auth::default()))
+    }
+
+    /// Sets the past events that a watch can start from, by index. `None` is an index that was spent on
+    /// something other than a key.
+    pub fn import_events(&mut self, mut events: BTreeMap<u64, Option<Event>>) {
+        let Some(oldest) = events.keys().next().filter(|oldest| **oldest <= self.index) else {
+            return;
+        };
+        let oldest = self.index.saturating_sub(V2_HISTORY_EVENTS as u64).max(*oldest);
+        self.history = History::default();
+        for index in oldest..=self.index {
+            self.history.push(index, events.remove(&index).flatten().map(Rc::new));
+        }
+    }
+
+    /// Drops the times of all past events, which etcd's WAL does not record. Their TTLs then count from
+    /// the time of the response.
+    pub fn forget_event_times(&mut self) {
+        let undated = |event: Rc<Event>| Event { at: None, ..Event::clone(&event) };
+        let slots = self.history.newest(usize::MAX).into_iter();
+        self.import_events(slots.map(|(index, event)| (index, event.map(undated))).collect());
+    }
+
+    /// Sets users and roles without spending an index.
+    pub fn import_auth(&mut self, auth: Auth) {
+        self.auth = auth;
     }
 }
 

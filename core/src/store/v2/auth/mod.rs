@@ -78,6 +78,29 @@ pub struct Auth {
 }
 
 impl Auth {
+    /// The users and roles of an etcd that has created their directories.
+    ///
+    /// # Errors
+    /// If they break an invariant.
+    pub fn imported(
+        enabled: bool,
+        users: Vec<(String, User)>,
+        roles: Vec<(String, Permissions)>,
+    ) -> Result<Self, &'static str> {
+        let mut auth = Self { enabled, prepared: true, ..Self::default() };
+        users.into_iter().for_each(|(name, user)| auth.put_user(name, Some(user)));
+        roles.into_iter().for_each(|(name, role)| auth.put_role(name, Some(role)));
+        if auth.roles.contains_key(ROOT) {
+            Err("the built-in v2 role root is stored as a role")
+        } else if enabled && !auth.users.contains_key(ROOT) {
+            Err("v2 authentication is enabled without a user root")
+        } else if auth.bytes > crate::limits::V2_AUTH_BYTES_MAX {
+            Err("v2 users and roles exceed Quorra's size limit; delete some of them in etcd")
+        } else {
+            Ok(auth)
+        }
+    }
+
     /// Whether the rules count.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
