@@ -12,7 +12,9 @@
 //! These are etcd's buckets. Of the old cluster nothing is told: a restored one has other members.
 //! Behind them stands one of our own, `quorra_v2`, which etcd carries along unread: v2's keys, users and
 //! roles as one stream of bytes, in numbered pieces of a page each. It is empty if they are left out.
+//! Another one, `quorra_history`, holds the time and author of each revision.
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 use core::mem;
 
@@ -20,11 +22,11 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::State;
-use super::alarm;
 use super::bolt::{self, PAGE_BYTES, Pages, Tree};
 use super::v2::Dump;
 use super::v3::auth::{Access, Auth, Permission, User};
-use super::v3::{self, Journal, LeaseId, LeaseTable, Pin};
+use super::v3::{self, Authors, Journal, LeaseId, LeaseTable, Pin};
+use super::{alarm, authorship};
 use crate::codec::Write;
 use crate::plant::Bug;
 use crate::raft::Position;
@@ -36,7 +38,7 @@ pub(super) const V2_BUCKET: &str = "quorra_v2";
 const V2_PIECE_BYTES: usize = PAGE_BYTES - 16 - 16 - 8;
 
 /// All buckets of etcd 3.5 to 3.7 and our own, by their names.
-const BUCKETS: [&str; 11] = [
+const BUCKETS: [&str; 12] = [
     "alarm",
     "auth",
     "authRoles",
@@ -47,6 +49,7 @@ const BUCKETS: [&str; 11] = [
     "members",
     "members_removed",
     "meta",
+    authorship::BUCKET,
     V2_BUCKET,
 ];
 
@@ -73,6 +76,7 @@ pub enum Scope {
 pub struct Export {
     pin: Pin,
     v2: Option<Dump>,
+    authors: Rc<Authors>,
     leases: LeaseTable,
     /// What they take once the store has changed all of its own.
     /// What is small beside keys and leases: buckets by their names.
@@ -96,6 +100,10 @@ struct Pass {
     /// Of the bucket that comes behind them.
     tree: Tree,
     journal: Journal,
+    /// The revision of the last record that was written.
+    last_revision: i64,
+    /// The second walk through the history, for times and authors.
+    authorships: Option<(Journal, authorship::Writer)>,
     /// The last lease that was written.
     last_lease: Option<LeaseId>,
     /// How many pieces of the v2 store were written, and what there is of the next.
@@ -111,6 +119,8 @@ impl Pass {
             roots,
             tree,
             journal: Journal::of(pin),
+            last_revision: 1,
+            authorships: None,
             last_lease: None,
             pieces: 0,
             piece: Vec::new(),
@@ -138,7 +148,8 @@ impl Export {
         ]);
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
-        Some(Self { pin, v2, leases, others, pass, pages: None, ahead, left: 0, digest })
+        let authors = Rc::clone(&state.particulars().authors);
+        Some(Self { pin, v2, authors, leases, others, pass, pages: None, ahead, left: 0, digest })
     }
 
     /// What keeps its history. It can go on as long as the store [is held](v3::Store::is_held_by) by it.
@@ -223,7 +234,10 @@ impl Export {
         while self.pass.pages.waiting() < AHEAD_BYTES {
             let Some(bucket) = BUCKETS.get(self.pass.roots.len()) else { return true };
             let is_complete = match *bucket {
-                "key" => self.pass.put_history(state.v3(), visits),
+                "key" => self.pass.put_history(&self.pin, state.v3(), visits),
+                authorship::BUCKET => {
+                    self.pass.put_authorships(&self.pin, &self.authors, state.v3(), visits)
+                }
                 V2_BUCKET => {
                     self.v2.as_mut().is_none_or(|dump| self.pass.put_v2(dump, state, visits))
                 }
@@ -255,12 +269,43 @@ impl Export {
 }
 
 impl Pass {
-    fn put_history(&mut self, store: &v3::Store, visits: &mut usize) -> bool {
-        let Self { pages, tree, journal, .. } = self;
-        journal.advance(store, visits, |entry| {
+    fn put_history(&mut self, pin: &Pin, store: &v3::Store, visits: &mut usize) -> bool {
+        let Self { pages, tree, journal, last_revision, .. } = self;
+        let is_complete = journal.advance(store, visits, |entry| {
             tree.push(pages, &entry.key(), entry.value_bytes(), |out| entry.put_value(out));
+            *last_revision = entry.revision();
             pages.waiting() < AHEAD_BYTES
-        })
+        });
+        // After a bump the current revision has no record, but `etcdutl` counts its own bump from the
+        // newest one. A tombstone of the empty key is a record that no read, watch or hash includes.
+        if is_complete && *last_revision < pin.revision {
+            let mut key = Vec::new();
+            v3::put_revision(&mut key, pin.revision, 0);
+            key.put_byte(b't');
+            tree.push(pages, &key, 0, |_| {});
+        }
+        is_complete
+    }
+
+    fn put_authorships(
+        &mut self,
+        pin: &Pin,
+        authors: &Authors,
+        store: &v3::Store,
+        visits: &mut usize,
+    ) -> bool {
+        let Self { pages, tree, authorships, .. } = self;
+        let (journal, writer) = authorships.get_or_insert_with(|| {
+            (Journal::of(pin), authorship::Writer::begin(authors, tree, pages))
+        });
+        let is_complete = journal.advance(store, visits, |entry| {
+            writer.add(entry.revision(), entry.authorship(), tree, pages);
+            pages.waiting() < AHEAD_BYTES
+        });
+        if is_complete {
+            writer.flush(tree, pages);
+        }
+        is_complete
     }
 
     fn put_leases(&mut self, leases: &LeaseTable, visits: &mut usize) -> bool {
@@ -406,4 +451,4 @@ fn put_field(out: &mut Vec<u8>, field: u8, number: u64) {
 }
 
 #[cfg(test)]
-mod tests;
+pub(in crate::store) mod tests;

@@ -7,6 +7,7 @@
 //! stamp in a command.
 
 pub mod alarm;
+mod authorship;
 pub mod bolt;
 pub mod checkpoint;
 pub mod command;

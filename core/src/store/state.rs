@@ -54,6 +54,11 @@ impl State {
         &self.particulars
     }
 
+    /// Only for an import, before the state is replicated.
+    pub(super) fn particulars_mut(&mut self) -> &mut Particulars {
+        &mut self.particulars
+    }
+
     /// Tells which cluster this is the state of, for a state that begins without a checkpoint.
     pub fn found_cluster(&mut self, cluster: ClusterId) {
         let known = self.particulars.membership.cluster;

@@ -14,7 +14,10 @@ use crate::store::v2;
 const AT: Position = Position { term: Term(3), index: Index(9) };
 
 /// The file of the present state, in parts, while `later` is applied.
-fn exported(state: &mut State, later: &mut impl Iterator<Item = Body>) -> Bytes {
+pub(in crate::store) fn exported(
+    state: &mut State,
+    later: &mut impl Iterator<Item = Body>,
+) -> Bytes {
     let export = core::iter::repeat_with(|| {
         let export = Export::of(state, AT, Scope::Both, 1, Instant(0));
         if export.is_none() {
@@ -138,6 +141,7 @@ fn users_and_roles_come_along() {
         add("root", Some("$2a$10$root")),
         add("ann", Some("$2a$10$ann")),
         add("by certificate", None),
+        add("locked out", Some("")),
         Change::AddRole("r".into()),
         Change::AddRole("empty".into()),
         grant(Access::ReadWrite, "b", "\0"),
@@ -159,6 +163,44 @@ fn users_and_roles_come_along() {
     };
     assert!(!compare(None));
     assert!(changes.map(|change| compare(Some(change))).ends_with(&[true]), "the last one counts");
+}
+
+/// Enough revisions for several values in the bucket.
+#[test]
+fn times_and_authors_come_along() {
+    use crate::raft::{Entry, EntryKind};
+    use crate::store::checkpoint::tests::put;
+    use crate::store::command::{Command, Identity};
+    use crate::time::WallTime;
+    let mut state = State::new(50);
+    for number in 0..1_500_u16 {
+        let [high, low] = number.to_be_bytes();
+        let interval = v3::Interval::From(Bytes::from_static(&[128]));
+        let write = match number % 100 {
+            99 => v3::Write::DeleteRange(v3::DeleteRange { interval, previous: false }),
+            _ => v3::Write::Put(put(low.max(1), high)),
+        };
+        let name = alloc::format!("user {high}").into();
+        let user = v3::auth::Caller::User { name, revision: 1 }.encode();
+        let stamp = WallTime((1_700_000_000_000 + i64::from(number)) * 1_000_000);
+        let command = Command { identity: Identity::default(), stamp, user, body: Body::V3(write) };
+        let entry = Entry::new(Term(3), Index(1), EntryKind::Command, command.encode());
+        state.apply(&entry).expect("the command is valid");
+        settle(&mut state);
+    }
+    apply(&mut state, Body::V3(v3::Write::Compact { revision: 300, physical: false }));
+    settle(&mut state);
+    let history = |state: &State| {
+        let authorships = (2..=state.revision()).filter_map(|it| state.v3().authorship(it));
+        let named =
+            authorships.map(|it| (it.time, state.authors().name(it.author).map(Into::into)));
+        named.collect::<Vec<(_, Option<alloc::string::String>)>>()
+    };
+    let expected = history(&state);
+    let newest = (WallTime(1_700_000_001_499_000_000), Some("user 5".into()));
+    assert_eq!(expected.last(), Some(&newest));
+    let file = exported(&mut state, &mut core::iter::empty());
+    assert_eq!(history(&imported(&file).expect("what was written is read")), expected);
 }
 
 fn v2_set(path: &str, value: &Bytes) -> Body {

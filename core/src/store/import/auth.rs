@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::role::StoredRole;
 use super::{Message, each};
 use crate::store::bolt::{Damage, File, Items};
 use crate::store::v2::auth::PasswordHash;
-use crate::store::v3::auth::{Access, Auth, Permission, ROOT, User};
+use crate::store::v3::auth::{Auth, ROOT, User};
 
 /// Takes the buckets that are about them.
 pub(super) fn read_auth<F: File>(
@@ -32,12 +33,8 @@ pub(super) fn read_auth<F: File>(
     let mut auth = Auth::kept(enabled, revision);
     if let Some(items) = buckets.remove(&b"authRoles"[..]) {
         each(items, |_, value| {
-            let name = text(Message::read(value.clone())?.text(1))?;
-            let permissions = Message::repeated(value, 2)?.into_iter().map(read_permission);
-            let mut permissions: Vec<_> =
-                permissions.filter_map(Result::transpose).collect::<Result<_, _>>()?;
-            permissions.sort_by(|one, other| one.key().cmp(other.key()));
-            auth.put_role(name, Some(permissions));
+            let (name, role) = StoredRole::read(value)?;
+            auth.put_role(name, Some(role.permissions()));
             Ok(true)
         })?;
     }
@@ -50,8 +47,11 @@ pub(super) fn read_auth<F: File>(
             roles.retain(|role| role == ROOT || auth.has_role(role));
             roles.sort_unstable();
             roles.dedup();
-            let hash = text(user.text(2))?;
-            let hash = (!hash.is_empty()).then_some(PasswordHash(hash));
+            // Only the option says that a user has no password. An empty hash locks the user out until
+            // the password is changed, and etcd 3.4 stores a hash even for a user with the option.
+            let no_password = Message::read(user.text(4))?.number(1) != 0;
+            let hash = String::from_utf8_lossy(&user.text(2)).into_owned();
+            let hash = (!no_password).then_some(PasswordHash(hash));
             auth.put_user(text(user.text(1))?, Some(User { hash, roles }));
             Ok(true)
         })?;
@@ -59,24 +59,7 @@ pub(super) fn read_auth<F: File>(
     Ok(auth.complete().map_err(|rule| Damage { rule, offset: 0 })?)
 }
 
-/// None if it covers nothing.
-fn read_permission(bytes: Bytes) -> Result<Option<Permission>, &'static str> {
-    let permission = Message::read(bytes)?;
-    let access = match permission.number(1) {
-        0 => Access::Read,
-        1 => Access::Write,
-        2 => Access::ReadWrite,
-        _ => return Err("a permission to do something unknown"),
-    };
-    let (mut key, end) = (permission.text(2), permission.text(3));
-    if key.is_empty() && !end.is_empty() {
-        // Older releases grant from the empty key on, which is none.
-        key = Bytes::from_static(&[0]);
-    }
-    Ok(Permission::new(access, key, end))
-}
-
-fn text(bytes: Bytes) -> Result<String, &'static str> {
-    let text = str::from_utf8(&bytes).map_err(|_| "a name or a hash that is no text")?;
+pub(super) fn text(bytes: Bytes) -> Result<String, &'static str> {
+    let text = str::from_utf8(&bytes).map_err(|_| "a user or role name that is not UTF-8")?;
     Ok(text.to_string())
 }

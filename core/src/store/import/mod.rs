@@ -9,6 +9,8 @@
 
 mod auth;
 mod record;
+mod replay;
+mod role;
 mod survey;
 
 use alloc::collections::BTreeMap;
@@ -19,10 +21,13 @@ use bytes::Bytes;
 
 pub use record::Message;
 use record::read_revision;
+pub use replay::{Replay, ReplayError, Request};
+pub use role::StoredPermission;
 pub use survey::{Survey, survey};
 
 use super::State;
 use super::alarm::{Alarm, Alarms, Kind};
+use super::authorship::{self, Authorships};
 use super::bolt::{Bolt, Damage, File, Items};
 use super::export::V2_BUCKET;
 use super::membership::Membership;
@@ -32,6 +37,26 @@ use crate::identity::MemberId;
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::plant::Bug;
 
+/// A minor release of etcd. The default is older than all others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release(u32, u32);
+
+impl Release {
+    /// etcd 3.5
+    pub const V3_5: Self = Self(3, 5);
+    /// etcd 3.6
+    pub const V3_6: Self = Self(3, 6);
+    /// etcd 3.7
+    pub const V3_7: Self = Self(3, 7);
+
+    /// Parses a cluster version such as `3.5.0`.
+    #[must_use]
+    pub fn parse(version: &[u8]) -> Option<Self> {
+        let mut numbers = str::from_utf8(version).ok()?.split('.').map(str::parse);
+        Some(Self(numbers.next()?.ok()?, numbers.next()?.ok()?))
+    }
+}
+
 /// What a file tells beside the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Particulars {
@@ -39,6 +64,10 @@ pub struct Particulars {
     pub applied_index: u64,
     /// The members, as etcd describes them in JSON. Up to 3.5 they may be those of an older cluster.
     pub members: Vec<Bytes>,
+    /// The IDs of removed members, in hexadecimal.
+    pub removed_members: Vec<Bytes>,
+    /// The cluster version, if one was decided.
+    pub cluster_version: Option<Release>,
     /// The file says which release has written it: that is since 3.6.
     pub is_versioned: bool,
     /// The newest compaction that was carried out, or was about to be; -1 if there was none.
@@ -65,7 +94,9 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
                 }
                 (b"meta", b"storageVersion") => found.is_versioned = true,
                 (b"members", _) => found.members.push(value),
-                (b"meta", _) => {}
+                (b"members_removed", _) => found.removed_members.push(key),
+                (b"cluster", b"clusterVersion") => found.cluster_version = Release::parse(&value),
+                (b"meta" | b"cluster", _) => {}
                 // The others may be long.
                 _ => return Ok(false),
             }
@@ -75,12 +106,20 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
     Ok(found)
 }
 
-/// The v2 store that a snapshot of Quorra's holds. None if the file has none, or if an etcd has run on it
-/// since: that carries the bucket along unchanged, with keys and passwords of long ago.
+/// The revision that a member restored from this file starts at. It is higher than that of the newest
+/// record if a compaction has removed that record, or if revisions were skipped by a bump.
 ///
 /// # Errors
-/// When the file is damaged, or cannot be read.
-pub fn import_v2<F: File>(bolt: &Bolt<'_, F>) -> Result<Option<v2::Store>, F::Error> {
+/// If the file is damaged or cannot be read.
+pub fn current_revision<F: File>(bolt: &Bolt<'_, F>) -> Result<i64, F::Error> {
+    Ok(survey(bolt)?.revision.max(particulars(bolt)?.compact_revision).max(1))
+}
+
+/// Takes one of Quorra's own buckets, unless an etcd has run on the file since Quorra wrote it.
+fn own_bucket<'a, F: File>(
+    bolt: &'a Bolt<'a, F>,
+    name: &str,
+) -> Result<Option<Items<'a, F>>, F::Error> {
     let mut buckets: BTreeMap<Bytes, Items<'_, F>> = bolt.buckets()?.into_iter().collect();
     // etcd notes the cluster's version there as soon as it has a leader.
     if let Some(mut cluster) = buckets.remove(&b"cluster"[..])
@@ -88,7 +127,16 @@ pub fn import_v2<F: File>(bolt: &Bolt<'_, F>) -> Result<Option<v2::Store>, F::Er
     {
         return Ok(None);
     }
-    let Some(mut pieces) = buckets.remove(V2_BUCKET.as_bytes()) else { return Ok(None) };
+    Ok(buckets.remove(name.as_bytes()))
+}
+
+/// The v2 store that a snapshot of Quorra's holds. None if the file has none, or if an etcd has run on it
+/// since: that carries the bucket along unchanged, with keys and passwords of long ago.
+///
+/// # Errors
+/// When the file is damaged, or cannot be read.
+pub fn import_v2<F: File>(bolt: &Bolt<'_, F>) -> Result<Option<v2::Store>, F::Error> {
+    let Some(mut pieces) = own_bucket(bolt, V2_BUCKET)? else { return Ok(None) };
     // For each piece: where it begins in the dump, and where it lies in the file.
     let (mut dump, mut offsets) = (Vec::new(), BTreeMap::new());
     while let Some((_, piece)) = pieces.next_pair()? {
@@ -131,34 +179,40 @@ pub fn import<F: File>(
         })?;
     }
     let keys = buckets.remove(&b"key"[..]).ok_or_else(|| damage("a file without etcd's keys"))?;
-    each(keys, |key, value| read_record(&mut store, &key, value).map(|()| true))?;
+    let mut authorships = Authorships::default();
+    if let Some(items) = own_bucket(bolt, authorship::BUCKET)? {
+        each(items, |key, value| authorships.read(&key, value).map(|()| true))?;
+    }
+    each(keys, |key, value| read_record(&mut store, &authorships, &key, value).map(|()| true))?;
     let mut alarms = Alarms::default();
     if let Some(items) = buckets.remove(&b"alarm"[..]) {
         each(items, |key, _| {
             let alarm = Message::read(key)?;
-            let kind = if alarm.number(2) == 2 { Kind::Corrupt } else { Kind::NoSpace };
+            let kind = match alarm.number(2) {
+                1 => Kind::NoSpace,
+                2 => Kind::Corrupt,
+                // etcd also stores alarms of other types. They block nothing.
+                _ => return Ok(true),
+            };
             alarms.0.insert(Alarm { kind, member: MemberId(alarm.number(1)) });
             Ok(true)
         })?;
     }
     let auth = Rc::new(auth::read_auth(&mut buckets)?);
     let (store, orphans) = store.finish(slice_keys).map_err(|error| damage(error.rule))?;
-    let particulars = state::Particulars { membership, alarms, auth, ..Default::default() };
+    let authors = Rc::new(authorships.into_authors());
+    let particulars =
+        state::Particulars { membership, alarms, auth, authors, ..Default::default() };
     Ok((State::restored((v2, store), particulars, slice_keys), orphans))
 }
 
 /// Whether a write leaves a state as it is, perhaps because it is refused. If not, that is of no use any
 /// more.
+#[deprecated(note = "use `Replay`, which applies the write as etcd does")]
 pub fn leaves_as_it_is(state: &mut State, write: v3::Write, caller: &v3::auth::Caller) -> bool {
-    let auth = state.v3_auth();
-    if state.alarm_against(&write).is_some()
-        || auth.check_write(caller, &write, state.v3()).is_err()
-    {
-        return true;
-    }
-    let revision = state.revision();
-    let is_done = state.v3_mut().apply(write, WorkId(0)).is_some();
-    is_done && state.revision() == revision
+    state.alarm_against(&write).is_some()
+        || state.v3_auth().check_write(caller, &write, state.v3()).is_err()
+        || !replay::changes_keys(state, |store| drop(store.apply(write, WorkId(0))))
 }
 
 /// Hands over the pairs of a bucket while more are wanted.
@@ -175,16 +229,22 @@ fn each<F: File>(
     Ok(())
 }
 
-fn read_record(store: &mut v3::Import, key: &[u8], value: Bytes) -> Result<(), &'static str> {
+fn read_record(
+    store: &mut v3::Import,
+    authorships: &Authorships,
+    key: &[u8],
+    value: Bytes,
+) -> Result<(), &'static str> {
     let (main, sub, is_tombstone) = read_revision(key)?;
     let pair = Message::read(value)?;
     let key = pair.text(1);
-    if is_tombstone {
-        return store.remove(main, sub, &key);
-    }
     // What `etcdutl snapshot restore --bump-revision` leaves behind.
     if key.is_empty() {
         return store.pass(main, sub).map(drop);
+    }
+    let authorship = authorships.of(main);
+    if is_tombstone {
+        return store.remove_by(main, sub, &key, authorship);
     }
     let number = |field| pair.number(field).cast_signed();
     let (created, modified, version) = (number(2), number(3), number(4));
@@ -196,5 +256,8 @@ fn read_record(store: &mut v3::Import, key: &[u8], value: Bytes) -> Result<(), &
         return Err("a pair that is larger than any that can be put");
     }
     let record = v3::Record::new(created, modified, version, number(6), &key, &value);
-    store.put(main, sub, record)
+    store.put(main, sub, record.by(authorship))
 }
+
+#[cfg(test)]
+mod tests;

@@ -54,10 +54,19 @@ impl Message {
     /// # Errors
     /// When it is no message.
     pub fn repeated(bytes: Bytes, wanted: usize) -> Result<Vec<Bytes>, &'static str> {
+        let fields = Self::nested(bytes)?.into_iter();
+        Ok(fields.filter(|(field, _)| *field == wanted).map(|(_, text)| text).collect())
+    }
+
+    /// All fields that hold a message or a text, with their numbers.
+    ///
+    /// # Errors
+    /// If `bytes` is not a message.
+    pub fn nested(bytes: Bytes) -> Result<Vec<(usize, Bytes)>, &'static str> {
         let mut found = Vec::new();
         each_field(bytes, |field, number, text| {
-            if field == wanted && number.is_none() {
-                found.push(text);
+            if number.is_none() {
+                found.push((field, text));
             }
         })?;
         Ok(found)

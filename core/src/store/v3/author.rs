@@ -20,7 +20,7 @@ const FIRST: usize = 2;
 
 /// Somebody, by his number among the [`Authors`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Author(pub(super) u16);
+pub struct Author(pub(in crate::store) u16);
 
 impl Author {
     /// Who did not say who he is.

@@ -172,7 +172,7 @@ impl Store {
                 return (found, true);
             }
             match self.content.history.slot(place) {
-                Slot::Put(record) if record.is_forgotten() => {}
+                Slot::Put(record) if !record.is_real() => {}
                 Slot::Put(record) => found.push(Version::Put(record.clone())),
                 Slot::Removal(removed) => {
                     found.push(Version::Deletion(place.main, removed.authorship));

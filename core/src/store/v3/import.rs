@@ -28,6 +28,8 @@ pub struct Import {
     keys: BTreeMap<Box<[u8]>, Key>,
     placed: Placed,
     removal: Option<Removal>,
+    /// The first sub revision that is still free in the revision before the compacted one.
+    free_sub: u32,
     leases: Leases,
     /// See [`Self::orphans`].
     orphans: u64,
@@ -54,6 +56,11 @@ struct Key {
 }
 
 impl Import {
+    /// The entry that counts as having granted an imported lease.
+    // In the log a revocation of what entry 0 has granted is a client's, who needs rights for it.
+    // No client's grant is the first entry.
+    pub(in crate::store) const GRANTED_AT: Index = Index(1);
+
     /// Of a history that was compacted to this revision; -1 if it never was.
     ///
     /// # Errors
@@ -69,6 +76,7 @@ impl Import {
             keys: BTreeMap::new(),
             placed: Placed::default(),
             removal: None,
+            free_sub: 0,
             leases: Leases::default(),
             orphans: 0,
         })
@@ -79,9 +87,7 @@ impl Import {
     /// # Errors
     /// When it has no name, or that of another one.
     pub fn grant(&mut self, id: LeaseId, ttl: u64, remaining: u64) -> Result<(), &'static str> {
-        // In the log a revocation of what entry 0 has granted is a client's, who needs rights for it.
-        // No client's grant is the first entry.
-        let lease = Lease { ttl, remaining: remaining.min(ttl), granted_at: Index(1) };
+        let lease = Lease { ttl, remaining: remaining.min(ttl), granted_at: Self::GRANTED_AT };
         match id != LeaseId(0) && self.leases.grant(id, lease) {
             true => Ok(()),
             false => Err("a lease without a name of its own"),
@@ -99,6 +105,9 @@ impl Import {
             return Err("revisions that do not ascend");
         }
         self.last = Some(place);
+        if main + 1 == self.compact_revision {
+            self.free_sub = sub.saturating_add(1);
+        }
         self.revision = self.revision.max(main);
         Ok(place)
     }
@@ -109,7 +118,10 @@ impl Import {
     /// When it cannot follow the one before it.
     pub fn put(&mut self, main: i64, sub: i64, record: Record) -> Result<(), &'static str> {
         let place = self.pass(main, sub)?;
-        let known = self.keys.get_mut(record.key()).filter(|_| main > self.compact_revision);
+        // All changes of the compacted revision itself are kept, as by Quorra's own compaction.
+        let compacted = self.compact_revision;
+        let known = self.keys.get_mut(record.key());
+        let known = known.filter(|key| main > compacted || key.versions.newest().main == compacted);
         let Some(key) = known else {
             check_version(&record, place, None)?;
             let versions = Versions::one(place);
@@ -132,10 +144,24 @@ impl Import {
     /// # Errors
     /// When there was nothing to be removed.
     pub fn remove(&mut self, main: i64, sub: i64, key: &[u8]) -> Result<(), &'static str> {
+        self.remove_by(main, sub, key, Authorship::default())
+    }
+
+    /// [`Self::remove`] with the time and author of the deletion.
+    pub(in crate::store) fn remove_by(
+        &mut self,
+        main: i64,
+        sub: i64,
+        key: &[u8],
+        authorship: Authorship,
+    ) -> Result<(), &'static str> {
         let place = self.pass(main, sub)?;
         if main < self.compact_revision {
             self.keys.remove(key);
             return Ok(());
+        }
+        if main == self.compact_revision && !self.keys.contains_key(key) {
+            self.add_placeholder(key)?;
         }
         let known = self.keys.get_mut(key).and_then(|key| Some((key.alive.take()?, key)));
         let Some((at, key)) = known else {
@@ -149,9 +175,23 @@ impl Import {
             follows && before.ended.key() < ended.key()
         });
         let (sub, place) = (place.sub, before.map_or(place, |before| before.place));
-        self.placed.remove(place, ended.clone(), Authorship::default());
+        self.placed.remove(place, ended.clone(), authorship);
         key.versions.end(place);
         self.removal = Some(Removal { place, sub, ended });
+        Ok(())
+    }
+
+    /// etcd keeps a tombstone at the compacted revision, so that a watch that starts there gets the
+    /// event, but not the version before it. Here every tombstone needs a version to end.
+    fn add_placeholder(&mut self, key: &[u8]) -> Result<(), &'static str> {
+        let place = Revision { main: self.compact_revision - 1, sub: self.free_sub };
+        // Revision 1 is the empty store.
+        if place.main < 2 {
+            return Ok(());
+        }
+        self.free_sub = place.sub.checked_add(1).ok_or("a revision with too many changes")?;
+        let (record, versions) = (Record::placeholder(place.main, key), Versions::one(place));
+        self.keys.insert(key.into(), Key { versions, record, alive: Some(place) });
         Ok(())
     }
 
@@ -186,4 +226,5 @@ impl Import {
 fn without_lease(record: &Record) -> Record {
     let (created, modified) = (record.create_revision(), record.mod_revision());
     Record::new(created, modified, record.version(), 0, record.key(), record.value())
+        .by(record.authorship())
 }

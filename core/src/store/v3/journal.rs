@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::hashing::{put_number, put_revision, put_text};
 use super::history::Slot;
 use super::records::Detail;
-use super::{Pin, Record, Store};
+use super::{Authorship, Pin, Record, Store};
 use crate::codec::{Write, varint_bytes};
 
 /// One change, as a record of etcd's file.
@@ -20,9 +20,22 @@ pub struct Entry<'a> {
     /// What was put, or ended.
     record: &'a Record,
     is_removal: bool,
+    authorship: Authorship,
 }
 
 impl Entry<'_> {
+    /// The main revision of the change.
+    #[must_use]
+    pub fn revision(&self) -> i64 {
+        self.main
+    }
+
+    /// When the change was made, and by whom.
+    #[must_use]
+    pub fn authorship(&self) -> Authorship {
+        self.authorship
+    }
+
     /// The record's key: its revision, and whether it is a tombstone.
     #[must_use]
     pub fn key(&self) -> Vec<u8> {
@@ -97,14 +110,14 @@ impl Journal {
                         return false;
                     }
                     *visits -= 1;
-                    let (record, is_removal) = match slot {
-                        Slot::Put(record) => (record, false),
-                        Slot::Removal(removed) => (&removed.ended[at], true),
-                    };
                     let sub = before + at;
                     self.next.1 = sub + 1;
-                    let is_there = !record.is_forgotten();
-                    if is_there && !take(Entry { main, sub, record, is_removal }) {
+                    let (record, is_removal, authorship) = match slot {
+                        Slot::Put(record) if !record.is_real() => continue,
+                        Slot::Put(record) => (record, false, record.authorship()),
+                        Slot::Removal(removed) => (&removed.ended[at], true, removed.authorship),
+                    };
+                    if !take(Entry { main, sub, record, is_removal, authorship }) {
                         return false;
                     }
                 }

@@ -20,6 +20,8 @@ const AUTHORSHIP_BYTES: usize = TIME_BYTES + 2;
 const KEY_LENGTH_AT: usize = AUTHORSHIP_BYTES + 4 * 8;
 const HEADER_BYTES: usize = KEY_LENGTH_AT + 4;
 const NANOSECONDS: i64 = 1_000_000;
+/// The version number of a [placeholder](Record::placeholder). No key is put that often.
+const PLACEHOLDER_VERSION: i64 = i64::MAX;
 
 impl Record {
     /// Copies key and value into a new block. When it was made, and by whom, is told by [`Self::by`].
@@ -96,6 +98,18 @@ impl Record {
     /// Whether it is no version any more.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Stands in for the version that a tombstone has ended, where etcd has compacted that version
+    /// away and kept the tombstone. `revision` must be below the compacted revision, where no client
+    /// can read.
+    pub(super) fn placeholder(revision: i64, key: &[u8]) -> Self {
+        Self::new(revision, revision, PLACEHOLDER_VERSION, 0, key, &[])
+    }
+
+    /// Whether it is a version that a client wrote: neither forgotten nor a placeholder.
+    pub(super) fn is_real(&self) -> bool {
+        !self.is_forgotten() && self.version() != PLACEHOLDER_VERSION
     }
 
     /// Everything: time, author, numbers, key and value.

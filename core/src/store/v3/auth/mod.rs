@@ -160,7 +160,7 @@ impl Auth {
     pub(in crate::store) fn complete(self) -> Result<Self, &'static str> {
         let is_new = self.revision < 2 && self.bytes > 0;
         match () {
-            () if self.bytes > limits::V3_AUTH_BYTES_MAX => Err("too many users and roles"),
+            () if self.is_too_large() => Err("too many users and roles"),
             () if self.revision == 0 || is_new => Err("users and roles that were never made"),
             () if self.enabled && self.has_root().is_err() => {
                 Err("authentication is on without a user root")
@@ -239,6 +239,17 @@ impl Auth {
             Some(permissions) => self.roles.insert(name, Role::new(permissions)),
             None => self.roles.remove(&name),
         };
+    }
+
+    /// Replaces the permissions of a role, as one change. They must be sorted by key.
+    pub(in crate::store) fn change_role(&mut self, name: String, permissions: Vec<Permission>) {
+        self.put_role(name, Some(permissions));
+        self.revision += 1;
+    }
+
+    /// Whether users and roles exceed their limit. Only imported ones can.
+    pub(in crate::store) fn is_too_large(&self) -> bool {
+        self.bytes > limits::V3_AUTH_BYTES_MAX
     }
 
     /// A record takes another one's place.
