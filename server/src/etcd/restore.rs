@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorra_core::limits;
 use quorra_core::store::bolt::Bolt;
-use quorra_core::store::import::{import, import_v2, survey};
+use quorra_core::store::import::{current_revision, import, import_v2};
 use quorra_core::store::membership::Membership;
 
 use super::Snapshot;
@@ -75,8 +75,8 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
     let compact_revision = match i64::try_from(asked.bump_revision) {
         Ok(0) => -1,
         Ok(bump) => {
-            let newest = survey(&bolt).map_err(|error| named(&error))?.revision;
-            newest.checked_add(bump).ok_or("--bump-revision leaves no revisions")?
+            let current = current_revision(&bolt).map_err(|error| named(&error))?;
+            current.checked_add(bump).ok_or("--bump-revision leaves no revisions")?
         }
         Err(_) => return Err("--bump-revision leaves no revisions".into()),
     };
