@@ -1,5 +1,4 @@
-//! The log of an etcd member, as far as it tells who the member is and whether its store has
-//! everything that was committed.
+//! The WAL of an etcd member: its IDs, its hard state, its entries and its snapshot records.
 //!
 //! ```text
 //! frame     length (8, little-endian; the highest byte tells the padding)  record  padding
@@ -8,16 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Bound;
 use std::path::Path;
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
 use quorra_core::codec::Reader;
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::store::import::Message;
-use quorra_core::store::v3;
-use quorra_core::store::v3::auth::Caller;
-use quorra_net::api::v3::logged_write;
+use quorra_core::store::import::{Message, Release};
+
+use super::entry::Payload;
 
 /// Types of records.
 mod kind {
@@ -25,28 +24,12 @@ mod kind {
     pub(super) const ENTRY: u64 = 2;
     pub(super) const STATE: u64 = 3;
     pub(super) const CHECKSUM: u64 = 4;
+    pub(super) const SNAPSHOT: u64 = 5;
 }
 
-/// The type of an entry that is no change of the membership.
-const NORMAL: u64 = 0;
-/// Fields of a v3 request.
-const PUT: usize = 4;
-const DELETE_RANGE: usize = 5;
-const TXN: usize = 6;
 /// What is written of a file at once; a crash may leave any of it out.
 const SECTOR_BYTES: usize = 512;
 const CUT: &str = "the file ends within a record";
-/// v2's requests stand in the log as they are: the method, and the path of a node.
-const V2_METHODS: [&str; 6] = ["GET", "QGET", "PUT", "POST", "DELETE", "SYNC"];
-
-/// An entry that v2's store is told of.
-#[derive(Clone, Debug)]
-pub(super) enum Told {
-    /// `etcdserverpb.Request`
-    Request(Box<Message>),
-    /// The members were changed: `raftpb.ConfChange`
-    Membership(Box<Message>),
-}
 
 /// What a log tells.
 #[derive(Clone, Debug, Default)]
@@ -55,12 +38,10 @@ pub(super) struct Log {
     pub(super) cluster: ClusterId,
     pub(super) term: u64,
     pub(super) commit_index: u64,
-    /// The writes behind what the store has applied, whether or not they are committed. Only what
-    /// changes keys moves that mark in every release's store; what else an etcd may lose that is
-    /// killed, leases without keys and the like, is not missed.
-    writes: BTreeMap<u64, (Box<Message>, Caller)>,
-    /// Those that v2's store is told of, by their index: requests, and changes of the membership.
-    pub(super) v2: BTreeMap<u64, Told>,
+    /// The term and payload of each entry, by index.
+    entries: BTreeMap<u64, (u64, Payload)>,
+    /// The term of each snapshot that the member has taken or received, by index.
+    snapshots: BTreeMap<u64, u64>,
     checksum: u32,
     applied_index: u64,
 }
@@ -87,12 +68,42 @@ impl Log {
         }
     }
 
-    /// The writes up to an entry that the store may lack, and who has asked for them; none for what makes
-    /// no sense.
-    pub(super) fn writes(&self, end: u64) -> impl Iterator<Item = Option<(v3::Write, &Caller)>> {
-        let fields = |request: &Message| [PUT, DELETE_RANGE, TXN].map(|field| request.text(field));
-        let writes = self.writes.range(..=end).map(|(_, write)| write);
-        writes.map(move |(request, caller)| Some((logged_write(fields(request))?, caller)))
+    /// The index of the last entry, or 0.
+    pub(super) fn last_index(&self) -> u64 {
+        self.entries.keys().next_back().copied().unwrap_or_default()
+    }
+
+    /// The index and term of each valid snapshot, oldest first. etcd ignores a snapshot if it crashed
+    /// before it saved a commit index that includes it.
+    pub(super) fn snapshots(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> {
+        self.snapshots.range(..=self.commit_index).map(|(index, term)| (*index, *term))
+    }
+
+    /// The cluster version that was set last, if that entry is still in the WAL.
+    pub(super) fn cluster_version(&self) -> Option<Release> {
+        self.entries.values().rev().find_map(|(_, payload)| match payload {
+            Payload::ClusterVersion(release) => Some(*release),
+            _ => None,
+        })
+    }
+
+    /// The entries after index `start`, up to and including `end`.
+    pub(super) fn entries(
+        &self,
+        start: u64,
+        end: u64,
+    ) -> Result<impl Iterator<Item = (u64, &Payload)>, String> {
+        let end = end.max(start);
+        let entries = self.entries.range((Bound::Excluded(start), Bound::Included(end)));
+        // A snapshot from the leader supersedes the entries before it, but they stay in the files.
+        let is_superseded = self.snapshots().any(|(index, term)| {
+            let entry = self.entries.get(&index).filter(|_| start < index && index <= end);
+            entry.is_some_and(|(entry_term, _)| *entry_term != term)
+        });
+        if is_superseded || entries.clone().count() as u64 != end - start {
+            return Err(format!("the WAL does not have all entries from {} to {end}", start + 1));
+        }
+        Ok(entries.map(|(index, (_, payload))| (*index, payload)))
     }
 
     /// Takes the records of a file. Only the last one may end within a record: then a crash has cut
@@ -150,37 +161,16 @@ impl Log {
             kind::ENTRY => {
                 let index = content.number(3);
                 // A later leader has put others in their place.
-                self.writes.split_off(&index);
-                let text = content.text(4);
-                let request = Box::new(Message::read(text.clone())?);
-                let is_v2 = V2_METHODS.iter().any(|method| request.text(2) == method);
-                let is_write =
-                    [PUT, DELETE_RANGE, TXN].iter().any(|op| !request.text(*op).is_empty());
-                self.v2.split_off(&index);
-                match content.number(1) == NORMAL {
-                    true if is_v2 => drop(self.v2.insert(index, Told::Request(request))),
-                    true if is_write && index > self.applied_index => {
-                        self.writes.insert(index, (request, asked_by(text)?));
-                    }
-                    true => {}
-                    false => drop(self.v2.insert(index, Told::Membership(request))),
-                }
+                self.entries.split_off(&index);
+                let is_in_database = index <= self.applied_index;
+                let payload = Payload::decode(content.number(1), content.text(4), is_in_database)?;
+                self.entries.insert(index, (content.number(2), payload));
             }
+            kind::SNAPSHOT => drop(self.snapshots.insert(content.number(1), content.number(2))),
             _ => {}
         }
         Ok(())
     }
-}
-
-/// On whose behalf a request was made: that stands in its header.
-fn asked_by(request: Bytes) -> Result<Caller, &'static str> {
-    const HEADER: usize = 100;
-    let Some(header) = Message::repeated(request, HEADER)?.pop() else { return Ok(Caller::Nobody) };
-    let header = Message::read(header)?;
-    Ok(match header.text(2) {
-        nameless if nameless.is_empty() => Caller::Nobody,
-        name => Caller::User { name, revision: header.number(3) },
-    })
 }
 
 /// Whether a part of a record was never written, as etcd looks for it: some sector of it is empty. One
@@ -234,7 +224,8 @@ mod tests {
             entry.put_varint(index);
             append(&mut file, kind::ENTRY, &entry);
         }
-        assert!(Log::read_all(&file).expect("snapshots leave gaps").v2.into_keys().eq(indices));
+        let log = Log::read_all(&file).expect("snapshots leave gaps");
+        assert!(log.entries.into_keys().eq(indices));
     }
 
     fn append(file: &mut Vec<u8>, kind: u64, content: &[u8]) {

@@ -4,16 +4,19 @@
 //! older cluster, if the member was ever restored from a snapshot. Names and client URLs are published by
 //! each member itself, once it has started.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::store::import::Message;
+use quorra_core::store::import::{Message, Particulars, Release};
 use quorra_core::store::membership::Member;
 use serde::Deserialize;
 
-use super::log::Told;
-use super::v2::Node;
+use super::entry::member_id;
+use super::v2_snapshot::Node;
+
+/// A removal deletes the member's v2 node and creates one below `/0/removed_members`.
+pub(super) const REMOVAL_V2_INDICES: usize = 2;
 
 /// Types of changes.
 mod kind {
@@ -43,11 +46,11 @@ impl Described {
             .map_err(|error| format!("a member that is not described as one: {error}"))
     }
 
-    fn member(self, id: u64) -> Member {
+    fn member(self, id: MemberId) -> Member {
         let mut peer_urls = self.peer_urls.unwrap_or_default();
         peer_urls.sort();
         Member {
-            id: MemberId(id),
+            id,
             name: String::new(),
             peer_urls,
             client_urls: Vec::new(),
@@ -56,112 +59,101 @@ impl Described {
     }
 }
 
-/// Those that the file tells of.
-pub(super) fn of_file(described: &[Bytes]) -> Result<Vec<Member>, String> {
-    let member = |text: &Bytes| {
-        let found = Described::read(text)?;
-        let id = found.id;
-        Ok(found.member(id))
-    };
-    described.iter().map(member).collect()
+/// The membership of an etcd cluster at one index.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Members {
+    pub(super) current: BTreeMap<MemberId, Member>,
+    pub(super) removed: BTreeSet<MemberId>,
 }
 
-/// Those of v2's store, with what the entries of the log have changed from `first` to `last`.
-pub(super) fn of_store(
-    root: Option<&Node>,
-    log: &BTreeMap<u64, Told>,
-    (first, last): (u64, u64),
-) -> Result<Vec<Member>, String> {
-    let mut members = BTreeMap::new();
-    let nodes = root.and_then(|root| root.child("0")?.child("members")?.children.as_ref());
-    for (name, node) in nodes.into_iter().flatten() {
-        let Some(attributes) = node.child("raftAttributes") else { continue };
-        let id =
-            u64::from_str_radix(name, 16).map_err(|error| format!("member {name}: {error}"))?;
-        members.insert(id, Described::read(attributes.value.as_bytes())?.member(id));
-    }
-    for (_, told) in log.range(first..).take_while(|(index, _)| **index <= last) {
-        if let Told::Membership(change) = told {
-            carry_out(&mut members, change)?;
+impl Members {
+    /// The membership in the database.
+    pub(super) fn of_database(database: &Particulars) -> Result<Self, String> {
+        let mut members = Self::default();
+        for text in &database.members {
+            let described = Described::read(text)?;
+            let id = MemberId(described.id);
+            members.current.insert(id, described.member(id));
         }
-    }
-    Ok(members.into_values().collect())
-}
-
-fn carry_out(members: &mut BTreeMap<u64, Member>, change: &Message) -> Result<(), String> {
-    let (kind, id, context) = (change.number(2), change.number(3), change.text(4));
-    if kind == kind::REMOVE {
-        members.remove(&id);
-        return Ok(());
-    }
-    if ![kind::ADD, kind::UPDATE, kind::ADD_LEARNER].contains(&kind) || context.is_empty() {
-        return Ok(());
-    }
-    let described = Described::read(&context)?;
-    match members.get_mut(&id) {
-        Some(member) if described.is_promoted => member.is_learner = false,
-        Some(member) if kind == kind::UPDATE => {
-            member.peer_urls = described.member(id).peer_urls;
+        for id in &database.removed_members {
+            members.removed.insert(member_id(id)?);
         }
-        // What is there already is refused, and so is an update of nobody (etcd).
-        Some(_) => {}
-        None if kind == kind::UPDATE || described.is_promoted => {}
-        None => drop(members.insert(id, described.member(id))),
+        members.removed.retain(|id| !members.current.contains_key(id));
+        Ok(members)
     }
-    Ok(())
-}
 
-#[cfg(test)]
-mod tests {
-    use quorra_core::codec::Write;
-
-    use super::*;
-
-    fn change(kind: u64, id: u64, context: &str) -> Told {
-        let mut text = Vec::new();
-        for (field, number) in [(2_u8, kind), (3, id)] {
-            text.put_byte(field << 3);
-            text.put_varint(number);
+    /// The membership in the v2 store.
+    pub(super) fn of_v2_store(root: &Node) -> Result<Self, String> {
+        let nodes = |name| {
+            let directory = root.child("0").and_then(|cluster| cluster.child(name));
+            directory.into_iter().flat_map(|directory| directory.children.iter().flatten())
+        };
+        let mut members = Self::default();
+        for (name, node) in nodes("members") {
+            let Some(attributes) = node.child("raftAttributes") else { continue };
+            let id = member_id(name.as_bytes())?;
+            members.current.insert(id, Described::read(attributes.value.as_bytes())?.member(id));
         }
-        text.put_byte(4 << 3 | 2);
-        text.put_block(context.as_bytes());
-        Told::Membership(Box::new(Message::read(text.into()).expect("it is a message")))
+        for (name, _) in nodes("removed_members") {
+            members.removed.insert(member_id(name.as_bytes())?);
+        }
+        Ok(members)
     }
 
-    /// A member that was restored from a snapshot, by a release up to 3.5, was told that it is none of
-    /// its own cluster: the file had the members of the old one.
-    #[test]
-    fn up_to_3_5_the_members_are_those_of_the_store_and_of_the_log_behind_it() {
-        let saved = r#"{"CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"","Value":"","Children":{"0":{
-            "CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"","Value":"","Children":{"members":{
-            "CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"","Value":"","Children":{"1f":{
-            "CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"","Value":"","Children":{"raftAttributes":{
-            "CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"",
-            "Value":"{\"peerURLs\":[\"http://b\",\"http://a\"]}","Children":null}}}}}}}}}"#;
-        let saved: Node = serde_json::from_str(saved).expect("it is a node");
-        let log = BTreeMap::from([
-            (7, change(kind::ADD, 9, r#"{"id":9,"peerURLs":["http://old"]}"#)),
-            (
-                8,
-                change(
-                    kind::ADD_LEARNER,
-                    2,
-                    r#"{"id":2,"peerURLs":["http://c"],"isLearner":true}"#,
-                ),
-            ),
-            (9, change(kind::ADD, 2, r#"{"id":2,"peerURLs":null,"isPromote":true}"#)),
-            (10, change(kind::UPDATE, 31, r#"{"id":31,"peerURLs":["http://d"]}"#)),
-            (11, change(kind::ADD, 4, r#"{"id":4,"peerURLs":["http://e"]}"#)),
-            (12, change(kind::REMOVE, 4, "")),
-            (13, change(kind::REMOVE, 31, "")),
-        ]);
-        let members = of_store(Some(&saved), &log, (8, 12)).expect("they are described");
-        let members: Vec<_> =
-            members.iter().map(|it| (it.id.0, &it.peer_urls[..], it.is_learner)).collect();
-        let urls = ["http://c".to_owned(), "http://d".to_owned()];
-        assert_eq!(members, [(2, &urls[..1], false), (31, &urls[1..], false)]);
-        let before = of_store(Some(&saved), &log, (8, 7)).expect("they are described");
-        assert_eq!(before.len(), 1, "what is not committed does not count");
-        assert_eq!(before[0].peer_urls, ["http://a", "http://b"]);
+    /// Whether `member` commits entries without asking any other.
+    pub(super) fn is_only_voter(&self, member: MemberId) -> bool {
+        self.current.values().filter(|it| !it.is_learner).map(|it| it.id).eq([member])
+    }
+
+    /// Applies a `raftpb.ConfChange`, and returns how many v2 indices etcd spends on it. etcd validates a
+    /// change only when it applies it, so the WAL also holds changes that were rejected.
+    ///
+    /// The limit on learners is a flag, and the files do not record it. A learner beyond the default
+    /// limit was accepted if the `database` knows it.
+    pub(super) fn apply(
+        &mut self,
+        change: &Bytes,
+        release: Release,
+        database: &Self,
+    ) -> Result<usize, String> {
+        let change = Message::read(change.clone())?;
+        let (kind, id) = (change.number(2), MemberId(change.number(3)));
+        if self.removed.contains(&id) {
+            return Ok(0);
+        }
+        if kind == kind::REMOVE {
+            return Ok(if self.remove(id) { REMOVAL_V2_INDICES } else { 0 });
+        }
+        let described = Described::read(&change.text(4))?;
+        let is_promotion = described.is_promoted;
+        let new = described.member(id);
+        let mut others = self.current.values().filter(|member| member.id != id);
+        let is_url_taken =
+            others.clone().flat_map(|it| &it.peer_urls).any(|url| new.peer_urls.contains(url));
+        let is_one_learner_too_many = new.is_learner
+            && others.any(|member| member.is_learner)
+            && !(database.current.contains_key(&id) || database.removed.contains(&id));
+        match (kind, self.current.get_mut(&id)) {
+            (kind::UPDATE, Some(member)) if !is_url_taken => {
+                member.peer_urls = new.peer_urls;
+                // etcd 3.4 overwrites the learner flag along with the URLs.
+                member.is_learner &= release >= Release::V3_5;
+            }
+            (kind::ADD | kind::ADD_LEARNER, Some(member)) if is_promotion && member.is_learner => {
+                member.is_learner = false;
+            }
+            (kind::ADD | kind::ADD_LEARNER, None)
+                if !(is_promotion || is_url_taken || is_one_learner_too_many) =>
+            {
+                self.current.insert(id, new);
+            }
+            _ => return Ok(0),
+        }
+        Ok(1)
+    }
+
+    /// Removes a member. Returns whether it existed.
+    pub(super) fn remove(&mut self, id: MemberId) -> bool {
+        self.current.remove(&id).is_some() && self.removed.insert(id)
     }
 }

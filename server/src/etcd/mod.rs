@@ -3,6 +3,7 @@
 //! Whatever comes from there becomes the checkpoint that a member of a new cluster begins with
 //! ([`found`]): complete, or not at all. The files themselves are only read.
 
+mod entry;
 mod export;
 mod file;
 mod founding;
@@ -11,9 +12,14 @@ mod leftover;
 mod log;
 mod member;
 mod members;
+mod replay;
 mod restore;
+mod snap;
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod v2;
+mod v2_snapshot;
 
 pub use export::{Exported, export};
 pub use file::{FileError, Snapshot};

@@ -7,147 +7,58 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path as FilePath;
 
 use bytes::Bytes;
 use quorra_core::limits::SLICE_KEYS;
 use quorra_core::store::import::Message;
-use quorra_core::store::v2::auth::{self, PasswordHash, Permissions};
-use quorra_core::store::v2::{Condition, Entry, Path, Store, Write};
+use quorra_core::store::v2::auth::{self, Auth, PasswordHash, Permissions};
+use quorra_core::store::v2::{Condition, Path, Store, Write};
 use quorra_core::time::WallTime;
 use serde::Deserialize;
 
-use super::log::{Log, Told};
-
-const NANOSECONDS: i64 = 1_000_000_000;
-
-/// The newest snapshot of the store, if there is one.
-#[derive(Default)]
-pub(super) struct Saved {
-    /// What follows it in the log begins here.
-    pub(super) next_index: u64,
-    pub(super) content: Option<Content>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Content {
-    pub(super) root: Node,
-    current_index: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Node {
-    created_index: u64,
-    modified_index: u64,
-    expire_time: String,
-    pub(super) value: String,
-    /// None for a file.
-    pub(super) children: Option<BTreeMap<String, Self>>,
-}
-
-impl Node {
-    pub(super) fn child(&self, name: &str) -> Option<&Self> {
-        self.children.as_ref()?.get(name)
-    }
-}
+use super::v2_snapshot::{Content, NANOSECONDS, Node};
 
 /// Users and roles, each as it stands in its node, by its path below `/2`; none for a directory.
 type Documents = BTreeMap<String, Option<String>>;
 
-/// Makes the store as it was after the entry at `end`, or after the last one.
-pub(super) fn store(saved: Saved, log: &Log, end: u64) -> Result<Store, String> {
-    let Saved { next_index, content } = saved;
-    let (mut store, mut documents) = match content {
-        Some(content) => loaded(content)?,
-        None => (Store::new(), Documents::new()),
-    };
-    for (_, told) in log.v2.range(next_index..).take_while(|(index, _)| **index <= end) {
-        match told {
-            Told::Membership(_) => drop(store.touch()),
-            Told::Request(request) => carry_out(&mut store, &mut documents, request),
+/// A v2 store while the WAL is replayed onto it.
+pub(super) struct Replay {
+    store: Store,
+    documents: Documents,
+}
+
+impl Replay {
+    /// Starts from a snapshot.
+    pub(super) fn new(snapshot: Content) -> Result<Self, String> {
+        let (store, users) = snapshot.into_store()?;
+        let mut documents = Documents::new();
+        if let Some(users) = users {
+            collect("", users, &mut documents);
+        }
+        Ok(Self { store, documents })
+    }
+
+    /// Applies an `etcdserverpb.Request`.
+    pub(super) fn apply(&mut self, request: &Message) {
+        carry_out(&mut self.store, &mut self.documents, request);
+    }
+
+    /// Spends the indices of writes below `/0`. Later requests depend on them: they name indices in
+    /// their conditions and in the keys of queues.
+    pub(super) fn spend_indices(&mut self, count: usize) {
+        for _ in 0..count {
+            self.store.touch();
         }
     }
-    take_users(&mut store, &documents)?;
-    Ok(store)
-}
 
-/// Reads the newest snapshot of a directory.
-pub(super) fn newest(directory: &FilePath) -> Result<Saved, String> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| entry.path());
-    let newest = paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max();
-    let Some(path) = newest else { return Ok(Saved::default()) };
-    let named = |reason: &dyn std::fmt::Display| format!("{}: {reason}", path.display());
-    let file = fs::read(&path).map_err(|error| named(&error))?;
-    let inner = |bytes, field| Message::read(bytes).map(|message| message.text(field));
-    let snapshot = inner(file.into(), 2).and_then(Message::read).map_err(|rule| named(&rule))?;
-    let metadata = Message::read(snapshot.text(2)).map_err(|rule| named(&rule))?;
-    if snapshot.text(1).is_empty() {
-        return Ok(Saved::default());
-    }
-    let text = snapshot.text(1);
-    // A tree may be deeper than what is usual in JSON.
-    let mut reader = serde_json::Deserializer::from_slice(&text);
-    reader.disable_recursion_limit();
-    let content = Content::deserialize(&mut reader).map_err(|error| named(&error))?;
-    let next_index = metadata.number(2).saturating_add(1);
-    Ok(Saved { next_index, content: Some(content) })
-}
-
-fn loaded(saved: Content) -> Result<(Store, Documents), String> {
-    let mut children = saved.root.children.unwrap_or_default();
-    let keys = children.remove("1").and_then(|keys| keys.children).unwrap_or_default();
-    let entries = keys.into_iter().map(|(name, node)| entry(name, node));
-    let entries = entries.collect::<Result<Vec<_>, _>>()?;
-    let store = Store::of(saved.current_index, entries).map_err(str::to_string)?;
-    let mut documents = Documents::new();
-    if let Some(users) = children.remove("2") {
-        collect("", users, &mut documents);
-    }
-    Ok((store, documents))
-}
-
-fn entry(name: String, node: Node) -> Result<Entry, String> {
-    /// Go's time that is none.
-    const NEVER: &str = "0001-01-01T00:00:00Z";
-    let expiration = match node.expire_time.as_str() {
-        NEVER => None,
-        text => Some(instant(text)?),
-    };
-    let value = node.children.is_none().then(|| node.value.into());
-    let children = node.children.unwrap_or_default().into_iter();
-    Ok(Entry {
-        name: name.into(),
-        value,
-        expiration,
-        modified_index: node.modified_index,
-        created_index: node.created_index,
-        entries: children.map(|(name, node)| entry(name, node)).collect::<Result<_, _>>()?,
-    })
-}
-
-/// Reads a time of Go's, which is local.
-fn instant(text: &str) -> Result<WallTime, String> {
-    const DATE_AND_TIME_BYTES: usize = 19;
-    let wrong = || format!("{text:?} is no time");
-    let mark = text.char_indices().skip(DATE_AND_TIME_BYTES).find(|(_, c)| "+-".contains(*c));
-    let (local, offset) = match mark {
-        Some((at, sign)) => {
-            let (hours, minutes) = text[at + 1..].split_once(':').ok_or_else(wrong)?;
-            let (hours, minutes) = (hours.parse::<u8>(), minutes.parse::<u8>());
-            let minutes = i64::from(hours.map_err(|_| wrong())?) * 60
-                + i64::from(minutes.map_err(|_| wrong())?);
-            (&text[..at], if sign == '-' { -minutes } else { minutes })
+    /// The store with its users and roles.
+    pub(super) fn finish(mut self) -> Result<Store, String> {
+        self.store.forget_event_times();
+        if self.documents.contains_key("/enabled") {
+            self.store.import_auth(read_auth(&self.documents)?);
         }
-        None => (text, 0),
-    };
-    let time = humantime::parse_rfc3339_weak(local).map_err(|_| wrong())?;
-    let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let since = i64::try_from(since.as_nanos()).unwrap_or(i64::MAX);
-    Ok(WallTime(since.saturating_sub(offset.saturating_mul(60 * NANOSECONDS))))
+        Ok(self.store)
+    }
 }
 
 fn collect(path: &str, node: Node, documents: &mut Documents) {
@@ -240,6 +151,7 @@ fn write(method: &Bytes, path: Path, request: &Message) -> Option<Write> {
 #[derive(Deserialize)]
 struct User {
     user: String,
+    #[serde(default)]
     password: String,
     #[serde(default)]
     roles: Option<Vec<String>>,
@@ -264,36 +176,22 @@ struct Lists {
     write: Option<Vec<String>>,
 }
 
-fn take_users(store: &mut Store, documents: &Documents) -> Result<(), String> {
-    let wrong = |path: &str, reason: &dyn std::fmt::Display| format!("/2{path}: {reason}");
-    let mut changes = Vec::new();
+fn read_auth(documents: &Documents) -> Result<Auth, String> {
+    let (mut users, mut roles) = (Vec::new(), Vec::new());
     let files = documents.iter().filter_map(|(path, text)| Some((path, text.as_ref()?)));
     for (path, text) in files {
+        let malformed = |error| format!("/2{path}: {error}");
         if path.starts_with("/roles/") {
             let Role { role, permissions: Kinds { kv } } =
-                serde_json::from_str(text).map_err(|error| wrong(path, &error))?;
-            let permissions = Permissions { read: kv.read, write: kv.write };
-            changes.push((path, auth::Change::CreateRole(role, permissions)));
+                serde_json::from_str(text).map_err(malformed)?;
+            roles.push((role, Permissions { read: kv.read, write: kv.write }));
         } else if path.starts_with("/users/") {
-            let User { user, password, roles } =
-                serde_json::from_str(text).map_err(|error| wrong(path, &error))?;
-            let (hash, roles) = (Some(PasswordHash(password)), roles.unwrap_or_default());
-            changes.push((path, auth::Change::CreateUser { name: user, hash, roles }));
+            let User { user, password, roles } = serde_json::from_str(text).map_err(malformed)?;
+            users.push((user, auth::User { hash: PasswordHash(password), roles }));
         }
     }
-    let enabled = "/enabled".to_string();
-    if documents.get(&enabled).is_some_and(|text| text.as_deref() == Some("true")) {
-        changes.push((&enabled, auth::Change::Enable));
-        // Who switches the rules on is given a role for guests; whoever has removed that wants none.
-        if !documents.contains_key("/roles/guest") {
-            changes.push((&enabled, auth::Change::DeleteRole("guest".to_owned())));
-        }
-    }
-    for (path, change) in changes {
-        let changed = store.change_auth(&change);
-        changed.map_err(|refusal| wrong(path, &format!("it is refused: {refusal:?}")))?;
-    }
-    Ok(())
+    let enabled = documents.get("/enabled").is_some_and(|text| text.as_deref() == Some("true"));
+    Ok(Auth::imported(enabled, users, roles)?)
 }
 
 #[cfg(test)]
@@ -333,17 +231,5 @@ mod tests {
             assert_eq!(store.index(), index, "{request:?}");
         }
         assert_eq!(documents.len(), 1);
-    }
-
-    /// Locks of an etcd east of Greenwich lived for hours too long; west of it, a start ended there.
-    #[test]
-    fn times_are_local() {
-        let utc = instant("2026-01-01T01:00:00.5Z").expect("it is a time");
-        for text in ["2026-01-01T02:00:00.5+01:00", "2025-12-31T20:00:00.5-05:00"] {
-            assert_eq!(instant(text), Ok(utc), "{text}");
-        }
-        for text in ["2026-01-01T02:00:00+1", "2026-01-01T02:00:00+999999999999999999:00", "soon"] {
-            assert!(instant(text).is_err(), "{text}");
-        }
     }
 }

@@ -140,9 +140,11 @@ fn a_snapshot_of_one_cluster_is_the_beginning_of_another() {
     for member in &second.members {
         assert_eq!(facts(&member.client), expected, "{}", member.name);
     }
-    let undo = ["--endpoints", &second.endpoints(), "undo", "new", "--ago", "10m", "--dry-run"];
-    let said = quorractl(&undo).expect("there is nothing to do");
-    assert!(said.starts_with("revision 302 came from a snapshot"), "its time is not known: {said}");
+    let history = |cluster: &Cluster| {
+        let arguments = ["--endpoints", &cluster.endpoints(), "history", "k20", "-w", "json"];
+        quorractl(&arguments).expect("the key has a history")
+    };
+    assert_eq!(history(&second), history(&first), "times and authors are kept");
     let put = read(&second.members[1].client, "kv/put", &key);
     let next = status["revision"].as_i64().expect("a number") + 1;
     assert_eq!(put["header"]["revision"], json!(next.to_string()));
@@ -310,4 +312,7 @@ fn data_goes_to_etcd_and_comes_back() {
         |files: Vec<(PathBuf, Vec<u8>)>| Vec::from_iter(files.into_iter().map(|it| it.1));
     let moved = files(&member.data_dir.join("member/etcd"));
     assert!(contents(moved) == contents(untouched), "etcd's files are moved unchanged");
+    let undo = ["--endpoints", &member.client.address, "undo", "new", "--ago", "10m", "--dry-run"];
+    let said = quorractl(&undo).expect("there is nothing to do");
+    assert!(said.starts_with("revision 303 came from a snapshot"), "its time is not known: {said}");
 }
