@@ -4,6 +4,7 @@ Observing changes the member. Some faults only show after a change, such as a pe
 """
 
 import contextlib
+import http.client
 import json
 from typing import Any
 
@@ -60,19 +61,32 @@ def observe_keys(server: Server, etcd: Etcd, found: Observation) -> None:
     # The first of these watches starts at a compacted revision, if there is one.
     starts = range(max(oldest, 1), last + 1)
     with contextlib.ExitStack() as stack:
-        requests = ({"create_request": {**ALL_KEYS, "start_revision": start, "prev_kv": True}} for start in starts)
-        streams = [stack.enter_context(contextlib.closing(server.send("POST", "/v3/watch", json.dumps(it)))) for it in requests]
+        streams = [stack.enter_context(open_watch(server, start)) for start in starts]
         for start, stream in zip(starts, streams, strict=True):
-            events: list[Json] = []
-            for line in stream.getresponse():
-                result = json.loads(line)["result"]
-                events += result.get("events", [])
-                if result.get("canceled") or (events and events[-1]["kv"]["key"] == LAST_KEY):
-                    break
+            events, compact_revision = read_watch(stream)
+            if len(events) > 1 and not any("prev_kv" in it for it in events[:-1]):
+                # etcd notes the prev_kv option only after it has started the watch, and can send events before that.
+                events, compact_revision = read_watch(stack.enter_context(open_watch(server, start)))
             if etcd.minor == 4:
                 # Older releases of 3.4 lose these events in a compaction. Quorra keeps them if it replays the compaction.
                 events = [it for it in events if not (it.get("type") == "DELETE" and int(it["kv"]["mod_revision"]) == oldest + 1)]
-            found[f"watch from {start}"] = events, result.get("compact_revision")
+            found[f"watch from {start}"] = events, compact_revision
+
+
+def open_watch(server: Server, start: int) -> contextlib.closing[http.client.HTTPConnection]:
+    request = {"create_request": {**ALL_KEYS, "start_revision": start, "prev_kv": True}}
+    return contextlib.closing(server.send("POST", "/v3/watch", json.dumps(request)))
+
+
+def read_watch(stream: http.client.HTTPConnection) -> tuple[list[Json], str | None]:
+    """The events up to the last write, and the compacted revision if the watch is canceled."""
+    events: list[Json] = []
+    for line in stream.getresponse():
+        result = json.loads(line)["result"]
+        events += result.get("events", [])
+        if result.get("canceled") or (events and events[-1]["kv"]["key"] == LAST_KEY):
+            return events, result.get("compact_revision")
+    raise Failure("a watch ended before the last write")
 
 
 def permissions(server: Server, role: str) -> dict[tuple[str, str], list[str]]:
