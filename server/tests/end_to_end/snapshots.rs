@@ -141,7 +141,7 @@ fn a_snapshot_of_one_cluster_is_the_beginning_of_another() {
         assert_eq!(facts(&member.client), expected, "{}", member.name);
     }
     let history = |cluster: &Cluster| {
-        let arguments = ["--endpoints", &cluster.endpoints(), "history", "k20", "-w", "json"];
+        let arguments = ["--endpoints", &cluster.endpoints(), "history", "k20"];
         quorractl(&arguments).expect("the key has a history")
     };
     assert_eq!(history(&second), history(&first), "times and authors are kept");
