@@ -25,6 +25,7 @@
 //!
 //! [`limits::V3_AUTH_BYTES_MAX`]: crate::limits::V3_AUTH_BYTES_MAX
 
+mod cache;
 mod caller;
 mod change;
 mod coverage;
@@ -34,6 +35,7 @@ pub(in crate::store) mod record;
 mod rights;
 
 use alloc::collections::BTreeMap;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -45,6 +47,7 @@ pub use query::{Information, Query};
 use crate::limits;
 use crate::store::hash;
 use crate::store::v2::auth::PasswordHash;
+use cache::CoverageCache;
 use coverage::Coverage;
 
 /// The user that must exist, and the role that may do everything.
@@ -110,7 +113,7 @@ impl User {
     }
 
     fn is_root(&self) -> bool {
-        self.roles.iter().any(|role| role == ROOT)
+        self.roles.binary_search_by(|role| role.as_str().cmp(ROOT)).is_ok()
     }
 }
 
@@ -119,12 +122,12 @@ impl User {
 struct Role {
     /// In the order of their keys.
     permissions: Vec<Permission>,
-    coverage: Coverage,
+    coverage: Rc<Coverage>,
 }
 
 impl Role {
     fn new(permissions: Vec<Permission>) -> Self {
-        Self { coverage: Coverage::of(&permissions), permissions }
+        Self { coverage: Rc::new(Coverage::of(&permissions)), permissions }
     }
 }
 
@@ -137,12 +140,14 @@ pub struct Auth {
     revision: u64,
     bytes: usize,
     records_hash: u64,
+    coverages: CoverageCache,
 }
 
 impl Default for Auth {
     fn default() -> Self {
         let (users, roles) = (BTreeMap::new(), BTreeMap::new());
-        Self { users, roles, enabled: false, revision: 1, bytes: 0, records_hash: 0 }
+        let coverages = CoverageCache::default();
+        Self { users, roles, enabled: false, revision: 1, bytes: 0, records_hash: 0, coverages }
     }
 }
 
@@ -254,6 +259,7 @@ impl Auth {
 
     /// A record takes another one's place.
     fn count(&mut self, old: Option<Vec<u8>>, new: Option<Vec<u8>>) {
+        self.coverages = CoverageCache::default();
         if let Some(old) = old {
             self.bytes -= old.len();
             self.records_hash = self.records_hash.wrapping_sub(hash::of_block(&old));

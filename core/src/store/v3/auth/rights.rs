@@ -14,8 +14,9 @@
 //! The first refusal counts: who is nobody, or was known too long ago, hears that first.
 
 use alloc::collections::BTreeSet;
+use alloc::rc::Rc;
 
-use super::coverage::is_beyond;
+use super::coverage::Coverage;
 use super::{Access, Auth, Caller, Refusal, User};
 use crate::plant::Bug;
 use crate::store::v3::{DeleteRange, Interval, LeaseId, Op, Put, Store, Txn, Write};
@@ -55,8 +56,9 @@ impl Auth {
         }
     }
 
-    /// The same for the use of keys: here it counts when the caller was known.
-    fn current(&self, caller: &Caller) -> Result<Option<&User>, Refusal> {
+    /// The keys that the caller may use; none if there is no restriction. Here it counts when the
+    /// caller was known.
+    fn coverage(&self, caller: &Caller) -> Result<Option<Rc<Coverage>>, Refusal> {
         if let Caller::User { revision, .. } = caller
             && self.is_enabled()
             && *revision < self.revision()
@@ -65,8 +67,14 @@ impl Auth {
         }
         let gone =
             |refusal| if refusal == Refusal::NoSuchUser { Refusal::NotPermitted } else { refusal };
-        let user = self.known(caller).map_err(gone)?;
-        Ok(user.filter(|user| !user.is_root()))
+        let user = self.known(caller).map_err(gone)?.filter(|user| !user.is_root());
+        Ok(user.zip(caller.name()).map(|(user, name)| {
+            let mut roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+            match user.roles.len() {
+                0 | 1 => roles.next().map(|role| Rc::clone(&role.coverage)).unwrap_or_default(),
+                _ => self.coverages.get(name, || Coverage::union(roles.map(|it| &*it.coverage))),
+            }
+        }))
     }
 
     /// Whether the caller may use all these keys.
@@ -74,46 +82,17 @@ impl Auth {
     /// # Errors
     /// Why not.
     pub fn check_keys(&self, caller: &Caller, interval: &Interval, access: Access) -> Judgement {
-        let Some(user) = self.current(caller)? else { return Ok(()) };
+        let Some(keys) = self.coverage(caller)? else { return Ok(()) };
         let permitted = match interval {
-            Interval::Key(key) => self.reaches(user, access, key).is_some(),
-            Interval::From(start) => self.covers(user, access, start, None),
-            Interval::Between(start, end) if end > start => {
-                self.covers(user, access, start, Some(end))
-            }
+            Interval::Key(key) => keys.reaches(access, key).is_some(),
+            Interval::From(start) => keys.covers(access, start, None),
+            Interval::Between(start, end) if end > start => keys.covers(access, start, Some(end)),
             // It has no keys. Who asks for it has to have rights at both ends (etcd).
             Interval::Between(start, end) => {
-                self.covers(user, access, end, Some(start))
-                    && self.reaches(user, access, start).is_some()
+                keys.covers(access, end, Some(start)) && keys.reaches(access, start).is_some()
             }
         };
         if permitted { Ok(()) } else { Err(Refusal::NotPermitted) }
-    }
-
-    /// Whether all keys from `start` to `end` are covered by his roles together.
-    fn covers(
-        &self,
-        user: &User,
-        access: Access,
-        start: &[u8],
-        end: Option<&bytes::Bytes>,
-    ) -> bool {
-        let mut reached = start;
-        while end.is_none_or(|end| reached < &end[..]) {
-            match self.reaches(user, access, reached) {
-                None => return false,
-                Some(None) => return true,
-                Some(Some(next)) => reached = next,
-            }
-        }
-        true
-    }
-
-    /// Up to where one of his roles covers everything from this key on.
-    fn reaches(&self, user: &User, access: Access, key: &[u8]) -> Option<Option<&bytes::Bytes>> {
-        let roles = user.roles.iter().filter_map(|name| self.roles.get(name));
-        let ends = roles.filter_map(|role| role.coverage.reaches(access, key));
-        ends.reduce(|best, end| if is_beyond(end, best) { end } else { best })
     }
 
     /// Whether the caller may use all keys that a lease has; there need be no such lease.
@@ -134,8 +113,8 @@ impl Auth {
         // A search for each stretch that he may use, and not for each key.
         let mut next = store.attached_from(lease, &[]);
         while let Some(key) = next {
-            let Some(user) = self.current(caller)? else { return Ok(()) };
-            match self.reaches(user, access, key) {
+            let Some(keys) = self.coverage(caller)? else { return Ok(()) };
+            match keys.reaches(access, key) {
                 None => return Err(Refusal::NotPermitted),
                 Some(None) => return Ok(()),
                 Some(Some(end)) => next = store.attached_from(lease, end),

@@ -145,6 +145,35 @@ fn intervals_add_up_over_roles_and_a_gap_is_refused() {
 }
 
 #[test]
+fn a_change_of_any_of_many_roles_takes_effect_at_once() {
+    let mut auth = enabled_with([]);
+    let key = |number: usize| Bytes::from(format!("{number:03}"));
+    for number in 0..200 {
+        let role = number.to_string();
+        let permission = Permission::new(Access::Read, key(number), key(number + 1));
+        let permission = permission.expect("it is an interval");
+        let granted = Change::Grant { role: role.clone(), permission };
+        for change in [Change::AddRole(role.clone()), granted, give("u", &role)] {
+            auth.apply(&change).expect("it is valid");
+        }
+    }
+    let reads = |auth: &Auth, start, end| {
+        let interval = Interval::Between(key(start), key(end));
+        auth.check_keys(&user(auth), &interval, Access::Read).is_ok()
+    };
+    assert!(reads(&auth, 0, 200) && !reads(&auth, 0, 201));
+    let changes = [
+        (150, Change::Revoke { role: "150".into(), key: key(150), end: key(151) }),
+        (100, Change::RevokeRole { user: "u".into(), role: "100".into() }),
+        (50, Change::DeleteRole("50".into())),
+    ];
+    for (gap, change) in changes {
+        auth.apply(&change).expect("it is valid");
+        assert!(reads(&auth, 0, gap) && !reads(&auth, 0, gap + 1), "{change:?}");
+    }
+}
+
+#[test]
 fn the_first_refusal_counts() {
     let auth = enabled_with([grant("r", Access::Read, "a", "")]);
     let caller = |name: &str, revision| Caller::User { name: name.to_string().into(), revision };
