@@ -9,7 +9,7 @@
 //! | level | version | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
-//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped |
+//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory |
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!

@@ -112,6 +112,12 @@ bugs! {
     UncompactedRestore,
     /// A leader raises the format level although some members do not support it.
     UngatedLevel,
+    /// A renewal counts only once the leader has applied all earlier entries.
+    WaitingRenewal,
+    /// A renewal is acknowledged although a committed entry has revoked its lease.
+    RevokedRenewal,
+    /// A compaction keeps the values that were deleted at its revision.
+    KeptValues,
 }
 
 impl Bug {

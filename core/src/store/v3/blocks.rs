@@ -65,6 +65,13 @@ impl<T> Blocks<T> {
         self.full.iter().flat_map(|block| block.iter()).chain(&self.open)
     }
 
+    /// How many entries at the front satisfy `is_before`, in a list that is sorted by it.
+    pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
+        let full = self.full.partition_point(|block| block.last().is_some_and(&is_before));
+        let block = self.full.get(full).map_or(&self.open, Rc::as_ref);
+        full * BLOCK_ENTRIES + block.partition_point(is_before)
+    }
+
     /// The last one, to be changed.
     pub(super) fn last_mut(&mut self) -> Option<&mut T> {
         self.open.last_mut()
@@ -137,6 +144,7 @@ mod tests {
             assert_eq!(blocks.first(), (length > 0).then_some(&0));
             assert!(blocks.iter().copied().eq(0..length));
             assert!((0..length).all(|at| blocks[at] == at));
+            assert!((0..=length).all(|at| blocks.partition_point(|entry| *entry < at) == at));
             if let Some(last) = length.checked_sub(1) {
                 blocks[last] += 7;
                 assert_eq!(blocks.iter().last(), Some(&(last + 7)));

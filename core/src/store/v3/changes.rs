@@ -185,18 +185,7 @@ fn has_change(slot: &Slot, interval: &Interval) -> bool {
 
 /// Which of the versions that a removal has ended lie in an interval; they are sorted by key.
 fn within(ended: &Blocks<Record>, interval: &Interval) -> Range<usize> {
-    let first = |is_below: &dyn Fn(&[u8]) -> bool| {
-        let (mut low, mut high) = (0, ended.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if is_below(ended[middle].key()) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
-    };
+    let first = |is_below: &dyn Fn(&[u8]) -> bool| ended.partition_point(|it| is_below(it.key()));
     match interval {
         Interval::Key(only) => first(&|key| key < &only[..])..first(&|key| key <= &only[..]),
         Interval::Between(start, end) => {

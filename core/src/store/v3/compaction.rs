@@ -9,6 +9,9 @@
 //! b    put 4, put 8                        keeps both: whoever reads at 6 sees 4
 //! ```
 //!
+//! Of a key that was deleted at the revision itself, the tombstone stays. From format level 2 on
+//! its value is dropped.
+//!
 //! **The invariant**: nothing that somebody still reads goes. A sweep begins when everything that
 //! was begun before the compaction is over: reads of the past, removals, a checkpoint.
 
@@ -22,6 +25,9 @@ use super::{Answer, Record, Revision};
 use crate::plant::Bug;
 use crate::store::WorkId;
 
+/// How many keys of a slice it counts to drop a value: that takes a search and an allocation.
+const DROP_KEYS: usize = 4;
+
 /// How far the store is swept.
 ///
 /// # Invariants
@@ -30,6 +36,10 @@ use crate::store::WorkId;
 pub(super) struct Compaction {
     done: i64,
     sweep: Option<Sweep>,
+    /// Whether the values that were deleted at the compacted revision are dropped.
+    drops_values: bool,
+    /// The last sweep kept such values, so it has to be repeated.
+    repeats: bool,
     /// Who waits until everything up to a revision is gone, and what he is answered.
     waiting: Vec<(i64, WorkId, Answer)>,
 }
@@ -44,7 +54,20 @@ struct Sweep {
 impl Compaction {
     /// Of a store where nothing superfluous is left up to a revision.
     pub(super) fn new(done: i64) -> Self {
-        Self { done, sweep: None, waiting: Vec::new() }
+        Self { done, sweep: None, drops_values: false, repeats: false, waiting: Vec::new() }
+    }
+
+    /// From now on values are dropped that were deleted at the compacted revision.
+    pub(super) fn drop_deleted_values(&mut self, history: &History) {
+        if !self.drops_values && !Bug::KeptValues.is_planted() {
+            self.drops_values = true;
+            self.repeats = self.is_under_way() || history.has_deleted_values(self.done.max(1));
+        }
+    }
+
+    /// Whether a sweep up to this revision would free anything.
+    pub(super) fn is_due(&self, revision: i64) -> bool {
+        self.repeats || !self.is_done(revision)
     }
 
     /// Whether a sweep has begun.
@@ -88,6 +111,7 @@ impl Compaction {
         to: i64,
         keys: &mut usize,
     ) {
+        self.repeats &= self.is_under_way();
         let sweep = self.sweep.get_or_insert_with(|| Sweep { to, next_page: Some(Box::default()) });
         while let Some(place) = sweep.next_page.take() {
             if *keys == 0 {
@@ -99,6 +123,9 @@ impl Compaction {
                 *keys = keys.saturating_sub(1);
                 let before = versions.len();
                 let fate = sweep_key(key, versions, history, sweep.to, keys);
+                if fate == Fate::Kept && self.drops_values {
+                    drop_deleted_value(key, versions, history, sweep.to, keys);
+                }
                 let left = if fate == Fate::Gone { 0 } else { versions.len() };
                 statistics.versions_compacted += (before - left) as u64;
                 is_cut |= fate == Fate::Cut;
@@ -146,6 +173,26 @@ fn sweep_key(
         *key = history.record(first).clone();
     }
     if count == superfluous { Fate::Kept } else { Fate::Cut }
+}
+
+/// Drops the oldest value of a swept key if revision `to` has deleted it.
+fn drop_deleted_value(
+    key: &mut Record,
+    versions: &Versions,
+    history: &mut History,
+    to: i64,
+    keys: &mut usize,
+) {
+    let mut places = versions.iter();
+    if let (Some(put), Some(next)) = (places.next(), places.next())
+        && put.main < to
+        && next.main == to
+        && history.is_removal(next)
+        && history.record(put).is_real()
+    {
+        *key = history.drop_value(put, next);
+        *keys = keys.saturating_sub(DROP_KEYS);
+    }
 }
 
 /// The first change of a key that a compaction keeps, which is a put; none if it keeps none. What

@@ -162,7 +162,7 @@ impl Content {
             Victims::Within(interval, last) => {
                 let start = last.take();
                 let mut seen: Option<&Record> = None;
-                for (key, changes) in index.range_mut(interval, start.as_ref()) {
+                for (key, changes) in index.range_mut(interval, start.as_ref(), place) {
                     if *keys == 0 {
                         *last = seen.cloned().or_else(|| start.clone());
                         return false;
@@ -275,12 +275,13 @@ impl Ending<'_> {
             return self.ended.push(self.history.record(before));
         }
         let Slot::Put(record) = self.history.slot(newest) else { return };
-        if self.removals.ending(key.key(), newest, place).is_some() {
-            return;
-        }
         assert!(changes.newest() == newest, "a newer put has made the tombstone already");
         *self.live_hash = self.live_hash.wrapping_sub(record.hash());
         self.leases.detach(record);
+        // As a put does, it makes the tombstone of an earlier removal. Later ones can then skip the key.
+        if let Some(earlier) = self.removals.ending(key.key(), newest, place) {
+            return changes.end(earlier);
+        }
         self.watches.hit_record(key, self.since());
         self.ended.push(record);
         changes.end(place);

@@ -12,6 +12,7 @@
 //! Compaction leaves few of the older changes. Those are taken out of their chunks, which go, and
 //! lie in `remains`.
 
+mod placeholders;
 mod remains;
 
 use alloc::boxed::Box;
@@ -502,6 +503,8 @@ pub(super) fn offset(main: i64) -> usize {
 
 fn slot_bytes(slot: &Slot) -> u64 {
     match slot {
+        // It only holds the key of a tombstone. Counting more would keep a store of small values full.
+        Slot::Put(record) if !record.is_real() => record.key().len() as u64,
         Slot::Put(record) => (record.block().len() + VERSION_OVERHEAD_BYTES) as u64,
         Slot::Removal(removed) => tombstone_bytes(&removed.ended),
     }

@@ -22,9 +22,12 @@ use alloc::vec::Vec;
 use core::cell::Cell;
 use core::ops::{Bound, Deref, Range};
 
-use self::page::{PAGE_ENTRIES, Page};
+use self::page::{PAGE_ENTRIES, Page, Summary};
 use super::history::Moved;
 use super::{Interval, Record, Revision};
+
+/// Skipping this many pages of deleted keys takes about as long as visiting one key.
+const SKIPPED_PAGES_PER_KEY: usize = if cfg!(test) { 2 } else { 16 };
 
 /// The changes of one key, oldest first.
 #[derive(Clone, Debug)]
@@ -201,24 +204,28 @@ impl Versions {
 #[derive(Debug)]
 pub(super) struct Changes<'a> {
     versions: &'a mut Versions,
-    alive: &'a Cell<usize>,
+    summary: &'a Cell<Summary>,
 }
 
 impl<'a> Changes<'a> {
-    pub(super) fn new(versions: &'a mut Versions, alive: &'a Cell<usize>) -> Self {
-        Self { versions, alive }
+    fn new(versions: &'a mut Versions, summary: &'a Cell<Summary>) -> Self {
+        Self { versions, summary }
     }
 
     /// See [`Versions::put`].
     pub(super) fn put(&mut self, place: Revision) {
-        self.alive.set(self.alive.get() + usize::from(self.versions.is_ended()));
+        let revived = usize::from(self.versions.is_ended());
+        self.summary.update(|page| Summary { alive: page.alive + revived, ..page });
         self.versions.put(place);
     }
 
     /// See [`Versions::end`].
     pub(super) fn end(&mut self, place: Revision) {
         self.versions.end(place);
-        self.alive.set(self.alive.get() - 1);
+        self.summary.update(|Summary { alive, last_deletion }| Summary {
+            alive: alive - 1,
+            last_deletion: last_deletion.max(Some(place)),
+        });
     }
 
     /// See [`Versions::move_places`].
@@ -310,32 +317,43 @@ impl KeyIndex {
         interval: &'a Interval,
         last: Option<&'a Record>,
     ) -> impl Iterator<Item = (&'a Record, &'a Versions)> {
+        self.range_at(interval, last, Revision { main: 0, sub: 0 })
+    }
+
+    /// The same without most of the keys that were deleted before `at`. One of those is included now
+    /// and then, so that a caller that counts keys can pause among them.
+    pub(super) fn range_at<'a>(
+        &'a self,
+        interval: &'a Interval,
+        last: Option<&'a Record>,
+        at: Revision,
+    ) -> impl Iterator<Item = (&'a Record, &'a Versions)> {
         let bounds = bounds(interval, last);
         let first = bounds.map(|(start, _)| self.first_page(start));
         let pages = first.map(|first| self.pages.range::<[u8], _>((first, Bound::Unbounded)));
-        let entries = pages.into_iter().flatten().map_while(move |(_, page)| {
-            let (start, end) = bounds?;
-            let entries = &page.entries()[within(page, start, end)?];
-            Some(entries)
+        let pages = pages.into_iter().flatten().enumerate();
+        let entries = pages.map_while(move |(number, (_, page))| {
+            Some(&page.entries()[visited(page, number, bounds?, at)?])
         });
         entries.flatten().map(|entry| (&entry.version, &entry.versions))
     }
 
-    /// The keys of an interval behind `last`, with their changes to be added to.
+    /// [`Self::range_at`], with the changes of each key to be added to.
     pub(super) fn range_mut<'a>(
         &'a mut self,
         interval: &'a Interval,
         last: Option<&'a Record>,
+        at: Revision,
     ) -> impl Iterator<Item = (&'a Record, Changes<'a>)> {
         let bounds = bounds(interval, last);
         let first: Option<Bound<Box<[u8]>>> =
             bounds.map(|(start, _)| self.first_page(start).map(Into::into));
         let pages = first.map(|first| self.pages.range_mut((first, Bound::Unbounded)));
-        let changes = pages.into_iter().flatten().map_while(move |(_, page)| {
-            let (start, end) = bounds?;
-            let within = within(page, start, end)?;
-            Some(page.changes(within))
-        });
+        let changes =
+            pages.into_iter().flatten().enumerate().map_while(move |(number, (_, page))| {
+                let visited = visited(page, number, bounds?, at)?;
+                Some(page.changes(visited))
+            });
         changes.flatten()
     }
 
@@ -452,6 +470,17 @@ impl KeyIndex {
 
 fn second<A, B>((_, second): (A, B)) -> B {
     second
+}
+
+/// Which entries of its `number`th page a range at `at` visits; none if the range has ended.
+fn visited(page: &Page, number: usize, bounds: Bounds<'_>, at: Revision) -> Option<Range<usize>> {
+    if !page.is_deleted_before(at) {
+        return within(page, bounds.0, bounds.1);
+    }
+    if !(number + 1).is_multiple_of(SKIPPED_PAGES_PER_KEY) {
+        return Some(0..0);
+    }
+    within(page, bounds.0, bounds.1).map(|all| all.start.max(all.end - 1)..all.end)
 }
 
 /// Which entries of a page lie between two bounds; none if it begins behind the second.

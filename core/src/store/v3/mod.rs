@@ -189,6 +189,12 @@ impl Store {
         self.content.remembered.is_on = true;
     }
 
+    /// From now on a compaction also frees the values that were deleted at its revision. That changes
+    /// the store's size, so it takes format level 2.
+    pub(super) fn drop_deleted_values(&mut self) {
+        self.content.compaction.drop_deleted_values(&self.content.history);
+    }
+
     /// Whether something is left that a compaction has made superfluous.
     #[must_use]
     pub fn is_compacting(&self) -> bool {

@@ -100,9 +100,9 @@ impl Record {
         self.0.is_empty()
     }
 
-    /// Stands in for the version that a tombstone has ended, where etcd has compacted that version
-    /// away and kept the tombstone. `revision` must be below the compacted revision, where no client
-    /// can read.
+    /// Stands in for the version that a tombstone has ended, once a compaction has dropped that
+    /// version and kept the tombstone. `revision` must be below the compacted revision, where no
+    /// client can read.
     pub(super) fn placeholder(revision: i64, key: &[u8]) -> Self {
         Self::new(revision, revision, PLACEHOLDER_VERSION, 0, key, &[])
     }

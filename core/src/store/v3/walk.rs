@@ -62,7 +62,7 @@ impl Walk {
         let last = self.last.as_ref();
         let (progress, seen) = match &self.source {
             Source::Interval(interval) => {
-                over(content.index.range(interval, last), content, at, keys, visit)
+                over(content.index.range_at(interval, last, at), content, at, keys, visit)
             }
             Source::Lease(lease) => {
                 let attached = content.leases.keys(*lease, last);

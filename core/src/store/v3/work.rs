@@ -130,7 +130,7 @@ impl Store {
             return true;
         }
         let is_kept = self.is_written_down || self.awaits_snapshot || self.is_pinned();
-        if compaction.is_done(*compact_revision) || is_kept {
+        if !compaction.is_due(*compact_revision) || is_kept {
             return false;
         }
         // Watchers hear of everything before it goes.

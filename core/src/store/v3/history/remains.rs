@@ -85,6 +85,14 @@ impl Remains {
         &self.change(place).slot
     }
 
+    /// The same, to be replaced by a change of the same kind.
+    pub(super) fn slot_mut(&mut self, place: Revision) -> &mut Slot {
+        let list = self.lists.get_mut(&(place.main / CHUNK_REVISIONS));
+        let list = list.unwrap_or_else(|| panic!("a chunk of which something is left: {place:?}"));
+        let at = list.search(place);
+        &mut list.changes[at].slot
+    }
+
     /// How many changes its transaction had made before it.
     pub(super) fn changes_before(&self, place: Revision) -> u32 {
         self.change(place).before

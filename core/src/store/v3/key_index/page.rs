@@ -16,7 +16,7 @@ use core::cell::Cell;
 use core::ops::Range;
 
 use super::{Changes, Versions};
-use crate::store::v3::Record;
+use crate::store::v3::{Record, Revision};
 
 /// Entries in a full page.
 pub(super) const PAGE_ENTRIES: usize = if cfg!(test) { 4 } else { 64 };
@@ -32,17 +32,33 @@ pub(super) struct Entry {
     pub(super) versions: Versions,
 }
 
+/// What is known of a page without a look at its keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Summary {
+    /// How many keys have no tombstone behind their last put.
+    pub(super) alive: usize,
+    /// No key was deleted later than this.
+    pub(super) last_deletion: Option<Revision>,
+}
+
 /// The keys between two places.
 ///
 /// # Invariants
 /// - Keys ascend, and so do heads.
 /// - The first `skip` bytes of all keys are the same.
-/// - `alive` of the keys have no tombstone behind their last put.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     skip: usize,
     entries: Vec<Entry>,
-    alive: usize,
+    summary: Summary,
+}
+
+impl Summary {
+    fn with(self, versions: &Versions) -> Self {
+        let deletion = versions.is_ended().then(|| versions.newest());
+        let alive = self.alive + usize::from(deletion.is_none());
+        Self { alive, last_deletion: self.last_deletion.max(deletion) }
+    }
 }
 
 impl Page {
@@ -50,9 +66,9 @@ impl Page {
     pub(super) fn of(version: Record, versions: Versions) -> Self {
         let skip = version.key().len();
         let mut entries = Vec::with_capacity(PAGE_ENTRIES);
-        let alive = usize::from(!versions.is_ended());
+        let summary = Summary::default().with(&versions);
         entries.push(Entry { head: head(version.key(), skip), version, versions });
-        Self { skip, entries, alive }
+        Self { skip, entries, summary }
     }
 
     pub(super) fn entries(&self) -> &[Entry] {
@@ -64,15 +80,25 @@ impl Page {
         &mut self,
         range: Range<usize>,
     ) -> impl Iterator<Item = (&Record, Changes<'_>)> {
-        let alive = Cell::from_mut(&mut self.alive);
+        let summary = Cell::from_mut(&mut self.summary);
         self.entries[range]
             .iter_mut()
-            .map(|Entry { version, versions, .. }| (&*version, Changes::new(versions, alive)))
+            .map(|Entry { version, versions, .. }| (&*version, Changes::new(versions, summary)))
     }
 
     /// How many keys have no tombstone behind their last put.
     pub(super) fn alive(&self) -> usize {
-        self.alive
+        self.summary.alive
+    }
+
+    /// Whether all of its keys were deleted before this revision, and not put again.
+    pub(super) fn is_deleted_before(&self, at: Revision) -> bool {
+        self.summary.alive == 0 && self.summary.last_deletion < Some(at)
+    }
+
+    fn summarize(&mut self) {
+        let add = |summary: Summary, entry: &Entry| summary.with(&entry.versions);
+        self.summary = self.entries.iter().fold(Summary::default(), add);
     }
 
     /// How many of some of the keys have none.
@@ -109,7 +135,7 @@ impl Page {
         let key = version.key();
         let shared = self.common().iter().zip(key).take_while(|(a, b)| a == b).count();
         let head = head(key, shared);
-        self.alive += usize::from(!versions.is_ended());
+        self.summary = self.summary.with(&versions);
         self.entries.insert(at, Entry { head, version, versions });
         if shared < self.skip {
             self.set_skip(shared);
@@ -128,7 +154,7 @@ impl Page {
     ) -> usize {
         let before = self.entries.len();
         self.entries.retain_mut(|entry| keeps(&mut entry.version, &mut entry.versions));
-        self.alive = self.alive_among(0..self.entries.len());
+        self.summarize();
         before - self.entries.len()
     }
 
@@ -143,9 +169,9 @@ impl Page {
         let half = self.entries.len() / 2;
         let mut entries = Vec::with_capacity(PAGE_ENTRIES);
         entries.extend(self.entries.drain(half..));
-        let mut upper = Self { skip: self.skip, entries, alive: 0 };
-        upper.alive = upper.alive_among(0..upper.entries.len());
-        self.alive -= upper.alive;
+        let mut upper = Self { skip: self.skip, entries, summary: Summary::default() };
+        upper.summarize();
+        self.summarize();
         self.lengthen_skip();
         upper.lengthen_skip();
         upper
@@ -176,7 +202,10 @@ impl Page {
             assert!(entry.version.key().starts_with(self.common()), "the common bytes are common");
             assert!(entry.head == head(entry.version.key(), self.skip), "heads follow them");
         }
-        assert!(self.alive == self.alive_among(0..self.entries.len()), "the living are counted");
+        assert!(self.alive() == self.alive_among(0..self.entries.len()), "the living are counted");
+        let mut deleted = self.entries.iter().filter(|entry| entry.versions.is_ended());
+        let last = self.summary.last_deletion;
+        assert!(deleted.all(|entry| Some(entry.versions.newest()) <= last), "no deletion is later");
     }
 }
 

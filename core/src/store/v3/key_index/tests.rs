@@ -94,8 +94,8 @@ proptest! {
                 let found: Vec<Vec<u8>> =
                     index.range(&interval, after).map(|(key, _)| key.key().to_vec()).collect();
                 prop_assert_eq!(&found, &expected);
-                let found: Vec<Vec<u8>> =
-                    index.range_mut(&interval, after).map(|(key, _)| key.key().to_vec()).collect();
+                let changes = index.range_mut(&interval, after, Revision { main: 0, sub: 0 });
+                let found: Vec<Vec<u8>> = changes.map(|(key, _)| key.key().to_vec()).collect();
                 prop_assert_eq!(&found, &expected);
                 let keys = index.range(&interval, None);
                 let alive = keys.filter(|(_, versions)| !versions.is_ended()).count();

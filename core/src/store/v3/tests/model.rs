@@ -283,7 +283,9 @@ struct Sliced {
 
 impl Sliced {
     fn new(slice_keys: usize) -> Self {
-        Self { store: Store::new(slice_keys), owed: Map::new(), next: 0 }
+        let mut store = Store::new(slice_keys);
+        store.drop_deleted_values();
+        Self { store, owed: Map::new(), next: 0 }
     }
 
     fn work(&mut self) {

@@ -256,3 +256,55 @@ fn small_writes_pass_the_end_of_a_large_lease() {
     };
     assert_eq!(texts(&attached), ["0999=v"]);
 }
+
+#[test]
+fn deleted_keys_are_skipped_by_whole_pages() {
+    let mut store = store();
+    store.apply(Write::DeleteRange(delete(everything())), WorkId(1));
+    let (_, to_delete) = drain(&mut store);
+    assert_eq!(store.apply(Write::DeleteRange(delete(everything())), WorkId(2)), None);
+    let (finished, to_skip) = drain(&mut store);
+    assert!(matches!(finished[..], [(_, Ok(Answer::DeleteRange { deleted: 0, .. }))]));
+    assert!(to_skip * 6 < to_delete, "{to_skip} slices after {to_delete}");
+}
+
+#[test]
+fn overlapping_removals_do_not_each_visit_every_key() {
+    let mut store = store();
+    let removals = vec![Op::DeleteRange(delete(everything())); 30];
+    assert_eq!(store.apply(Write::Txn(then(removals)), WorkId(1)), None);
+    let (finished, slices) = drain(&mut store);
+    let [(_, Ok(Answer::Txn { answers, .. }))] = &finished[..] else { panic!("{finished:?}") };
+    let deleted = answers.iter().map(|answer| match answer {
+        Answer::DeleteRange { deleted, .. } => *deleted,
+        other => panic!("{other:?}"),
+    });
+    assert!(deleted.eq([KEYS as u64].into_iter().chain([0; 29])));
+    assert!(slices < 10 * KEYS / SLICE, "{slices} slices");
+}
+
+#[test]
+fn a_compaction_keeps_only_the_keys_that_its_revision_deleted() {
+    // The format level can be raised before, during or after the sweep.
+    for slices_before in [0, 5, 1_000] {
+        let mut store = store();
+        store.apply(Write::DeleteRange(delete(everything())), WorkId(1));
+        drain(&mut store);
+        let revision = store.revision();
+        store.apply(Write::Compact { revision, physical: false }, WorkId(2));
+        (0..slices_before).for_each(|_| drop(store.work()));
+        assert!(store.bytes() > 100 * KEYS as u64);
+        store.drop_deleted_values();
+        drain(&mut store);
+        assert_eq!(store.bytes(), (4 + 32) * KEYS as u64, "a key and a tombstone each");
+        let all = everything();
+        let changes = Vec::from_iter(store.changes(&all, revision, 0));
+        assert_eq!((changes.len(), changes[7].record.key()), (KEYS, &b"0007"[..]));
+        assert!(changes.iter().all(|it| it.is_removal && it.record.value().is_empty()));
+
+        store.apply(Write::Put(put("0007", "new")), WorkId(3));
+        store.apply(Write::Compact { revision: revision + 1, physical: false }, WorkId(4));
+        drain(&mut store);
+        assert_eq!(store.bytes(), store_of(&[("0007", "new")]).bytes());
+    }
+}

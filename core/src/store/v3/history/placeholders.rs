@@ -1,0 +1,43 @@
+//! Drops the values that were deleted at the compacted revision.
+//!
+//! The tombstones of that revision stay, because a watch can start there. Each needs a version to
+//! end, which holds its key. No read can reach that version, so a placeholder replaces it.
+
+use super::{History, Slot, slot_bytes};
+use crate::store::v3::{Record, Revision};
+
+impl History {
+    /// Whether a value from before revision `main` is kept only because `main` deleted it.
+    pub(in crate::store::v3) fn has_deleted_values(&self, main: i64) -> bool {
+        self.slots_of(main).any(|slot| match slot {
+            Slot::Put(_) => false,
+            Slot::Removal(removed) => {
+                removed.ended.iter().any(|ended| ended.is_real() && ended.mod_revision() < main)
+            }
+        })
+    }
+
+    /// Replaces the version at `put`, which `removal` has deleted, by a placeholder, and returns that.
+    pub(in crate::store::v3) fn drop_value(&mut self, put: Revision, removal: Revision) -> Record {
+        let record = self.record(put);
+        let placeholder = Record::placeholder(put.main, record.key()).by(record.authorship());
+        let slot = Slot::Put(placeholder.clone());
+        self.bytes = self.bytes - slot_bytes(self.slot(put)) + slot_bytes(&slot);
+        *self.slot_mut(put) = slot;
+        let Slot::Removal(removed) = self.slot_mut(removal) else {
+            panic!("a tombstone belongs to a removal: {removal:?}");
+        };
+        let at = removed.ended.partition_point(|ended| ended.key() < placeholder.key());
+        assert!(removed.ended[at].key() == placeholder.key(), "a removal lists what it deleted");
+        removed.ended[at] = placeholder.clone();
+        placeholder
+    }
+
+    fn slot_mut(&mut self, place: Revision) -> &mut Slot {
+        if place.main <= self.settled {
+            return self.remains.slot_mut(place);
+        }
+        let at = self.at(place);
+        &mut self.chunk_mut(place.main).slots[at]
+    }
+}
