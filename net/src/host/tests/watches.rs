@@ -33,6 +33,33 @@ fn lines(answer: &str) -> Vec<String> {
 
 const WATCH: &str = r#"{"create_request":{"key":"YQ==","range_end":"Yg=="}}"#;
 
+/// A client that resumed after the header's revision lost the events of the following responses.
+#[test]
+fn a_header_does_not_pass_events_that_are_still_to_come() {
+    let mut driver = Driver::new();
+    driver.open(C);
+    let put = format!(r#"{{"key":"YQ==","value":"{}"}}"#, STANDARD.encode([0; 3_000]));
+    for _ in 0..100 {
+        driver.send(C, post("kv/put", &put).as_bytes());
+        driver.settle();
+    }
+    let id = ConnectionId(2);
+    driver.open(id);
+    let watch = r#"{"create_request":{"key":"YQ==","start_revision":2}}"#;
+    driver.send(id, post("watch", watch).as_bytes());
+    driver.settle();
+    let text = driver.text(id);
+    let responses = text.lines().filter(|line| line.contains("events")).map(|line| {
+        let response: serde_json::Value = serde_json::from_str(line).expect("it is JSON");
+        let last = response["result"]["events"].as_array().and_then(|events| events.last());
+        let last = &last.expect("it has events")["kv"]["mod_revision"];
+        assert_eq!(&response["result"]["header"]["revision"], last);
+        last.clone()
+    });
+    let revisions = Vec::from_iter(responses);
+    assert!(revisions.len() > 2 && revisions.ends_with(&["101".into()]), "{revisions:?}");
+}
+
 #[test]
 fn a_watch_says_nothing_before_it_has_something_to_say() {
     let mut driver = Driver::new();

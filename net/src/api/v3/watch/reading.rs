@@ -136,11 +136,19 @@ impl EncodedEvents {
     pub(super) fn for_each_answer(
         &self,
         is_behind: bool,
-        answer: WatchAnswer,
+        mut answer: WatchAnswer,
         bytes_max: Option<usize>,
         mut tell: impl FnMut(&WatchAnswer, &[u8]),
     ) {
         if is_behind {
+            // Clients resume after the header's revision, so it must not pass events that are still to
+            // come. Only at etcd's own limit does it name the newest revision, as in etcd.
+            if let Some((last, _)) = self.revisions.last()
+                && self.next.0 <= answer.header.revision
+                && self.revisions.len() < REVISIONS_MAX
+            {
+                answer.header.revision = *last;
+            }
             return self.split(0..self.ends.len(), answer, bytes_max, &mut tell);
         }
         let mut first = 0;
