@@ -66,7 +66,6 @@ RULES = [
     only_etcd_starts("unknown-tls-key", "Ignoring it could weaken TLS"),
     only_etcd_starts("invalid-security-value", "invalid value", title="experimental-peer-skip-client-san-verification"),
     only_etcd_starts("v2v3", "--experimental-enable-v2v3=.* is not supported"),
-    only_etcd_starts("wal-dir", "--wal-dir=.* is not supported"),
     only_etcd_starts("top-level-keys", "error verifying flags", title="^file: --discovery-(token|endpoints|insecure)"),
     only_etcd_starts("file-size", "is larger than 1048576 bytes"),
     # Only Quorra starts. Older versions refuse much that 3.7 accepts, so only 3.7 checks this direction.

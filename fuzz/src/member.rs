@@ -140,7 +140,7 @@ impl Member {
                 self.host.input(self.now, Input::Job(id, job.simulated()));
             }
             Action::Measure => self.host.input(self.now, Input::Measured(Box::default())),
-            Action::LogLevel(_) | Action::Trace(_) => {}
+            Action::Event(_) | Action::LogLevel(_) | Action::Trace(_) => {}
             Action::Pause(..) | Action::Notice(_) | Action::Log(..) => {}
         }
     }

@@ -3,11 +3,14 @@
 //! A machine is a server without an operating system: a member ([`Host`](crate::host::Host)) or a
 //! [`Proxy`](crate::proxy::Proxy). A driver is told what to do, does it, and says what has come of it.
 
+use std::fmt;
+
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
 use quorra_core::raft::Notice;
 use quorra_core::replica::{Job, JobId, JobResult, ReadId, StopReason};
 use quorra_core::time::{Instant, Now};
+use serde_json::Value;
 
 use crate::statistics::Measured;
 use crate::tls::{Expiry, Identity};
@@ -158,6 +161,8 @@ pub enum Action {
     Ready,
     /// Write a line to the log.
     Log(Level, String),
+    /// Write a line with fields to the log.
+    Event(LogEvent),
     /// Write only lines to the log that matter as much as this, or more.
     LogLevel(Level),
     /// Measure what only the operating system knows, then answer [`Input::Measured`].
@@ -166,6 +171,35 @@ pub enum Action {
     Trace(Vec<Span>),
     /// The process must end. Nothing follows.
     Stop(StopReason),
+}
+
+/// A log line with fields that scripts can match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogEvent {
+    /// How much it matters.
+    pub level: Level,
+    /// What happened.
+    pub message: String,
+    /// Strings, integers and booleans, by name.
+    pub fields: Vec<(&'static str, Value)>,
+}
+
+impl LogEvent {
+    pub(crate) fn new(level: Level, message: impl Into<String>) -> Self {
+        Self { level, message: message.into(), fields: Vec::new() }
+    }
+
+    pub(crate) fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
+        self.fields.push((name, value.into()));
+        self
+    }
+}
+
+impl fmt::Display for LogEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        self.fields.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))
+    }
 }
 
 /// How much a log line matters.

@@ -69,7 +69,7 @@ function drawing(now, width, side) {
 const figure = (field, print, unit = '') => (one) => (one[field] === undefined ? null : [print(one[field]), unit]);
 const rows = [
   ['Behind', ', entries', (one) => (one.role === 'leads' ? null : figure('behind', count)(one))],
-  ['Late', '', (one) => (one.role === 'leads' || !one.version ? null : [count((one.late ?? 0) * 1000), 'ms'])],
+  ['Late', '', (one) => (['leads', 'silent'].includes(one.role) || !one.version ? null : [count((one.late ?? 0) * 1000), 'ms'])],
   ['Sync', ', p99', figure('sync', (ms) => ms.toFixed(1), 'ms')],
   ['Store', ', of quota', figure('disk', count, '%')],
   ['Clients', '', figure('clients', count)],

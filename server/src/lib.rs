@@ -33,6 +33,7 @@ pub mod process;
 pub mod proxy;
 pub mod reactor;
 mod reloading;
+pub mod shell;
 pub mod signals;
 pub mod start;
 pub mod tls;

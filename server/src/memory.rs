@@ -1,7 +1,8 @@
 //! How much memory this process takes, and how much it may.
 //!
 //! The limit is that of `--memory-limit`, or four fifths of what the machine or the process's control
-//! group has: whoever waits until the system has none left is killed by it.
+//! group has: whoever waits until the system has none left is killed by it. The latter is read again
+//! every second, because a container can be resized while it runs.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -14,6 +15,9 @@ use crate::process::page_bytes;
 /// How often it is measured: a system call of a few microseconds.
 const INTERVAL: Duration = Duration::from_millis(50);
 
+/// How often the limit of the cgroup is read.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The memory of this process.
 #[derive(Debug)]
 pub struct Memory {
@@ -21,6 +25,8 @@ pub struct Memory {
     pages: File,
     bytes_max: u64,
     next: Instant,
+    /// When the limit is read again; never if the flag has set it.
+    next_limit: Option<Instant>,
 }
 
 impl Memory {
@@ -28,12 +34,12 @@ impl Memory {
     /// measure with.
     #[must_use]
     pub fn limited(bytes_max: Option<u64>) -> Option<Self> {
-        let bytes_max = match bytes_max? {
-            0 => suggested()?,
-            given => given,
+        let (bytes_max, next_limit) = match bytes_max? {
+            0 => (suggested()?, Some(Instant(0))),
+            given => (given, None),
         };
         let pages = File::open("/proc/self/statm").ok()?;
-        Some(Self { pages, bytes_max, next: Instant(0) })
+        Some(Self { pages, bytes_max, next: Instant(0), next_limit })
     }
 
     /// The limit.
@@ -48,6 +54,10 @@ impl Memory {
             return None;
         }
         self.next = now + INTERVAL;
+        if self.next_limit.is_some_and(|next| next <= now) {
+            self.next_limit = Some(now + LIMIT_INTERVAL);
+            self.bytes_max = suggested().unwrap_or(self.bytes_max);
+        }
         let mut text = [0; 128];
         let length = self.pages.read_at(&mut text, 0).ok()?;
         let text = std::str::from_utf8(text.get(..length)?).ok()?;
@@ -78,13 +88,15 @@ fn group_bytes(groups: &str, root: &Path) -> Option<u64> {
     let limits = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, path) = (parts.next().unwrap_or_default(), parts.next().unwrap_or("/"));
-        let (mount, file) = match controllers {
-            "" => (root.to_path_buf(), "memory.max"),
-            _ => (root.join("memory"), "memory.limit_in_bytes"),
+        // Above `memory.high` the process is throttled until it is of no use.
+        let (mount, names) = match controllers {
+            "" => (root.to_path_buf(), &["memory.max", "memory.high"][..]),
+            _ => (root.join("memory"), &["memory.limit_in_bytes"][..]),
         };
         let counts = controllers.is_empty() || controllers.split(',').any(|name| name == "memory");
         let around: Vec<_> = Path::new(path.trim_start_matches('/')).ancestors().collect();
-        let files = around.into_iter().map(move |group| mount.join(group).join(file));
+        let folders = around.into_iter().map(move |group| mount.join(group));
+        let files = folders.flat_map(|folder| names.iter().map(move |name| folder.join(name)));
         files.filter(move |_| counts).collect::<Vec<_>>()
     });
     // Without a limit it says "max", or a number beyond all memory.
@@ -110,6 +122,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_limit_that_no_flag_has_set_follows_the_system() {
+        for (flag, expected) in [(0, suggested()), (7, Some(7))] {
+            let mut memory = Memory::limited(Some(flag)).expect("it can be measured");
+            memory.measure(Instant(1));
+            memory.bytes_max = 7;
+            let limit = memory.measure(Instant(1) + LIMIT_INTERVAL).map(|(_, limit)| limit);
+            assert_eq!(limit, expected);
+        }
+    }
+
+    #[test]
     fn the_narrowest_control_group_counts() {
         let root = std::env::temp_dir().join(format!("quorra-groups-{}", std::process::id()));
         let group = |path: &str, file: &str, limit: &str| {
@@ -120,10 +143,12 @@ mod tests {
         group("", "memory.max", "9000\n");
         group("a", "memory.max", "5000\n");
         group("a/b", "memory.max", "max\n");
+        group("a/c", "memory.high", "4000\n");
         group("memory/a", "memory.limit_in_bytes", "7000\n");
         group("memory/a/b", "memory.limit_in_bytes", "9223372036854771712\n");
         let rows = [
             ("0::/a/b\n", Some(5000)),
+            ("0::/a/c\n", Some(4000)),
             ("0::/\n", Some(9000)),
             ("0::/of/the/host\n", Some(9000)),
             ("12:cpu,cpuacct:/a\n9:memory:/a/b\n", Some(7000)),

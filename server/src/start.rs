@@ -147,6 +147,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         None => None,
     };
     let listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
+    log_listeners(config);
     let is_noted = found.iter().any(|found| matches!(found.file, File::Mark | File::Origin));
     if !found.is_empty() && !is_noted {
         // Directories of earlier builds have none.
@@ -181,8 +182,11 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     // Ids of spans are seen outside: they must not give the replica's seed away.
     let seed = entropy.seed().map_err(|error| error.to_string())?;
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
-    let host =
-        Host::new(options, replica, clock.now()).with_tracer(tracer).with_commit(crate::COMMIT);
+    let host = Host::new(options, replica, clock.now())
+        .with_tracer(tracer)
+        .with_commit(crate::COMMIT)
+        .with_implicit_v2(!config.v2_is_explicit)
+        .with_unused_directory(unused_etcd_directory(config));
     let host = match peer_key {
         Some(key) => host.with_peer_key(key),
         None => host,
@@ -246,6 +250,25 @@ fn listen(config: &Config, tls: &MemberTls) -> Result<Vec<Listening>, String> {
     Ok(listeners)
 }
 
+/// The messages and the field are etcd's.
+fn log_listeners(config: &Config) {
+    for url in &config.listen_peer_urls {
+        log::info!(address = url.address.as_str(); "serving peer traffic");
+    }
+    for url in config.listen_client_urls.iter().chain(&config.listen_http_urls) {
+        let how = if url.scheme.is_secure() { "securely" } else { "insecurely" };
+        log::info!(address = url.address.as_str(); "serving client traffic {how}");
+    }
+    for url in &config.listen_metrics_urls {
+        log::info!(address:% = url; "serving metrics");
+    }
+    let mut urls = config.listen_http_urls.iter().chain(&config.advertise_client_urls);
+    let url = urls.find(|url| matches!(url.scheme, Scheme::Http | Scheme::Https));
+    if let Some(url) = url.filter(|_| config.ui != host::Ui::Off) {
+        log::info!(url:% = format_args!("{url}/ui/"); "serving the dashboard");
+    }
+}
+
 /// What this start begins with; none is what the data directory says: once it holds anything, the
 /// initial flags are ignored.
 fn first_start(
@@ -255,7 +278,12 @@ fn first_start(
     tls: Option<&ClientTls>,
 ) -> Result<Option<Start>, String> {
     if replica::needs_bootstrap(found, has_run, config.force_new_cluster) {
-        warn_of_etcds_directory(config);
+        if let Some(etcds) = unused_etcd_directory(config) {
+            log::warn!(
+                "{etcds} holds data of etcd, and this member begins without it. To go on with that \
+                 data, stop etcd and this member, and start it with: --data-dir {etcds}"
+            );
+        }
         return bootstrap::checked(config, tls).map(Some);
     }
     log::info!(
@@ -266,16 +294,12 @@ fn first_start(
     Ok(None)
 }
 
-/// Who starts this in etcd's place, and names no directory now as before, would find no keys.
-fn warn_of_etcds_directory(config: &Config) {
+/// The default data directory is not etcd's. A member that replaces an etcd without `--data-dir` would
+/// therefore serve none of its keys.
+fn unused_etcd_directory(config: &Config) -> Option<String> {
     let etcds = format!("{}.etcd", config.name);
     let is_default = config.data_dir == Path::new(&format!("{}.quorra", config.name));
-    if is_default && Path::new(&etcds).join("member").is_dir() {
-        log::warn!(
-            "{etcds} holds data of etcd, and this member begins without it. To go on with that data, \
-             stop etcd and this member, and start it with: --data-dir {etcds}"
-        );
-    }
+    (is_default && Path::new(&etcds).join("member").is_dir()).then_some(etcds)
 }
 
 /// Who corrects a typo in the initial flags and starts again would wait for a leader for ever.

@@ -205,6 +205,13 @@ pub enum Input {
     Read(ReadId, Result<Bytes, DiskFailure>),
     /// A job is finished.
     Job(JobId, JobResult),
+    /// A peer reports whether it has reached its memory limit.
+    PeerMemory {
+        /// Who.
+        peer: MemberId,
+        /// It has reached the limit.
+        is_short: bool,
+    },
     /// Whether the process has no memory to spare: clients can read and delete only.
     Memory {
         /// It has none.

@@ -9,6 +9,7 @@ use super::{Failure, LeaseTime, RequestId, Response};
 use crate::limits;
 use crate::raft::{Index, Position, Raft};
 use crate::store::alarm;
+use crate::store::command::Body;
 use crate::store::v2::ListingId;
 use crate::store::v3::LeaseId;
 use crate::store::{Outcome, Session, State, WorkId};
@@ -68,6 +69,7 @@ pub(super) struct Machine {
     sessions: Vec<Session>,
     /// What was carried out in the last turn.
     operations: Vec<Operation>,
+    administered: Vec<Body>,
     /// What takes several turns, and since when.
     begun: BTreeMap<WorkId, (&'static str, Instant)>,
 }
@@ -98,6 +100,7 @@ impl Machine {
             changed_leases: Vec::new(),
             sessions: Vec::new(),
             operations: Vec::new(),
+            administered: Vec::new(),
             begun: BTreeMap::new(),
         }
     }
@@ -171,6 +174,7 @@ impl Machine {
             self.state.v3_mut().remember_hashes();
         }
         self.operations.clear();
+        self.administered.clear();
         let mut membership_changed = false;
         let (mut bytes, mut directories) = (0, 0);
         let until = self.state.v3().visited() + limits::APPLY_KEYS_PER_TURN;
@@ -198,6 +202,9 @@ impl Machine {
             self.changed_leases.extend(applied.lease);
             // Whoever logged in before this member's start has to do it again (etcd).
             self.sessions.extend(applied.session.filter(|_| next > self.recovered.index));
+            if let Some(body) = applied.administered.filter(|_| next > self.recovered.index) {
+                self.administered.push(*body);
+            }
             self.applied = Position { term: entry.term, index: next };
             let in_later_term = entry.term > self.recovered.term;
             self.caught_up |= next >= self.recovered.index || in_later_term;
@@ -216,6 +223,11 @@ impl Machine {
     /// What was carried out in the last turn.
     pub(super) fn operations(&self) -> &[Operation] {
         &self.operations
+    }
+
+    /// See [`super::Replica::administered`].
+    pub(super) fn administered(&self) -> &[Body] {
+        &self.administered
     }
 
     fn note(&mut self, now: Instant, name: &'static str, outcome: &Outcome, is_waited_for: bool) {

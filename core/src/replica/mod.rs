@@ -217,6 +217,7 @@ impl Replica {
             }
             Input::Job(id, result) => self.on_job(id, result, effects),
             Input::Memory { is_short } => self.memory_is_short = is_short,
+            Input::PeerMemory { peer, is_short } => self.peers.report_memory(peer, is_short),
             Input::Flush => self.on_flush(effects),
             Input::Stop => self.on_stop(),
         }
@@ -496,6 +497,7 @@ impl Replica {
             self.answer_read(read, effects);
         }
         self.reads.put_back(reads);
+        self.answer_renewals(effects);
     }
 
     /// Hands Raft's batch to the log lane.

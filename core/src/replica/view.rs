@@ -1,5 +1,6 @@
 //! What a replica shows of itself: to answers, statistics and checkers. Nothing here changes it.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::clients::admission;
@@ -8,6 +9,8 @@ use super::{Header, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName};
 use crate::store::State;
+use crate::store::alarm::{Alarm, Kind};
+use crate::store::command::Body;
 use crate::store::membership::{Member, Membership};
 use crate::time::{Duration, Instant, Now, WallTime};
 
@@ -118,6 +121,29 @@ impl Replica {
     #[must_use]
     pub fn leases_kept(&self) -> LeasesKept {
         self.leases.kept
+    }
+
+    /// The members whose memory limit keeps this one from adding data: itself, and the other voters.
+    pub fn short_of_memory(&self) -> impl Iterator<Item = MemberId> {
+        let members = &self.membership().members;
+        let votes = |id: &MemberId| members.get(id).is_some_and(|member| !member.is_learner);
+        let own = self.memory_is_short.then_some(self.member);
+        own.into_iter().chain(self.peers.short_of_memory().filter(votes))
+    }
+
+    /// The alarms as operators see them: those that were raised, and NOSPACE for each member in
+    /// [`Self::short_of_memory`]. The latter end by themselves.
+    #[must_use]
+    pub fn alarms(&self) -> BTreeSet<Alarm> {
+        let short = self.short_of_memory().map(|member| Alarm { kind: Kind::NoSpace, member });
+        self.state().alarms().iter().chain(short).collect()
+    }
+
+    /// The changes of members, users, roles and alarms, and the compactions, that took effect in the
+    /// last turn. Entries that a start replays are left out.
+    #[must_use]
+    pub fn administered(&self) -> &[Body] {
+        self.machine.administered()
     }
 
     /// The format levels that this member and its peers support.

@@ -53,7 +53,7 @@ mod kind {
     pub(super) const V3_AUTH: u8 = 8;
     /// Who has changed something in the v3 store, behind that.
     pub(super) const AUTHORS: u8 = 9;
-    /// The format level, directly behind the header. Absent at level 1.
+    /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
 }
 
@@ -64,6 +64,7 @@ mod kind {
 pub struct Writer {
     stage: Stage,
     level: Level,
+    is_v2_closed: bool,
     auth: Rc<v3::auth::Auth>,
     authors: Rc<v3::Authors>,
     v3: v3::Snapshot,
@@ -133,6 +134,7 @@ impl Writer {
         Self {
             stage,
             level: particulars.level,
+            is_v2_closed: particulars.is_v2_closed,
             auth,
             authors,
             v3,
@@ -166,6 +168,7 @@ impl Writer {
         if is_header && self.level > Level::One {
             open_chunk(&mut self.chunk, kind::LEVEL);
             self.chunk.put_byte(self.level.number());
+            self.chunk.put_flag(self.is_v2_closed);
             out.extend_from_slice(&self.close_chunk());
         }
         if is_header && let Some(swept) = self.v3.swept() {
@@ -453,9 +456,10 @@ impl Loader {
     }
 
     fn load_level(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let level = Level::read(reader)?;
+        let (level, is_v2_closed) = (Level::read(reader)?, reader.flag()?);
         if let Some(head) = &mut self.head {
             head.particulars.level = level;
+            head.particulars.is_v2_closed = is_v2_closed;
         }
         reader.end()
     }

@@ -136,6 +136,8 @@ impl Export {
         let pin = state.v3().pin(owner, now)?;
         let v2 = match scope {
             Scope::V3 => None,
+            // Like a snapshot of etcd, it then keeps v2 closed where it is restored.
+            Scope::Both if state.is_v2_closed() && state.v2().is_empty() => None,
             Scope::Both => Some(Dump::of(state.v2())?),
         };
         let leases = state.v3().lease_table().clone();

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use super::v2::auth::{Access, Claim};
 use super::{v2, v3};
+use crate::format::Level;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::time::WallTime;
@@ -47,7 +48,26 @@ impl State {
         particulars: Particulars,
         slice_keys: usize,
     ) -> Self {
-        Self { v2, v3, particulars, expiring: None, next_work: 0, slice_keys }
+        let level = particulars.level;
+        let mut state = Self { v2, v3, particulars, expiring: None, next_work: 0, slice_keys };
+        state.raise_level(level);
+        state
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.particulars.level = self.level().max(level);
+        if self.level() >= Level::Two {
+            self.v3.drop_deleted_values();
+        }
+    }
+
+    /// For a state that was imported from etcd. If v3 authentication protected it and it has no v2
+    /// data, the v2 API stays closed, as it was in etcd: see [`Self::is_v2_closed`].
+    pub fn close_unused_v2(&mut self) {
+        if self.v3_auth().is_enabled() && self.v2.is_empty() {
+            self.particulars.is_v2_closed = true;
+            self.raise_level(Level::Two);
+        }
     }
 
     pub(super) fn particulars(&self) -> &Particulars {

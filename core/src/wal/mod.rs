@@ -86,6 +86,17 @@ pub struct Mark {
     pub last: Index,
 }
 
+impl Identity {
+    /// How many bytes [`Self::of_segment`] needs.
+    pub const HEADER_BYTES: u64 = record::SEGMENT_HEADER_BYTES as u64;
+
+    /// Who created the segment that begins with these bytes; none if its header is damaged.
+    #[must_use]
+    pub fn of_segment(bytes: &[u8]) -> Option<Self> {
+        record::SegmentHeader::decode(bytes).ok().map(|header| header.identity)
+    }
+}
+
 /// A file found in the data directory. Its driver has synced it, so that nothing which recovery
 /// reads can be lost afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@
 //!
 //! | path | 3.4 | 3.5 | here |
 //! | --- | --- | --- | --- |
-//! | `/health`, healthy | `{"health":"true"}` | also `"reason":""` | 3.4, as the v2 corpus has it; 3.5 of learners, with alarms, and on a listener for metrics |
-//! | `/health`, not | `{"health":"false"}` | also `reason` | 3.4; 3.5 of an alarm, and on a listener for metrics |
+//! | `/health`, healthy | `{"health":"true"}` | also `"reason":""` | 3.4, as the v2 corpus has it; 3.5 of learners, with alarms, without v2, and on a listener for metrics |
+//! | `/health`, not | `{"health":"false"}` | also `reason` | 3.4; 3.5 of an alarm, without v2, and on a listener for metrics |
 //! | `/version` | `3.4.x` | also `storage` (3.7) | 3.4, as the v2 corpus has it; see [`VERSION`](super::VERSION) |
 //! | `/v3beta/...` | served | rewritten to `/v3/...` | 3.5 |
 
@@ -35,7 +35,6 @@ pub struct Service {
     origins: Origins,
     /// None allows every host.
     hosts: Option<Vec<String>>,
-    v2: bool,
     discovery: bool,
 }
 
@@ -57,7 +56,6 @@ impl Service {
         Self {
             origins: Origins::new(&options.cors),
             hosts: listed(&options.host_whitelist),
-            v2: options.v2,
             discovery: options.discovery_service,
         }
     }
@@ -164,7 +162,10 @@ impl Service {
             return respond(page::lead());
         }
         if path.starts_with(b"/v2/") {
-            return if self.v2 { v2::begin(request, &path, view) } else { respond(not_found()) };
+            return match view.options.v2 {
+                true => v2::begin(request, &path, view),
+                false => respond(not_found()),
+            };
         }
         if view.options.v3.gateway {
             if path.starts_with(b"/v3/") {

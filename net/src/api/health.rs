@@ -58,8 +58,9 @@ pub(super) enum Reasons {
 /// A new member also has to be in the member list by name: etcd serves nothing before that.
 pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begun {
     let counts = |name: &str| values(request, "exclude").all(|other| other != name.as_bytes());
-    let alarms = view.replica.state().alarms();
-    let alarm = ALARMS.into_iter().find(|(kind, name)| alarms.has(*kind) && counts(name));
+    let alarms = view.replica.alarms();
+    let is_active = |kind: &Kind| alarms.iter().any(|alarm| alarm.kind == *kind);
+    let alarm = ALARMS.into_iter().find(|(kind, name)| is_active(kind) && counts(name));
     if let Some((_, name)) = alarm {
         view.statistics.requests.unhealthy.count();
         let text = format!(r#"{{"health":"false","reason":"ALARM {name}"}}"#);
@@ -78,7 +79,7 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
 
 fn healthy(reasons: Reasons, view: View<'_>) -> Response {
     view.statistics.requests.healthy.count();
-    let has_alarm = view.replica.state().alarms().iter().next().is_some();
+    let has_alarm = !view.replica.alarms().is_empty();
     let text = match reasons == Reasons::Always || has_alarm || view.replica.is_learner() {
         true => &br#"{"health":"true","reason":""}"#[..],
         false => &br#"{"health":"true"}"#[..],

@@ -19,6 +19,9 @@ pub mod v3;
 
 use bytes::Bytes;
 use quorra_core::replica::{self, Asker, Replica};
+use quorra_core::store::State;
+use quorra_core::store::v2::Path;
+use quorra_core::store::v2::auth::{Access, Caller, Claim};
 use quorra_core::time::{Instant, Now};
 
 pub use backlog::Backlog;
@@ -50,6 +53,19 @@ pub struct View<'a> {
     pub room: usize,
     /// The present turn's time.
     pub now: Now,
+}
+
+/// Why anyone could write through the v2 API although v3 authentication is enabled, if so.
+pub(crate) fn v2_bypass(state: &State) -> Option<&'static str> {
+    let guest = Claim { caller: Caller::Guest, slash: true, recursive: true };
+    match state.v2().auth() {
+        _ if !state.v3_auth().is_enabled() => None,
+        auth if !auth.is_enabled() => Some("v2 authentication is disabled"),
+        auth if auth.permits(Some(&guest), &Path::root(), Access::Write) => {
+            Some("the v2 role guest may write everything")
+        }
+        _ => None,
+    }
 }
 
 /// What follows from a request or a reply.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use quorra_core::raft::RoleName;
 use quorra_core::replica::{Reply, Status};
 
+use super::health::Reasons;
 use super::{Begun, Errand, Exchange, Outcome, View, health, metrics, v2, v3};
 use crate::api::{VERSION, respond};
 use crate::go::http::{method_not_allowed, not_found, plain_error};
@@ -17,7 +18,8 @@ const LEVEL_BYTES_MAX: usize = 4 << 10;
 /// Begins a request by a client listener; `path` is decoded and clean.
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let answer: fn(&Request, View<'_>) -> Begun = match path {
-        b"/health" => |request, view| health::begin(request, health::Reasons::Rarely, view),
+        b"/health" if view.options.v2 => |it, view| health::begin(it, Reasons::Rarely, view),
+        b"/health" => |it, view| health::begin(it, Reasons::Always, view),
         b"/version" => |_, view| respond(version(view)),
         b"/metrics" => return metrics::begin(),
         b"/debug/vars" => |_, _| (Outcome::Run(Errand::Measure), Some(Box::new(Variables))),

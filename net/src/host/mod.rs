@@ -39,6 +39,7 @@ mod complaints;
 mod crowd;
 mod debut;
 mod ending;
+mod event_log;
 mod key;
 mod leaving;
 mod observing;
@@ -59,6 +60,7 @@ use self::anteroom::Anteroom;
 use self::complaints::Complaints;
 use self::debut::Debut;
 use self::ending::Ending;
+use self::event_log::EventLog;
 use self::observing::Observer;
 use self::publish::Publish;
 use self::shortage::Shortage;
@@ -67,7 +69,9 @@ use crate::api::{Backlog, Call, Service};
 use crate::clients::{Clients, Connection, Server, Sniffed};
 use crate::http::{Limits, StreamId};
 use crate::id_map::IdMap;
-pub use crate::machine::{Action, ConnectionId, Input, Level, Listener, Machine, Security};
+pub use crate::machine::{
+    Action, ConnectionId, Input, Level, Listener, LogEvent, Machine, Security,
+};
 pub use crate::options::{Options, Ui, V3Options};
 use crate::peer::{Links, Order};
 use crate::statistics::Story;
@@ -107,6 +111,9 @@ pub struct Host {
     anteroom: Anteroom,
     complaints: Complaints,
     observer: Observer,
+    event_log: EventLog,
+    /// `--enable-v2` was not given, so the replicated state may close the v2 API.
+    is_v2_implicit: bool,
     /// The cluster's key is being drawn or shared.
     key_is_asked: bool,
     /// The cluster version that the log has told last; empty before the first.
@@ -168,6 +175,8 @@ impl Host {
             anteroom: Anteroom::default(),
             complaints: Complaints::default(),
             observer: Observer::new(now.monotonic),
+            event_log: EventLog::default(),
+            is_v2_implicit: false,
             key_is_asked: false,
             told_version: String::new(),
             measuring: Vec::new(),
@@ -192,6 +201,22 @@ impl Host {
     #[must_use]
     pub fn with_commit(mut self, commit: &'static str) -> Self {
         self.statistics.commit = commit;
+        self
+    }
+
+    /// Says whether `--enable-v2` only has its default value. Then the v2 API is not served if the
+    /// data came from an etcd that v3 authentication protected.
+    #[must_use]
+    pub fn with_implicit_v2(mut self, is_implicit: bool) -> Self {
+        self.is_v2_implicit = is_implicit;
+        self.close_v2();
+        self
+    }
+
+    /// Names a data directory of etcd's that this member does not use, for `doctor`.
+    #[must_use]
+    pub fn with_unused_directory(mut self, path: Option<String>) -> Self {
+        self.statistics.unused_directory = path;
         self
     }
 }
@@ -311,6 +336,15 @@ impl Host {
         self.actions.push_back(Action::Log(level, line));
     }
 
+    fn close_v2(&mut self) {
+        if self.options.v2 && self.is_v2_implicit && self.replica.state().is_v2_closed() {
+            self.options.v2 = false;
+            let text = "the v2 API is disabled, because this data comes from an etcd with v3 \
+                        authentication and no v2 keys. To serve it, give --enable-v2=true";
+            self.log(Level::Info, text.to_owned());
+        }
+    }
+
     fn on_received(&mut self, now: Now, id: ConnectionId, bytes: &[u8]) {
         let Some(sniffed) = self.clients.receive(now, id, bytes) else {
             let replica = &self.replica;
@@ -390,6 +424,8 @@ impl Host {
         self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
         self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());
+        let events = self.event_log.of_turn(now.monotonic, &self.replica);
+        self.actions.extend(events.into_iter().map(Action::Event));
         self.drain(now);
         self.end_debut_if_due(now);
         self.pull_answers(now);
@@ -449,6 +485,8 @@ impl Host {
                 self.statistics.peers.retain(|id, _| members.contains_key(id));
                 self.links.set_members(now.monotonic, self.replica.membership());
                 self.tell_removal();
+                // A snapshot from the leader changes the members, too.
+                self.close_v2();
             }
             Effect::Notice(notice) => self.on_notice(now, notice),
             Effect::Stop(reason) => self.stop(reason),
@@ -464,6 +502,7 @@ impl Host {
             }
             self.publish.leader_found(now.monotonic);
         }
+        self.actions.extend(event_log::of_notice(notice, &self.replica).map(Action::Event));
         self.actions.push_back(Action::Notice(notice));
     }
 
@@ -510,6 +549,8 @@ impl Host {
             Order::Vitals(from, mut vitals) => {
                 let level = crate::version::take_level(&mut vitals.version);
                 self.step(now, replica::Input::Level(from, level));
+                let is_short = vitals.memory.is_some_and(|memory| memory.is_short);
+                self.step(now, replica::Input::PeerMemory { peer: from, is_short });
                 let committed = self.replica.header().commit_index;
                 let known = self.statistics.peers.entry(from).or_default();
                 if let Some(took) = known.heard.hear(now, committed, *vitals) {
@@ -520,6 +561,7 @@ impl Host {
             Order::Superseded => self.stop(StopReason::Superseded),
             Order::Complain(about, line) => self.complain(now, about, line),
             Order::Log(level, line) => self.log(level, line),
+            Order::Event(event) => self.actions.push_back(Action::Event(event)),
         }
     }
 }

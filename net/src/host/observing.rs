@@ -2,10 +2,11 @@
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::MemberId;
-use quorra_core::limits;
 use quorra_core::time::{Duration, Instant, Now};
+use quorra_core::{format, limits};
 
-use super::{Host, Statistics};
+use super::{Action, Host, Statistics};
+use crate::api::v2_bypass;
 use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
 use crate::version;
 
@@ -83,9 +84,17 @@ impl Host {
         self.statistics.vitals = self.vitals(now);
         self.statistics.story.counted(now.wall, self.replica.id(), self.replica.membership());
         self.note_trends(now.monotonic);
+        self.links.set_names(self.replica.membership());
+        let is_open = self.options.v2 && v2_bypass(self.replica.state()).is_some();
+        self.actions.extend(self.event_log.of_open_v2(is_open).map(Action::Event));
+        self.broadcast_vitals(now.monotonic);
+    }
+
+    /// Sends the newest sample to all connected peers.
+    pub(super) fn broadcast_vitals(&mut self, now: Instant) {
         let connected = self.statistics.peers.iter().filter(|(_, known)| known.is_up);
         for peer in Vec::from_iter(connected.map(|(peer, _)| *peer)) {
-            self.send_vitals(now.monotonic, peer);
+            self.send_vitals(now, peer);
         }
     }
 
@@ -98,6 +107,7 @@ impl Host {
             // The sample may be up to a second old, and these two must be current.
             said: now.0,
             wall: own.wall.saturating_add_unsigned(now.0.saturating_sub(own.said)),
+            memory: own.memory.filter(|_| self.replica.levels().of(peer) >= format::Level::Two),
             ..own.clone()
         };
         self.links.tell_vitals(now, peer, &vitals);
@@ -148,6 +158,7 @@ impl Host {
             round_trips: peers.filter_map(round_trip).take(16).collect(),
             said: now.monotonic.0,
             heard: None,
+            memory: self.statistics.vitals.memory,
         }
     }
 

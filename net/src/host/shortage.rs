@@ -9,6 +9,7 @@ use quorra_core::time::Now;
 use quorra_core::{limits, replica};
 
 use super::{Host, Level};
+use crate::statistics::MemoryUse;
 
 /// The part of the stores, or of the limit, that must be free again: a twentieth.
 const FREED_PART: u64 = 20;
@@ -50,14 +51,17 @@ impl Host {
     pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
         let stored_bytes = self.replica.state().bytes();
         let is_short = self.shortage.is_there(resident_bytes, bytes_max, stored_bytes);
+        let memory = MemoryUse { resident_bytes, limit_bytes: bytes_max, is_short };
+        self.statistics.vitals.memory = Some(memory);
         if is_short == self.clients.budget.is_short {
             return;
         }
         self.clients.budget.is_short = is_short;
         self.step(now, replica::Input::Memory { is_short });
+        self.broadcast_vitals(now.monotonic);
         let (level, line) = match is_short {
-            true => (Level::Warn, "the limit of memory is reached: reads and deletions only"),
-            false => (Level::Info, "there is memory again"),
+            true => (Level::Warn, "--memory-limit is reached: only reads and deletes are accepted"),
+            false => (Level::Info, "memory is below --memory-limit again"),
         };
         let figures = format!("{line} ({resident_bytes} of {bytes_max} bytes are in use)");
         self.log(level, figures);

@@ -60,6 +60,7 @@ impl Coded for Failure {
             Self::FormatLevel { needed, lagging } => {
                 put(out, &(15_u32, u32::from(needed.number()), lagging));
             }
+            Self::MemoryLimit(member) => put(out, &(16_u32, member)),
         }
     }
 
@@ -84,6 +85,7 @@ impl Coded for Failure {
                 let needed = Level::of_number(fields.take()?).ok_or(UNKNOWN)?;
                 Self::FormatLevel { needed, lagging: fields.take()? }
             }
+            16 => Self::MemoryLimit(fields.take()?),
             _ => return Err(UNKNOWN),
         })
     }

@@ -17,8 +17,9 @@ use quorra_core::time::WallTime;
 
 use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
-use super::{control, decode, encode};
-use crate::statistics::Vitals;
+use super::message::{put_vitals, read_vitals};
+use super::{decode, encode};
+use crate::statistics::{MemoryUse, Vitals};
 
 fn raft_messages() -> Vec<(&'static str, Raft)> {
     let (term, index) = (Term(3), Index(70_000));
@@ -101,7 +102,11 @@ fn failures() -> Vec<Failure> {
         Failure::Learner,
         Failure::Corrupt,
     ];
-    plain.into_iter().chain(membership.map(Failure::Membership)).collect()
+    let of_level_2 = [
+        Failure::FormatLevel { needed: Level::Two, lagging: Some(MemberId(9)) },
+        Failure::MemoryLimit(MemberId(9)),
+    ];
+    plain.into_iter().chain(membership.map(Failure::Membership)).chain(of_level_2).collect()
 }
 
 fn messages() -> Vec<(String, Message)> {
@@ -142,6 +147,7 @@ fn vitals() -> Vitals {
         round_trips: vec![(MemberId(9), 10)],
         said: 11,
         heard: Some((12, 13)),
+        memory: None,
     }
 }
 
@@ -190,10 +196,13 @@ fn encoded() -> Vec<(String, BytesMut)> {
         assert_eq!(Signed::get(&only_frame(&out)).map(|it| it.value), Ok(rejection));
         all.push((format!("Refused/{name}"), out));
     }
-    let mut out = BytesMut::new();
-    frame::put(&mut out, Kind::Vitals, |out| control::put(out, &vitals()));
-    assert_eq!(control::get(&only_frame(&out).content), Ok(vitals()));
-    all.push(("Vitals".to_owned(), out));
+    let memory = Some(MemoryUse { resident_bytes: 14, limit_bytes: 15, is_short: true });
+    for (name, vitals) in [("Vitals", vitals()), ("Vitals/2", Vitals { memory, ..vitals() })] {
+        let mut out = BytesMut::new();
+        put_vitals(&mut out, &vitals);
+        assert_eq!(read_vitals(&only_frame(&out).content), Ok(vitals));
+        all.push((name.to_owned(), out));
+    }
     all
 }
 

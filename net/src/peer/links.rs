@@ -39,7 +39,6 @@ use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
 pub use self::order::Order;
 use self::versions::Versions;
-use super::control;
 use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Signed};
 use super::message;
@@ -143,6 +142,15 @@ impl Links {
         }
     }
 
+    /// Members have published their names.
+    pub fn set_names(&mut self, membership: &Membership) {
+        for (id, member) in &mut self.membership.members {
+            if let Some(published) = membership.members.get(id) {
+                member.name.clone_from(&published.name);
+            }
+        }
+    }
+
     /// The membership has changed: closes what leads to those who left, opens what is missing.
     pub fn set_members(&mut self, now: Instant, membership: &Membership) {
         self.began.get_or_insert(now);
@@ -238,7 +246,8 @@ impl Links {
                 let first = outgoing.failures == 0;
                 outgoing.fail(now, jitter);
                 if first {
-                    let text = format!("lost the connection to peer {id} ({lane:?}): {reason}");
+                    let peer = self.label(id);
+                    let text = format!("lost the connection to peer {peer} ({lane:?}): {reason}");
                     self.orders.push_back(Order::Log(Level::Warn, text));
                 }
                 self.review(id);
@@ -266,6 +275,14 @@ impl Links {
         self.peers.get_mut(&id)?.outgoing.get_mut(&lane)
     }
 
+    /// A member in a log line: its ID, and its name once that is known.
+    fn label(&self, id: MemberId) -> String {
+        match self.membership.members.get(&id).filter(|member| !member.name.is_empty()) {
+            Some(member) => format!("{id} ({})", member.name),
+            None => id.to_string(),
+        }
+    }
+
     /// Tells whether a peer came up or went down.
     fn review(&mut self, id: MemberId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
@@ -283,9 +300,10 @@ impl Links {
             Order::Down(id)
         });
         // The first line is etcd's: scripts wait for it.
+        let peer = self.label(id);
         let text = match up {
-            true => format!("established TCP streaming connection with remote peer {id}"),
-            false => format!("peer {id} is disconnected"),
+            true => format!("established TCP streaming connection with remote peer {peer}"),
+            false => format!("peer {peer} is disconnected"),
         };
         self.orders.push_back(Order::Log(Level::Info, text));
     }
@@ -308,6 +326,7 @@ impl Links {
             let text = match self.peer_of(connection) {
                 Some(peer) => {
                     self.orders.push_back(Order::Unreadable(peer));
+                    let peer = self.label(peer);
                     format!(
                         "cannot read a message from peer {peer}: {error}. Check that its version \
                          can be mixed with this one"
@@ -357,7 +376,7 @@ impl Links {
                     self.introduced(now, id, &frame.content)?;
                 }
                 (Role::Incoming(id, _), Kind::Vitals) => {
-                    let vitals: Box<Vitals> = control::get(&frame.content)?;
+                    let vitals = Box::new(message::read_vitals(&frame.content)?);
                     if vitals.is_sane() {
                         self.orders.push_back(Order::Vitals(id, vitals));
                     }
@@ -415,9 +434,7 @@ impl Links {
             return;
         };
         if self.output(connection).len() < OUTPUT_BYTES_MAX {
-            self.put(now, connection, |out| {
-                frame::put(out, Kind::Vitals, |out| control::put(out, vitals));
-            });
+            self.put(now, connection, |out| message::put_vitals(out, vitals));
         }
     }
 

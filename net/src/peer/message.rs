@@ -14,6 +14,7 @@ use quorra_core::replica::{Failure, Message};
 use super::codes::{Coded, message as code};
 use super::control::{self, Fields};
 use super::frame::{self, Frame, Kind};
+use crate::statistics::Vitals;
 
 /// Appends a message as one frame.
 pub fn encode(message: Message, out: &mut BytesMut) {
@@ -98,6 +99,24 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
         | Kind::Introduction
         | Kind::Vitals => Err(DecodeError { rule: "no message between members", offset: 0 }),
     }
+}
+
+/// Appends a member's vitals. What level 1 does not know comes last, and only if it is set.
+pub(super) fn put_vitals(out: &mut BytesMut, vitals: &Vitals) {
+    frame::put(out, Kind::Vitals, |out| {
+        control::put(out, vitals);
+        if vitals.memory.is_some() {
+            control::put(out, &vitals.memory);
+        }
+    });
+}
+
+/// The counterpart of [`put_vitals`].
+pub(super) fn read_vitals(content: &[u8]) -> Result<Vitals, DecodeError> {
+    let mut fields = Fields(content);
+    let vitals = fields.take()?;
+    let memory = if fields.0.is_empty() { None } else { fields.take()? };
+    Ok(Vitals { memory, ..vitals })
 }
 
 fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError> {

@@ -192,6 +192,8 @@ messages! {
         9 revision: i64,
         10 members: Vec<Member>,
         11 links: Vec<Link>,
+        /// The cluster's ID.
+        12 cluster: String,
     }
 
     /// The figures of a silent member are its last; one that was never heard has none.
@@ -204,7 +206,7 @@ messages! {
         4 urls: Vec<String>,
         /// When it fell silent.
         5 since: Option<i64>,
-        /// Entries that it has yet to apply.
+        /// Entries that it has yet to apply. Of a silent member: those committed since, if any.
         6 behind: Option<u64>,
         /// The same in seconds.
         7 late: Option<f64>,
@@ -251,7 +253,7 @@ messages! {
         4 what: String,
         5 evidence: String,
         6 follows: String,
-        /// A command.
+        /// A command that fixes it; empty if there is none.
         7 mend: String,
     }
 

@@ -44,7 +44,7 @@ pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
 pub use trends::Trends;
-pub use vitals::{Heard, Vitals};
+pub use vitals::{Heard, MemoryUse, Vitals};
 
 /// What a member counts since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,6 +106,8 @@ pub struct Statistics {
     pub trends: Trends,
     /// The certificate that ends first, if there is any.
     pub expiry: Option<Expiry>,
+    /// The data directory that etcd would use with these flags, if it holds data and is not in use.
+    pub unused_directory: Option<String>,
 }
 
 /// What only the operating system knows of a member: see `Action::Measure`.

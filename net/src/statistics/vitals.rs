@@ -38,6 +38,20 @@ pub struct Vitals {
     /// What the listener's clock had said when it spoke last, and how long ago that was, in nanoseconds:
     /// so he learns how long the way there and back is.
     pub heard: Option<(u64, u64)>,
+    /// None without a limit. It follows the other fields, and only for a peer of format level 2.
+    #[serde(skip)]
+    pub memory: Option<MemoryUse>,
+}
+
+/// The memory of a member's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryUse {
+    /// What is in use.
+    pub resident_bytes: u64,
+    /// `--memory-limit`, or what follows from the host and the cgroup.
+    pub limit_bytes: u64,
+    /// Whether the member refuses to add data.
+    pub is_short: bool,
 }
 
 impl Vitals {

@@ -142,7 +142,7 @@ impl Member {
             Action::Stop(reason) => panic!("the member stops: {reason:?}"),
             Action::Pause(..) | Action::Close { .. } | Action::Connect(..) => {}
             Action::Job(id, job) => self.turn(Input::Job(id, job.simulated())),
-            Action::Notice(_) | Action::Log(..) => {}
+            Action::Notice(_) | Action::Log(..) | Action::Event(_) => {}
             Action::LogLevel(_) | Action::Trace(_) | Action::Measure => {}
         }
     }

@@ -71,9 +71,5 @@ pub(super) fn at<T>(path: &Path, outcome: io::Result<T>) -> Result<T, DataDirErr
 #[must_use]
 pub fn shell_word(path: &Path) -> String {
     let text = path.components().as_path().display().to_string();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text };
-    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c)) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    crate::shell::quote(&if text.starts_with('-') { format!("./{text}") } else { text })
 }

@@ -9,6 +9,7 @@ const NORMAL: u64 = 0;
 const V2_METHODS: [&str; 6] = ["GET", "QGET", "PUT", "POST", "DELETE", "SYNC"];
 /// Fields of `etcdserverpb.InternalRaftRequest`.
 const V2_REQUEST: usize = 2;
+const HEADER: usize = 100;
 const CLUSTER_VERSION_SET: usize = 1300;
 const MEMBER_ATTRIBUTES_SET: usize = 1301;
 
@@ -76,6 +77,31 @@ impl Payload {
 
     fn of_version(version: &[u8]) -> Result<Self, &'static str> {
         Release::parse(version).map(Self::ClusterVersion).ok_or("a malformed cluster version")
+    }
+}
+
+/// The ID of a request: 16 bits of the proposer's member ID, 40 bits of the time at which its process
+/// started, in milliseconds, and a counter that overflows into the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RequestId(u64);
+
+impl RequestId {
+    /// The ID in the data of an entry of type `kind`, if it is a request.
+    pub(super) fn of_entry(kind: u64, data: Bytes) -> Option<Self> {
+        let header = Message::repeated(data.clone(), HEADER).ok().filter(|_| kind == NORMAL)?.pop();
+        let id = Message::read(header.unwrap_or(data)).ok()?.number(1);
+        (id != 0).then_some(Self(id))
+    }
+
+    pub(super) fn is_of(self, member: MemberId) -> bool {
+        self.0 >> 48 == member.0 & 0xffff
+    }
+
+    /// Whether its process started after this time, in milliseconds since 1970. The 40 bits wrap after
+    /// 34 years, so the shorter way around counts.
+    pub(super) fn is_after(self, milliseconds: u64) -> bool {
+        const PERIOD: u64 = 1 << 40;
+        (1..PERIOD / 2).contains(&((self.0 >> 8).wrapping_sub(milliseconds) % PERIOD))
     }
 }
 

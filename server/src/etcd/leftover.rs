@@ -6,8 +6,10 @@
 
 use std::fs::File;
 
+use quorra_core::disk::{self, DiskRead};
 use quorra_core::replica::Replica;
 use quorra_core::store::v3::Store;
+use quorra_core::wal::Identity;
 
 use super::member;
 use super::takeover::{etcd_wal, lock_db};
@@ -26,11 +28,15 @@ pub(crate) fn check_unchanged(directory: &DataDir) -> Result<Option<File>, Strin
     let Ok(etcd) = member::read(&paths.snap(), &wal, true) else { return Ok(lock) };
     let (ids, revision) = (etcd.bootstrap, etcd.state.revision());
     drop(etcd.state);
+    // Changes of v2 keys, users or leases take no revision.
+    let has_run_again = etcd.last_request.zip(first_known_start(directory));
+    let has_run_again = has_run_again.is_some_and(|(request, start)| request.is_after(start));
     let change = match inspection::read(directory)? {
         Inspected::Whole(replica, _) if ids.cluster != replica.status().cluster => {
             Some("it belongs to another cluster".to_owned())
         }
-        Inspected::Whole(replica, _) => other_history(*replica, revision)?,
+        Inspected::Whole(replica, _) => other_history(*replica, revision)?
+            .or_else(|| has_run_again.then(|| "etcd has run on it since".to_owned())),
         Inspected::Damaged(error) => Some(format!("Quorra's own files are damaged ({error})")),
     };
     match change {
@@ -42,6 +48,15 @@ pub(crate) fn check_unchanged(directory: &DataDir) -> Result<Option<File>, Strin
         }
         None => Ok(lock),
     }
+}
+
+/// When the Quorra process started that created the oldest WAL segment, in milliseconds since 1970.
+fn first_known_start(directory: &DataDir) -> Option<u64> {
+    let files = directory.paths().list().ok()?.into_iter().map(|found| found.file);
+    let file = files.filter(|file| matches!(file, disk::File::Segment(_))).min()?;
+    let header =
+        directory.read(DiskRead { file, offset: 0, length: Identity::HEADER_BYTES }).ok()?;
+    Identity::of_segment(&header).map(|identity| identity.incarnation.0)
 }
 
 /// Why etcd's newest revision cannot be the one at which Quorra took over, if it cannot. Changes that

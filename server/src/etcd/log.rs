@@ -16,7 +16,7 @@ use quorra_core::codec::Reader;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::import::{Message, Release};
 
-use super::entry::Payload;
+use super::entry::{Payload, RequestId};
 
 /// Types of records.
 mod kind {
@@ -38,6 +38,8 @@ pub(super) struct Log {
     pub(super) cluster: ClusterId,
     pub(super) term: u64,
     pub(super) commit_index: u64,
+    /// The ID of the last request that this member proposed. It proposes one at every start.
+    pub(super) last_request: Option<RequestId>,
     /// The term and payload of each entry, by index.
     entries: BTreeMap<u64, (u64, Payload)>,
     /// The term of each snapshot that the member has taken or received, by index.
@@ -164,6 +166,9 @@ impl Log {
                 self.entries.split_off(&index);
                 let is_in_database = index <= self.applied_index;
                 let payload = Payload::decode(content.number(1), content.text(4), is_in_database)?;
+                let request = RequestId::of_entry(content.number(1), content.text(4));
+                self.last_request =
+                    request.filter(|id| id.is_of(self.member)).or(self.last_request);
                 self.entries.insert(index, (content.number(2), payload));
             }
             kind::SNAPSHOT => drop(self.snapshots.insert(content.number(1), content.number(2))),

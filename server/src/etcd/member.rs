@@ -17,7 +17,7 @@ use quorra_core::store::import::{
 };
 use quorra_core::store::membership::Membership;
 
-use super::entry::Payload;
+use super::entry::{Payload, RequestId};
 use super::log::Log;
 use super::members::{Members, REMOVAL_V2_INDICES};
 use super::snap::{self, RESTORE_ADVICE};
@@ -32,6 +32,8 @@ pub(super) struct Imported {
     pub(super) state: State,
     /// How many keys were attached to a lease that no longer exists.
     pub(super) orphans: u64,
+    /// The ID of the last request that the member itself proposed.
+    pub(super) last_request: Option<RequestId>,
 }
 
 /// Reads etcd's `snap` and `wal` directories, and changes nothing in them. One member of several is
@@ -80,10 +82,9 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     let bootstrap = Bootstrap { cluster: log.cluster, member: log.member, members };
     let membership = Membership { cluster: log.cluster, members: current, removed };
     // etcdutl keeps the bucket of a snapshot of ours, and makes an empty v2 store beside it.
-    let v2 = match import_v2(&bolt).map_err(|error| at(&path, error))? {
-        Some(ours) if is_restored => ours,
-        _ => v2.finish().map_err(|error| at(snap, error))?,
-    };
+    let ours = import_v2(&bolt).map_err(|error| at(&path, error))?.filter(|_| is_restored);
+    let is_from_etcd = ours.is_none();
+    let v2 = ours.map_or_else(|| v2.finish().map_err(|error| at(snap, error)), Ok)?;
 
     let imported = import(&bolt, membership, v2, -1, limits::SLICE_KEYS);
     let (mut state, orphans) = imported.map_err(|error| at(&path, error))?;
@@ -95,7 +96,10 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
             applied.map_err(|error| at(wal, format!("entry {index} {error}")))?;
         }
     }
-    Ok(Imported { bootstrap, state, orphans })
+    if is_from_etcd {
+        state.close_unused_v2();
+    }
+    Ok(Imported { bootstrap, state, orphans, last_request: log.last_request })
 }
 
 /// The membership and the v2 store, which etcd recovers together.

@@ -84,9 +84,12 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
     let v2 = import_v2(&bolt).map_err(|error| named(&error))?;
     let has_v2 = v2.is_some();
-    let (state, orphans) =
+    let (mut state, orphans) =
         import(&bolt, membership, v2.unwrap_or_default(), compact_revision, limits::SLICE_KEYS)
             .map_err(|error| named(&error))?;
+    if !has_v2 {
+        state.close_unused_v2();
+    }
     let mut directory = DataDir::lock(&asked.data_dir, wal_dir)?;
     // An empty `member/` would pass for a new member.
     install_state(&mut directory, &bootstrap, state)

@@ -32,7 +32,7 @@ pub(crate) fn take_over_locked(directory: &mut DataDir, alone: bool) -> Result<(
     let wal = etcd_wal(&paths)?;
     let _keeps_etcd_out = lock_db(&paths)?;
     install::discard(&paths)?;
-    let Imported { bootstrap, state, orphans } = member::read(&paths.snap(), &wal, alone)?;
+    let Imported { bootstrap, state, orphans, .. } = member::read(&paths.snap(), &wal, alone)?;
     let (revision, v2_index) = (state.revision(), state.v2().index());
     let archive = install_state(directory, &bootstrap, state)?.unwrap_or_default();
     log::info!(

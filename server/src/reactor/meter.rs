@@ -6,6 +6,9 @@ use quorra_net::host::{Step, Steps};
 /// How often the log is told of slow steps: on a machine that is too busy there are many.
 const TOLD_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A step that takes this long is logged, as a slow apply is in etcd. The metric counts from 5 ms on.
+const WARNING_DURATION: Duration = Duration::from_millis(100);
+
 /// Looks at the clock between steps.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
@@ -31,8 +34,8 @@ impl Meter {
     pub(super) fn end(&mut self, step: Step, now: Instant) {
         let took = now.since(self.ended);
         self.ended = now;
-        if self.steps.count(step, took) && self.told.is_none_or(|told| told + TOLD_INTERVAL <= now)
-        {
+        self.steps.count(step, took);
+        if took >= WARNING_DURATION && self.told.is_none_or(|told| told + TOLD_INTERVAL <= now) {
             self.told = Some(now);
             log::warn!(
                 step = step.name(), took:? = took;
@@ -58,5 +61,8 @@ mod tests {
         assert_eq!(meter.steps.seen(Step::Client).longest, Duration::from_millis(2));
         let flush = meter.steps.seen(Step::Flush);
         assert_eq!((flush.slow, flush.longest), (1, Duration::from_millis(7)));
+        assert_eq!(meter.told, None, "7 ms are counted, and not logged");
+        meter.end(Step::Flush, at(5_101));
+        assert_eq!(meter.told, Some(at(5_101)));
     }
 }

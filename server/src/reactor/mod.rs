@@ -361,6 +361,7 @@ impl<M: Machine> Reactor<M> {
                 Action::Notice(notice) => operator::notice(notice),
                 Action::Ready => operator::ready(),
                 Action::Log(level, line) => operator::log(level, &line),
+                Action::Event(event) => operator::event(&event),
                 Action::LogLevel(level) => operator::set_log_level(level),
                 Action::Measure => self.pending.push(Pending::Measured(Box::new(self.measure()))),
                 Action::Trace(spans) => {

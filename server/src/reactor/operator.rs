@@ -2,13 +2,34 @@
 
 use quorra_core::raft::Notice;
 use quorra_core::replica::StopReason;
-use quorra_net::host::Level;
+use quorra_net::host::{Level, LogEvent};
+use serde_json::Value;
 
 use super::systemd::notify;
 
 /// A line of the host's own.
 pub(super) fn log(level: Level, line: &str) {
     log::log!(level_of(level), "{line}");
+}
+
+/// The same with fields.
+pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
+    let fields = fields.iter().map(|(name, value)| match value {
+        Value::String(text) => (*name, text.as_str().into()),
+        Value::Bool(flag) => (*name, (*flag).into()),
+        _ => {
+            (*name, value.as_i64().map_or_else(|| log::kv::Value::from_display(value), Into::into))
+        }
+    });
+    log::logger().log(
+        &log::Record::builder()
+            .level(level_of(*level))
+            .file_static(Some(file!()))
+            .line(Some(line!()))
+            .args(format_args!("{message}"))
+            .key_values(&Vec::from_iter(fields))
+            .build(),
+    );
 }
 
 /// A client has set the log's level.
@@ -32,9 +53,10 @@ pub(super) fn notice(notice: Notice) {
         Notice::Role { term, role } => {
             log::info!(term = term.0, role:? = role; "the role has changed");
         }
-        Notice::Leader { term, leader: Some(leader) } => {
-            log::info!(term = term.0, leader:% = leader; "a leader is known");
-        }
+        // The host logs these, with the member's name.
+        Notice::Leader { leader: Some(_), .. }
+        | Notice::Misbehaved { .. }
+        | Notice::Diverged { .. } => {}
         Notice::Leader { term, leader: None } => {
             log::warn!(term = term.0; "no leader is known");
         }
@@ -56,13 +78,6 @@ pub(super) fn notice(notice: Notice) {
                  and what went before is kept until then. Check the disk"
             );
         }
-        Notice::Misbehaved { peer, reason } => {
-            log::error!(peer:% = peer, reason; "dropped a message of a peer");
-        }
-        Notice::Diverged { member, index } => log::error!(
-            member:% = member, index = index.0;
-            "the state of a member differs from the majority's: it will be replaced"
-        ),
         Notice::Undecided { index } => log::error!(
             index = index.0;
             "members hold different states, and no majority agrees on one: compare them"

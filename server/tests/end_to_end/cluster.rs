@@ -137,6 +137,14 @@ impl Member {
         self.spawn(&mut Command::new(program), &[]);
     }
 
+    /// In this working directory, and with the default data directory.
+    pub(crate) fn start_in(&mut self, directory: &Path) {
+        self.spawn(
+            Command::new(binaries::quorra()).current_dir(directory),
+            &["--data-dir=".into()],
+        );
+    }
+
     /// Below this limit of open files.
     pub(crate) fn start_below(&mut self, descriptors: usize) {
         let limited = format!("ulimit -n {descriptors} && exec \"$0\" \"$@\"");
@@ -194,6 +202,12 @@ impl Member {
     pub(crate) fn get(&self, path: &str) -> Result<HttpResponse, ClientError> {
         let request = Request { method: "GET", path, content_type: "", body: b"" };
         client::exchange_by(self.tls.as_ref(), &self.client, &request, REQUEST_TIMEOUT)
+    }
+
+    /// Waits until a line of its log contains all of these texts.
+    pub(crate) fn wait_for_line(&self, texts: &[&str]) {
+        let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
+        wait_for(&texts.join(" and "), || self.log().lines().any(has_all).then_some(()));
     }
 
     pub(crate) fn is_healthy(&self) -> bool {

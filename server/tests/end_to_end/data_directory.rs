@@ -10,9 +10,9 @@ use crate::cluster::{Cluster, Member, wait_for};
 use crate::etcdctl::is_installed;
 use crate::snapshots::{ask, facts, fill, quorractl, read, restore};
 
-const ETCD: &str = "/usr/bin/etcd";
+pub(crate) const ETCD: &str = "/usr/bin/etcd";
 
-fn has_etcd() -> bool {
+pub(crate) fn has_etcd() -> bool {
     is_installed() && Path::new(ETCD).exists()
 }
 
@@ -29,10 +29,6 @@ fn served(member: &mut Member) -> Option<String> {
 
 fn text(path: &Path) -> String {
     path.display().to_string()
-}
-
-fn wait_for_log(member: &Member, text: &str) {
-    wait_for(text, || member.log().contains(text).then_some(()));
 }
 
 #[test]
@@ -159,7 +155,7 @@ fn the_member_with_the_data_says_that_the_others_were_bootstrapped_again() {
     put(&cluster.members[1], "new");
     let keeper = &mut cluster.members[0];
     keeper.start();
-    wait_for_log(keeper, "lost its data and was bootstrapped again");
+    keeper.wait_for_line(&["lost its data and was bootstrapped again"]);
     assert!(!keeper.log().contains("--peer-secret-file"), "{}", keeper.log());
     let report = doctor(&["--endpoints", &keeper.client.to_string()]);
     let findings = report["findings"].as_array().expect("it has findings");

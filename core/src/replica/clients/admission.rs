@@ -106,16 +106,16 @@ pub(crate) struct Shortage {
     pub(crate) log_is_full: bool,
     /// It has no room for what takes space.
     pub(crate) space_is_short: bool,
-    /// The process has no memory to spare.
-    pub(crate) memory_is_short: bool,
+    /// This member, or a voter, has reached its memory limit.
+    pub(crate) short_of_memory: Option<MemberId>,
 }
 
 impl Shortage {
     /// Why a command is not taken, if so. What only removes is taken as long as there is any room:
     /// nothing else can free some. What members do on their own behalf is never refused.
     pub(crate) fn refuse(self, body: &Body) -> Option<Failure> {
-        let Self { log_is_full, space_is_short, memory_is_short } = self;
-        if !(log_is_full || space_is_short || memory_is_short) {
+        let Self { log_is_full, space_is_short, short_of_memory } = self;
+        if !(log_is_full || space_is_short || short_of_memory.is_some()) {
             return None;
         }
         match body.space() {
@@ -123,7 +123,7 @@ impl Shortage {
             _ if log_is_full => Some(Failure::NoSpace),
             Space::LogOnly => None,
             Space::Grows if space_is_short => Some(Failure::NoSpace),
-            Space::Grows => Some(Failure::TooManyRequests),
+            Space::Grows => short_of_memory.map(Failure::MemoryLimit),
         }
     }
 }

@@ -79,8 +79,19 @@ impl LeaseClock {
 
     /// Time has passed.
     pub(crate) fn pass(&mut self, now: Instant) {
-        self.time = self.time + now.since(self.seen).min(PAUSE_MAX);
-        self.seen = now;
+        (self.time, self.seen) = (self.time_at(now), now);
+    }
+
+    fn time_at(&self, now: Instant) -> Instant {
+        self.time + now.since(self.seen).min(PAUSE_MAX)
+    }
+
+    /// Restarts the time of a lease, unless it was up when the renewal arrived.
+    pub(crate) fn extend(&mut self, id: LeaseId, lease: &Lease, arrived: Instant) {
+        let time = self.time_at(arrived);
+        if self.end(id, lease) > time {
+            self.set(id, time + Duration::from_secs(lease.ttl));
+        }
     }
 
     /// Looks at some more of the leases that were there at the beginning.

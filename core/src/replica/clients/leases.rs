@@ -4,6 +4,10 @@
 //! one that is still followed: a deposed one might promise time that its successor does not give.
 //! So such a question joins the turn's read-index round. A follower passes it on, again if the
 //! leader changes: to keep a lease alive twice does no harm.
+//!
+//! **Slow apply never ends a lease that is renewed in time.** A renewal counts when it reaches the
+//! leader, and keeps its lease alive until it is answered. The answer waits for the round, but for
+//! apply only if a committed entry grants or revokes that lease, or its checkpoint has to be reset.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,13 +17,14 @@ use sha1::{Digest, Sha1};
 use super::lease_checkpoints::LeaseCheckpoints;
 use super::lease_clock::LeaseClock;
 use super::reads::{AskedBy, Pending, Purpose};
+use super::revocations::Revocations;
 use crate::identity::{Incarnation, MemberId};
 use crate::limits;
 use crate::plant::Bug;
 use crate::raft::RoleName;
 use crate::replica::{Effect, Effects, Failure, LeaseTime, Message, Options, Replica, Response};
 use crate::store::command::Body;
-use crate::store::v3::{LeaseId, LeaseList};
+use crate::store::v3::{self, LeaseId, LeaseList};
 use crate::time::Instant;
 
 /// What a member knows of leases beside the replicated state.
@@ -30,6 +35,7 @@ pub(crate) struct Leases {
     /// They count as long as the clock does.
     checkpoints: LeaseCheckpoints,
     questions: Questions,
+    revocations: Revocations,
     pub(crate) kept: LeasesKept,
 }
 
@@ -46,8 +52,18 @@ impl Leases {
     pub(crate) fn new(options: &Options, member: MemberId) -> Self {
         let names = Names { seed: options.seed, member, start: options.incarnation, count: 0 };
         let questions = Questions::new(options.incarnation);
-        let checkpoints = LeaseCheckpoints::default();
-        Self { names, clock: None, checkpoints, questions, kept: LeasesKept::default() }
+        let (checkpoints, revocations, kept) = Default::default();
+        Self { names, clock: None, checkpoints, questions, revocations, kept }
+    }
+
+    /// If it is a renewal, restarts its lease's time. That promises nothing until a round confirms it.
+    fn extend(&mut self, read: &Pending, store: &v3::Store) {
+        if let (Some(clock), Some(id)) = (&mut self.clock, read.renewed_lease())
+            && let Some(lease) = store.lease(id)
+            && !Bug::WaitingRenewal.is_planted()
+        {
+            clock.extend(id, lease, read.since);
+        }
     }
 
     /// When there is something to do.
@@ -159,6 +175,7 @@ impl Replica {
     /// Asks whoever leads for the time of a lease.
     pub(crate) fn ask_lease(&mut self, read: Pending) {
         if self.raft.role() == RoleName::Leader {
+            self.leases.extend(&read, self.machine.state().v3());
             self.reads.gather(read);
         } else if matches!(read.asked_by, AskedBy::Client(_)) {
             self.leases.questions.add(read);
@@ -241,6 +258,22 @@ impl Replica {
         self.answer_to(read.asked_by, Ok(Response::Lease(time)), effects);
     }
 
+    /// Answers the confirmed renewals that no unapplied entry can affect.
+    pub(crate) fn answer_renewals(&mut self, effects: &mut Effects) {
+        let is_due = self.reads.take_new_renewals() && !Bug::WaitingRenewal.is_planted();
+        // Without a clock, entries of earlier terms are not applied yet.
+        if !is_due || self.leases.clock.is_none() {
+            return;
+        }
+        let (store, revocations) = (self.machine.state().v3(), &mut self.leases.revocations);
+        revocations.scan(&self.raft, self.machine.applied().index);
+        let is_revoked = |lease| revocations.contains(lease) && !Bug::RevokedRenewal.is_planted();
+        let is_unaffected = |lease| store.lease(lease).is_some() && !is_revoked(lease);
+        for renewal in self.reads.release_renewals(is_unaffected) {
+            self.answer_read(renewal, effects);
+        }
+    }
+
     /// Follows what was applied, and revokes the leases whose time is up. What is proposed for that
     /// is neither forwarded nor kept: it counts in this term or not at all.
     pub(crate) fn keep_leases(&mut self, effects: &mut Effects) {
@@ -253,6 +286,9 @@ impl Replica {
         if !leads || self.machine.applied().term != term {
             self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted());
             return;
+        }
+        if self.leases.clock.as_ref().and_then(LeaseClock::deadline).is_some_and(|at| at <= now) {
+            self.reads.iter().for_each(|read| self.leases.extend(read, self.machine.state().v3()));
         }
         let is_of_term =
             |clock: &LeaseClock| clock.term() == term || Bug::OldLeaseClock.is_planted();

@@ -16,6 +16,7 @@ pub(super) mod leases;
 pub(super) mod proposals;
 pub(super) mod reads;
 pub(super) mod request;
+mod revocations;
 pub(super) mod service;
 pub(super) mod sessions;
 pub(super) mod v3_callers;

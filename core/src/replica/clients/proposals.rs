@@ -248,7 +248,12 @@ fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_
     } else if let Some(refusal) = is_change.then(|| way.refuse_change(payload)).flatten() {
         Some(Failure::Membership(refusal))
     } else {
-        way.shortage.refuse(&body)
+        // An older peer cannot read the exact cause.
+        let readable = |failure: Failure| match failure.level() <= way.level {
+            true => failure,
+            false => Failure::TooManyRequests,
+        };
+        way.shortage.refuse(&body).map(readable)
     };
     drop(body);
     let failure = match failure {

@@ -79,6 +79,16 @@ pub(crate) struct Pending {
     pub(crate) deadline: Instant,
 }
 
+impl Pending {
+    /// The lease that it renews, if it is a renewal.
+    pub(crate) fn renewed_lease(&self) -> Option<LeaseId> {
+        match self.purpose {
+            Purpose::LeaseTime { lease, renews: true } => Some(lease),
+            _ => None,
+        }
+    }
+}
+
 /// # Invariants
 /// - A read is in exactly one of `gathered`, `rounds` and `confirmed`.
 /// - Contexts are never reused.
@@ -89,6 +99,8 @@ pub(crate) struct Reads {
     confirmed: BTreeMap<Index, Vec<Pending>>,
     next_context: u64,
     count: usize,
+    /// A round with a renewal was confirmed since [`Self::take_new_renewals`].
+    has_new_renewals: bool,
 }
 
 impl Reads {
@@ -100,6 +112,7 @@ impl Reads {
             confirmed: BTreeMap::new(),
             next_context: incarnation.0 << 40,
             count: 0,
+            has_new_renewals: false,
         }
     }
 
@@ -134,7 +147,10 @@ impl Reads {
     pub(crate) fn on_ready(&mut self, ready: ReadReady) {
         let Some(reads) = self.rounds.remove(&ready.context) else { return };
         match ready.index {
-            Some(index) => self.confirmed.entry(index).or_default().extend(reads),
+            Some(index) => {
+                self.has_new_renewals |= reads.iter().any(|read| read.renewed_lease().is_some());
+                self.confirmed.entry(index).or_default().extend(reads);
+            }
             None => {
                 let newer = core::mem::replace(&mut self.gathered, reads);
                 self.gathered.extend(newer);
@@ -161,6 +177,27 @@ impl Reads {
         }
         self.count -= released.len();
         released
+    }
+
+    /// Whether renewals were confirmed since this was last asked, and any read still waits for apply.
+    pub(crate) fn take_new_renewals(&mut self) -> bool {
+        core::mem::take(&mut self.has_new_renewals) && !self.confirmed.is_empty()
+    }
+
+    /// Takes the confirmed renewals of the leases that are `wanted`, whatever entry they wait for.
+    pub(crate) fn release_renewals(&mut self, wanted: impl Fn(LeaseId) -> bool) -> Vec<Pending> {
+        let mut released = Vec::new();
+        self.confirmed.retain(|_, list| {
+            released.extend(list.extract_if(.., |read| read.renewed_lease().is_some_and(&wanted)));
+            !list.is_empty()
+        });
+        self.count -= released.len();
+        released
+    }
+
+    /// All that have not been answered.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Pending> {
+        self.rounds.values().chain(self.confirmed.values()).flatten().chain(&self.gathered)
     }
 
     /// Takes released ones back that there was no time for: they come first next time.

@@ -429,6 +429,8 @@ pub enum Failure {
         /// A member that is not known to support it. None if the level is about to be raised.
         lagging: Option<MemberId>,
     },
+    /// The command would add data, and this member has reached its memory limit.
+    MemoryLimit(MemberId),
 }
 
 impl Failure {
@@ -451,7 +453,7 @@ impl Failure {
             | Self::Membership(_)
             | Self::Learner
             | Self::Corrupt => Level::One,
-            Self::FormatLevel { .. } => Level::Two,
+            Self::FormatLevel { .. } | Self::MemoryLimit(_) => Level::Two,
         }
     }
 

@@ -167,12 +167,12 @@ impl Replica {
 
     /// The table of waiting clients, and what proposing needs beside it.
     pub(crate) fn way<'a>(&'a mut self, effects: &'a mut Effects) -> (&'a mut Proposals, Way<'a>) {
-        let time = self.keep_time();
+        let (time, short_of_memory) = (self.keep_time(), self.short_of_memory().next());
         let Self { now, member, options, raft, peers, proposals, machine, storage, .. } = self;
         let shortage = Shortage {
             log_is_full: storage.is_full(),
             space_is_short: storage.is_short(),
-            memory_is_short: self.memory_is_short,
+            short_of_memory,
         };
         let (now, member, membership) = (*now, *member, machine.state().membership());
         let has_waited = false;
@@ -299,7 +299,7 @@ impl Replica {
                 Outcome::Members(Ok(state.membership().members.values().cloned().collect()))
             }
             Read::Alarms(kind) => {
-                let alarms = state.alarms().iter();
+                let alarms = self.alarms().into_iter();
                 let wanted = alarms.filter(|alarm| kind.is_none_or(|kind| alarm.kind == kind));
                 Outcome::Maintenance(Maintenance::Alarms(wanted.collect()))
             }

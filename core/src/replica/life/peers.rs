@@ -1,6 +1,6 @@
 //! What a replica remembers of its peers: since when they are connected, and what they promised.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::identity::{Incarnation, MemberId};
 use crate::raft::{Index, Position, Term};
@@ -13,6 +13,8 @@ use crate::time::{Duration, Instant};
 pub(crate) struct Peers {
     connected_since: BTreeMap<MemberId, Instant>,
     acknowledged: BTreeMap<MemberId, Position>,
+    /// The connected peers that have reached their memory limit.
+    short_of_memory: BTreeSet<MemberId>,
 }
 
 impl Peers {
@@ -22,6 +24,18 @@ impl Peers {
 
     pub(crate) fn disconnected(&mut self, peer: MemberId) {
         self.connected_since.remove(&peer);
+        self.short_of_memory.remove(&peer);
+    }
+
+    pub(crate) fn report_memory(&mut self, peer: MemberId, is_short: bool) {
+        match is_short && self.is_connected(peer) {
+            true => self.short_of_memory.insert(peer),
+            false => self.short_of_memory.remove(&peer),
+        };
+    }
+
+    pub(crate) fn short_of_memory(&self) -> impl Iterator<Item = MemberId> {
+        self.short_of_memory.iter().copied()
     }
 
     pub(crate) fn is_connected(&self, peer: MemberId) -> bool {

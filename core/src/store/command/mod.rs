@@ -223,6 +223,13 @@ pub fn identity_of(payload: &Bytes) -> Result<Identity, DecodeError> {
     read_identity(&mut reader)
 }
 
+/// The lease that an encoded command revokes, if any. Other commands are not decoded.
+pub(crate) fn revoked_lease(payload: &Bytes) -> Option<LeaseId> {
+    let mut reader = Reader::new(payload.clone());
+    reader.bytes(FRONT_BYTES).and_then(|_| reader.block()).ok()?;
+    (reader.u8().ok()? == tag::LEASE_REVOKE).then(|| read_lease(&mut reader).ok())?
+}
+
 /// The stamp of an encoded command; none if it is of another layout, or too short.
 #[must_use]
 pub fn stamp_of(payload: &[u8]) -> Option<WallTime> {
@@ -326,6 +333,19 @@ impl Body {
             | Self::Membership(_) => Level::One,
             Self::FormatLevel(level) => Level::Two.max(*level),
         }
+    }
+
+    /// Whether it is rare, and operators look for it in the log.
+    pub(crate) fn is_administrative(&self) -> bool {
+        matches!(
+            self,
+            Self::V3(super::v3::Write::Compact { .. })
+                | Self::V2Auth(_)
+                | Self::V3Auth(_)
+                | Self::Alarm(_)
+                | Self::Membership(_)
+                | Self::FormatLevel(_)
+        )
     }
 
     pub(crate) fn guard(&self) -> Guard<'_> {

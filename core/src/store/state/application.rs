@@ -1,5 +1,6 @@
 //! The one place where commands take effect.
 
+use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,6 +33,7 @@ impl State {
                 lease,
                 session,
                 operation,
+                administered: None,
             });
         }
         let command = Command::decode(entry.payload.clone())?;
@@ -58,7 +60,9 @@ impl State {
             _ => None,
         };
         let operation = command.body.operation();
+        let administered = command.body.is_administrative().then(|| Box::new(command.body.clone()));
         let outcome = self.carry_out(command.body, entry.index, &command.user);
+        let administered = administered.filter(|_| outcome.took_effect());
         let directories = directories + self.v2.take_visited();
         let is_configuration = entry.kind == EntryKind::Configuration;
         let configuration = is_configuration.then(|| self.particulars.membership.configuration());
@@ -71,7 +75,16 @@ impl State {
             _ => None,
         };
         let identity = Some(command.identity);
-        Ok(Applied { identity, outcome, configuration, directories, lease, session, operation })
+        Ok(Applied {
+            identity,
+            outcome,
+            configuration,
+            directories,
+            lease,
+            session,
+            operation,
+            administered,
+        })
     }
 
     /// What keeps a write from being carried out, whoever asks for it. Who may compact is asked first
@@ -161,7 +174,7 @@ impl State {
                 Outcome::Maintenance(Maintenance::Downgrade(changed))
             }
             Body::FormatLevel(level) => {
-                self.particulars.level = self.level().max(level);
+                self.raise_level(level);
                 Outcome::Done
             }
             Body::Membership(change) => Outcome::Members(self.change_members(change)),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::raft::Configuration;
 use crate::store::alarm::{self, Alarm};
-use crate::store::command::Identity;
+use crate::store::command::{Body, Identity};
 use crate::store::membership::{Member, MembershipError};
 use crate::store::{downgrade, v2, v3};
 
@@ -69,6 +69,15 @@ impl Outcome {
         }
     }
 
+    /// Whether an administrative command took effect.
+    pub(super) fn took_effect(&self) -> bool {
+        match self {
+            Self::V3(Err(_)) | Self::V2Auth(Err(_)) => false,
+            Self::Maintenance(Maintenance::Alarms(changed)) => !changed.is_empty(),
+            _ => self.has_succeeded(),
+        }
+    }
+
     /// How much of the store its answer quotes, in bytes: few bytes may change a large value, and are told what
     /// it was.
     #[must_use]
@@ -105,6 +114,8 @@ pub struct Applied {
     pub operation: Option<&'static str>,
     /// What it did to those who are logged in.
     pub session: Option<Session>,
+    /// The command, if it has changed members, users, roles or alarms, or compacted the history.
+    pub administered: Option<Box<Body>>,
 }
 
 /// What a command does to those who are logged in.

@@ -38,6 +38,8 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) downgrade: Downgrade,
     /// Stored in a checkpoint chunk of its own, and only above level 1.
     pub(in crate::store) level: Level,
+    /// Stored with the level. No part of the hash.
+    pub(in crate::store) is_v2_closed: bool,
 }
 
 impl State {
@@ -51,6 +53,12 @@ impl State {
     #[must_use]
     pub fn level(&self) -> Level {
         self.particulars.level
+    }
+
+    /// Whether members serve the v2 API only if they are told to explicitly.
+    #[must_use]
+    pub fn is_v2_closed(&self) -> bool {
+        self.particulars.is_v2_closed
     }
 
     /// The alarms that were raised and not disarmed.
@@ -190,6 +198,7 @@ impl Particulars {
             auth,
             authors,
             level: Level::One,
+            is_v2_closed: false,
         })
     }
 }

@@ -131,7 +131,12 @@ impl Store {
         self.tree.totals().bytes + self.auth.bytes() as u64
     }
 
-    /// The same of all that is below a directory, hidden entries included; none if there is no
+    /// Whether it has no keys, users or roles.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bytes() == Self::new().bytes()
+    }
+
+    /// [`Self::bytes`] of all that is below a directory, hidden entries included; none if there is no
     /// such directory.
     #[must_use]
     pub fn bytes_below(&self, directory: &Path) -> Option<u64> {

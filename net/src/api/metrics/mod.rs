@@ -77,7 +77,7 @@ fn server(families: &mut Families, view: View<'_>) {
         "Which version is running. 1 for 'cluster_version' label with current cluster version",
         version.map(|(minor, _)| [("cluster_version", minor)]).iter().map(|l| (&l[..], 1.0)),
     );
-    let alarms = view.replica.state().alarms();
+    let alarms = view.replica.alarms();
     let alarms: Vec<_> = alarms.iter().map(|it| (it.member.to_string(), it.kind)).collect();
     let labels: Vec<_> = alarms
         .iter()

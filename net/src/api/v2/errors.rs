@@ -145,7 +145,9 @@ fn internal_text(failure: Failure) -> String {
         Failure::Membership(_) => "etcdserver: membership change refused",
         Failure::Corrupt => "etcdserver: corrupt cluster",
         Failure::Learner => "etcdserver: rpc not supported for learner",
-        Failure::FormatLevel { .. } => return crate::api::v3::text_of(failure),
+        Failure::FormatLevel { .. } | Failure::MemoryLimit(_) => {
+            return crate::api::v3::text_of(failure);
+        }
     };
     text.to_owned()
 }

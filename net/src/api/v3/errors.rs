@@ -195,6 +195,13 @@ pub(super) fn of_replica(failure: Failure) -> Status {
             );
             return Status::new(Code::FailedPrecondition, text);
         }
+        Failure::MemoryLimit(member) => {
+            let text = format!(
+                "etcdserver: mvcc: database space exceeded: member {member} has reached its memory \
+                 limit; delete keys and compact, or raise --memory-limit"
+            );
+            return Status::new(Code::ResourceExhausted, text);
+        }
         Failure::FormatLevel { lagging: None, .. } => {
             (Code::Unavailable, "etcdserver: the cluster is raising its format level; try again")
         }

@@ -28,7 +28,7 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
     let status = view.replica.status();
     let in_use = pages(status.counted_bytes);
     let no_leader = status.leader.is_none().then(|| "etcdserver: no leader".to_string());
-    let alarms = view.replica.state().alarms().iter().map(|alarm| {
+    let alarms = view.replica.alarms().into_iter().map(|alarm| {
         let name = if alarm.kind == Kind::Corrupt { "CORRUPT" } else { "NOSPACE" };
         format!("memberID:{} alarm:{name}", alarm.member.0)
     });

@@ -9,7 +9,7 @@ use quorra_core::time::Instant;
 use super::attempt::{Attempt, Outgoing};
 use super::channel::Role;
 use super::{Links, Marks, Order};
-use crate::machine::{ConnectionId, Level};
+use crate::machine::{ConnectionId, Level, LogEvent};
 use crate::peer::codes::Coded;
 use crate::peer::frame::Kind;
 use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
@@ -115,7 +115,8 @@ impl Links {
         let version = self.connections.get(&connection).map(|found| found.version);
         if let Some(refusal) = refusal.or_else(|| self.versions.refuse(version?)) {
             let text = format!(
-                "refused a connection from member {id} of cluster {}: {}",
+                "refused a connection from member {} of cluster {}: {}",
+                self.label(id),
                 hello.cluster,
                 self.keys.describe(refusal)
             );
@@ -246,8 +247,16 @@ impl Links {
         if outgoing.refusal.replace(refusal) != Some(refusal)
             && let Some(reason) = reason
         {
-            let text = format!("peer {id} refused the connection: {reason}");
-            self.orders.push_back(Order::Log(Level::Warn, text));
+            let text = format!("peer {} refused the connection: {reason}", self.label(id));
+            let mut event = LogEvent::new(Level::Warn, text).with("remote-peer-id", id.to_string());
+            // Start scripts wait for exactly this field, which etcd logs.
+            if let Rejection::Cluster(theirs) = refusal {
+                event = event
+                    .with("remote-peer-cluster-id", theirs.to_string())
+                    .with("local-member-cluster-id", self.membership.cluster.to_string())
+                    .with("error", "cluster ID mismatch");
+            }
+            self.orders.push_back(Order::Event(event));
         }
         self.abandon(now, connection, "refused");
     }

@@ -4,7 +4,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::raft::Position;
 use quorra_core::replica::Message;
 
-use crate::machine::{ConnectionId, Level};
+use crate::machine::{ConnectionId, Level, LogEvent};
 use crate::statistics::Vitals;
 
 /// What the links want done.
@@ -45,4 +45,6 @@ pub enum Order {
     Complain(&'static str, String),
     /// A line for the log.
     Log(Level, String),
+    /// The same with fields.
+    Event(LogEvent),
 }

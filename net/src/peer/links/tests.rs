@@ -179,6 +179,7 @@ impl World {
             Order::Complain(_, line) | Order::Log(Level::Warn, line) => {
                 self.seen.push(format!("{id} warns: {line}"));
             }
+            Order::Event(event) => self.seen.push(format!("{id} warns: {}", event.message)),
             Order::Log(..) => {}
         }
     }

@@ -29,7 +29,7 @@ impl Versions {
     /// The level of a version that this member can read a hello in.
     pub(super) fn readable(self, version: u32) -> Result<Level, Rejection> {
         let level = Level::of_number(version).filter(|level| *level <= self.supported);
-        level.ok_or(Rejection::Version(self.supported.number().into()))
+        level.ok_or_else(|| Rejection::Version(self.supported.number().into()))
     }
 
     /// Why a peer that opened a connection with this version is refused, if it is.

@@ -75,6 +75,17 @@ pub(crate) fn hint_at_v2_directory(prefix: &str, endpoint: &Endpoint, flags: &Fl
     }
 }
 
+/// Warns on stderr if the v2 API is served without authentication.
+pub(crate) fn warn_of_open_v2(endpoint: &Endpoint, flags: &Flags<'_>) {
+    let auth = glance("GET", "/v2/auth/enable", "", endpoint, flags);
+    if auth.is_some_and(|auth| auth["enabled"] == false) {
+        eprintln!(
+            "Warning: the v2 API still accepts writes without a login. Start every member with \
+             --enable-v2=false unless clients need it."
+        );
+    }
+}
+
 fn holds_v2(key: &str, endpoint: &Endpoint, flags: &Flags<'_>) -> Option<bool> {
     let path = go::escape_path(&go::clean_path(&format!("/v2/keys/{key}")));
     let found = glance("GET", &path, "", endpoint, flags)?;

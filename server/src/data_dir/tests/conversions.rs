@@ -35,7 +35,7 @@ fn tree(directory: &Path) -> Files {
             Ok(text) => drop(files.insert(name, text)),
             Err(_) if tree(&path).is_empty() => drop(files.insert(name + "/", String::new())),
             Err(_) => {
-                files.extend(tree(&path).into_iter().map(|it| (format!("{name}/{}", it.0), it.1)))
+                files.extend(tree(&path).into_iter().map(|it| (format!("{name}/{}", it.0), it.1)));
             }
         }
     }
@@ -109,8 +109,9 @@ fn interrupt_everywhere(
 
 fn has_member_files(paths: &Paths, files: &[&str]) -> bool {
     files.iter().all(|name| {
-        let path =
-            name.strip_prefix("wal/").map_or(paths.member.join(name), |it| paths.wal.join(it));
+        let path = name
+            .strip_prefix("wal/")
+            .map_or_else(|| paths.member.join(name), |it| paths.wal.join(it));
         fs::read_to_string(path).is_ok_and(|text| text == *name)
     })
 }
@@ -164,8 +165,9 @@ fn a_migration_leaves_linked_directories_on_their_disk() {
 #[test]
 fn a_takeover_survives_a_power_cut_at_every_step() {
     for wal_dir in [None, Some("journal")] {
-        let wal =
-            |root: &Path| wal_dir.map_or(root.join("member/wal"), |it| root.with_file_name(it));
+        let wal = |root: &Path| {
+            wal_dir.map_or_else(|| root.join("member/wal"), |it| root.with_file_name(it))
+        };
         let prepare = |root: &Path| {
             put(&root.join("member"), &ETCD);
             fs::rename(root.join("member/wal"), wal(root)).expect("it can be moved");

@@ -59,7 +59,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          such as 8 or a duration such as 30m. In revision mode, give a number of revisions. 0 \
          disables automatic compaction."),
     (MEMBER, "memory-limit", "SIZE", Size, "0",
-        "Memory use above which writes that add data are rejected; reads and deletes still work. \
+        "Memory use above which the cluster rejects writes that add data; reads and deletes still work. \
          Give bytes or a size such as 2GiB or 512M (M and MiB count in 1024s, MB in 1000s). 0 \
          means 80% of the memory of the host or cgroup, and a negative number means no limit."),
     (MEMBER, "max-request-bytes", "BYTES", Number, "1572864",
@@ -94,7 +94,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          not disrupt the leader."),
     (MEMBER, "enable-v2", "BOOL", Bool, "true",
         "Serve the v2 API in addition to the v3 API. The v2 API has its own keys and users, so \
-         enabling v3 authentication does not protect it."),
+         enabling v3 authentication does not protect it. If the data came from an etcd with v3 \
+         authentication and no v2 keys, the v2 API is served only if this flag is given."),
     (CLUSTERING, "initial-advertise-peer-urls", "URLS", Urls, "http://localhost:2380",
         "URLs at which the other members reach this member. They must match this member's entries \
          in --initial-cluster. After the first start, change them with 'quorractl member update'."),

@@ -213,7 +213,7 @@ fn the_doctor_finds_a_certificate_with_five_days_on_a_member_that_was_not_named(
     let Fortress { mut cluster, directory, authority, ca, .. } = Fortress::new("tls_doctor");
     let ending = Subject { common_name: "member", hours_left: Some(5 * 24 + 1), ..LOCAL };
     authority.issue(&ending, &Pair::at(&directory, "infra2"));
-    cluster.members.iter_mut().for_each(Member::start);
+    cluster.members.iter_mut().for_each(|it| it.start_with(&["--enable-v2=false".into()]));
     cluster.members.iter().for_each(Member::wait_until_healthy);
     let root = Pair::at(&directory, "root");
     authority.issue(&Subject { common_name: "root", ..LOCAL }, &root);

@@ -34,6 +34,7 @@ impl Query for OverviewRequest {
             revision: view.replica.header().revision,
             members: standing.members.iter().map(|seen| member(&standing, seen)).collect(),
             links: links(&standing, view),
+            cluster: status.cluster.to_string(),
         }))
     }
 }
@@ -63,12 +64,16 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     let since = standing.led_since().unwrap_or(view.statistics.leader_since.0);
     let led = span(view.now.wall.0.saturating_sub(since));
     let led = format!("{} has led for {led}.", standing.name(leader));
-    if view.replica.state().alarms().iter().next().is_some() {
+    if !view.replica.alarms().is_empty() {
         let more = standing.margin();
         let what = format!(
             "Writes are refused: {answering} of {voters} {members}, survives the loss of {more}."
         );
-        return ("bad", what, format!("An alarm is raised. {led}"));
+        let cause = match view.replica.short_of_memory().next() {
+            Some(member) => format!("{} has reached its memory limit.", standing.name(member)),
+            None => "An alarm is raised.".to_owned(),
+        };
+        return ("bad", what, format!("{cause} {led}"));
     }
     if answering < voters {
         let what = match standing.margin() {
@@ -124,8 +129,8 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Member {
     let Some(vitals) = seen.vitals else { return known };
     let (applied, quota) = (vitals.applied.0 as f64, vitals.quota_bytes);
     Member {
-        behind: Some(seen.behind),
-        late: Some(standing.late(seen)),
+        behind: (seen.behind > 0 || !seen.is_silent()).then_some(seen.behind),
+        late: (!seen.is_silent()).then(|| standing.late(seen)),
         sync: Some(vitals.sync_micros as f64 / 1e3),
         size: Some(vitals.state_bytes),
         disk: (quota > 0).then(|| vitals.state_bytes as f64 * 100.0 / quota as f64),

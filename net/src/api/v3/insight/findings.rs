@@ -1,17 +1,18 @@
 //! What is wrong, or will be: rules over what members say of themselves. Each has a name that stays, tells
-//! what it has seen and what follows from that, and ends with a command that mends it.
+//! what it has seen and what follows from that, and ends with a command if one fixes it.
+
+mod access;
 
 use quorra_core::store::alarm::Kind;
-use quorra_core::store::v2::Path;
-use quorra_core::store::v2::auth::{Access, Caller, Claim};
 use quorra_core::time::Duration;
 
+use self::access::open_access;
 use super::cluster::{span, verdict};
 use super::standing::{Role, Seen, Standing};
 use super::{Query, Step};
 use crate::api::View;
 use crate::proto::insight::{self, FindingsRequest, FindingsResponse};
-use crate::statistics::{Condition, Vitals};
+use crate::statistics::{Condition, MemoryUse, Vitals};
 
 /// How long a disk or a link is slow, and a member a learner, before people hear of it.
 const SLOW_FOR: Duration = Duration::from_secs(15);
@@ -26,7 +27,7 @@ const SKEW: Duration = Duration::from_secs(1);
 /// Elections within this time are counted, and so many are too many.
 const LATELY: Duration = Duration::from_secs(900);
 const ELECTIONS_MAX: usize = 2;
-/// The part of the quota from which on people hear of it.
+/// The part of the quota, or of the memory limit, from which on people hear of it.
 const FULL_PERCENT: u128 = 80;
 const FILES_MIN: u64 = 4_096;
 
@@ -50,6 +51,7 @@ struct Finding {
     what: String,
     evidence: String,
     follows: String,
+    /// A command that fixes it, or nothing.
     mend: String,
 }
 
@@ -67,12 +69,17 @@ fn findings(view: View<'_>) -> FindingsResponse {
     let mut found = Vec::new();
     of_cluster(&standing, view, &mut found);
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
+    found.extend(standing.members.iter().filter_map(memory_limit));
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {
-        let Finding { id, level, about, what, evidence, follows, mend } = finding;
+        let Finding { id, level, about, what, mut evidence, follows, mend } = finding;
+        let member = standing.members.iter().find(|seen| Some(seen.name()) == about);
+        if let Some(host) = member.and_then(host_of) {
+            evidence += &format!(" The member's host is {host}.");
+        }
         let level = match level {
             Level::Bad => "bad",
             Level::Warn => "warn",
@@ -92,22 +99,16 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         let any_is_unknown = silent.clone().any(|seen| seen.member.name.is_empty());
         let silent = silent.map(|seen| match seen.member.name.is_empty() {
             true => format!("{} at {}", seen.name(), seen.member.peer_urls.join(" or ")),
-            false => seen.name(),
+            false => with_host(seen),
         });
         let silent = silent.collect::<Vec<_>>().join(", ");
-        let (evidence, mend) = match silent.is_empty() {
-            true => (
-                "All members answer, and none has a majority yet.".to_owned(),
-                "quorractl endpoint status",
+        let evidence = match silent.is_empty() {
+            true => "All members answer, and none has a majority yet.".to_owned(),
+            false if any_is_unknown => format!(
+                "This member does not hear {silent}. Who has no name has never joined: it is \
+                 not started, its URL is wrong, or its first --initial-cluster was another."
             ),
-            false if any_is_unknown => (
-                format!(
-                    "This member does not hear {silent}. Who has no name has never joined: it is \
-                     not started, its URL is wrong, or its first --initial-cluster was another."
-                ),
-                "quorractl doctor explain no-leader",
-            ),
-            false => (format!("This member does not hear {silent}."), "systemctl start quorra"),
+            false => format!("This member does not hear {silent}. Start Quorra there."),
         };
         found.push(Finding {
             id: "no-leader",
@@ -116,14 +117,15 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: "No member leads".into(),
             evidence,
             follows: "Writes wait, and so do reads that must be current.".into(),
-            mend: mend.into(),
+            mend: String::new(),
         });
     }
     let (voters, answering) = (standing.voters(), standing.answering());
     if standing.leader.is_some() && voters > 1 && standing.margin() == 0 {
-        let mend = match answering < voters {
-            true => "systemctl start quorra",
-            false => "quorractl member add NAME --peer-urls=URL",
+        let down = standing.members.iter().filter(|it| it.is_silent() && !it.member.is_learner);
+        let advice = match answering < voters {
+            true => format!("Start {}.", Vec::from_iter(down.map(with_host)).join(" and ")),
+            false => "Add a third member.".to_owned(),
         };
         found.push(Finding {
             id: "no-margin",
@@ -131,8 +133,8 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             level: Level::Warn,
             what: "No further member may fail".into(),
             evidence: format!("{answering} of {voters} answer, {} are needed.", standing.needed()),
-            follows: "The next failure or restart stops all writes.".into(),
-            mend: mend.into(),
+            follows: format!("The next failure or restart stops all writes. {advice}"),
+            mend: String::new(),
         });
     }
     let state = view.replica.state();
@@ -151,7 +153,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: format!("{} {what}", standing.name(alarm.member)),
             evidence: "The alarm is raised.".into(),
             follows: follows.into(),
-            mend: "quorractl doctor explain alarm".into(),
+            mend: String::new(),
         });
     }
     let since = view.now.wall.0.saturating_sub(LATELY.as_nanos() as i64);
@@ -165,7 +167,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: format!("{elections} elections in the last quarter of an hour"),
             evidence: "A healthy cluster has none.".into(),
             follows: "Each makes all writes wait for a second or more.".into(),
-            mend: "quorractl endpoint status --cluster".into(),
+            mend: String::new(),
         });
     }
     let versions = standing.members.iter().filter_map(|seen| Some(&*seen.vitals?.version));
@@ -180,7 +182,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: "Members run different versions".into(),
             evidence: format!("There are {}.", versions.join(" and ")),
             follows: "That is well for an upgrade, and only for that.".into(),
-            mend: "quorractl endpoint status --cluster".into(),
+            mend: String::new(),
         });
     }
 }
@@ -204,35 +206,29 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     let is_stuck = lasted(Condition::Learner) > LEARNS_FOR;
     if is_stuck {
         let (evidence, mend) = match seen.behind {
-            _ if seen.is_silent() => ("It is silent.".into(), format!("member remove {id}")),
-            0..=LAG_ENTRIES => ("It has caught up.".into(), format!("member promote {id}")),
-            behind => (format!("It has {behind} entries to apply."), "top".into()),
+            _ if seen.is_silent() => {
+                ("It is silent.".into(), format!("quorractl member remove {id}"))
+            }
+            0..=LAG_ENTRIES => {
+                ("It has caught up.".into(), format!("quorractl member promote {id}"))
+            }
+            behind => (format!("It has {behind} entries to apply."), String::new()),
         };
         let long = span(lasted(Condition::Learner).as_nanos() as i64);
         let what = format!("{name} has been a learner for {long}");
-        warn(
-            "learner-stuck",
-            what,
-            evidence,
-            "It helps no majority.",
-            &format!("quorractl {mend}"),
-        );
+        warn("learner-stuck", what, evidence, "It helps no majority.", &mend);
     }
     if let Role::Silent(since) = seen.role {
         if standing.leader.is_some() && !is_stuck {
             let ago = span(view.now.wall.0.saturating_sub(since.0));
             let follows = match seen.member.is_learner {
-                true => "It cannot catch up.",
-                false => "The cluster survives fewer losses than it could.",
+                true => "Start Quorra there, or read its log: it cannot catch up.",
+                false => {
+                    "Start Quorra there, or read its log: the cluster survives fewer failures."
+                }
             };
             let evidence = format!("It has said nothing for {ago}.");
-            warn(
-                "member-down",
-                format!("{name} does not answer"),
-                evidence,
-                follows,
-                "systemctl start quorra",
-            );
+            warn("member-down", format!("{name} does not answer"), evidence, follows, "");
         }
         return;
     }
@@ -241,32 +237,20 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     if lasted(Condition::SlowDisk) >= SLOW_FOR {
         let evidence = format!("One sync of a hundred takes {} ms or more.", sync_micros / 1_000);
         let follows = "A write is answered when a majority of disks has it.";
-        warn(
-            "slow-disk",
-            format!("The disk of {name} is slow"),
-            evidence,
-            follows,
-            "quorractl check perf",
-        );
+        warn("slow-disk", format!("The disk of {name} is slow"), evidence, follows, "");
     }
     let late = standing.late(seen);
     if seen.behind > LAG_ENTRIES && late > LAG_SECONDS && !seen.member.is_learner {
         let evidence =
             format!("It has {} entries to apply, {late:.0} seconds' worth.", seen.behind);
         let follows = "Reads that need not be current show the past there.";
-        warn(
-            "lag",
-            format!("{name} lags"),
-            evidence,
-            follows,
-            "quorractl endpoint status --cluster",
-        );
+        warn("lag", format!("{name} lags"), evidence, follows, "");
     }
     let skew = standing.skew(seen);
     if skew.unsigned_abs() > SKEW.as_nanos() as u64 {
         let way = if skew > 0 { "ahead of" } else { "behind" };
         let evidence = format!("It is {} {way} the others'.", span(skew.saturating_abs()));
-        let follows = "Times in the log are the leader's: they jump when another one leads.";
+        let follows = "Times in the log are the leader's, and jump when it changes. On that host:";
         warn(
             "clock-skew",
             format!("The clock of {name} is wrong"),
@@ -285,8 +269,8 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
         if let Some(what) = what {
             let evidence =
                 format!("It holds {} of {}.", megabytes(state_bytes), megabytes(quota_bytes));
-            let follows = "When it is full, writes are refused.";
-            warn("quota-forecast", what, evidence, follows, "quorractl top --by size");
+            let follows = "When it is full, writes are refused. \"quorractl top --by size\" shows what fills it.";
+            warn("quota-forecast", what, evidence, follows, "");
         }
     }
     for (peer, micros) in &vitals.round_trips {
@@ -295,9 +279,36 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
             let evidence = format!("There and back takes {} ms.", micros / 1_000);
             let follows =
                 "An election may begin though nothing has failed: raise --election-timeout.";
-            warn("slow-link", what, evidence, follows, "quorractl endpoint status --cluster");
+            warn("slow-link", what, evidence, follows, "");
         }
     }
+}
+
+fn memory_limit(seen: &Seen<'_>) -> Option<Finding> {
+    let vitals = seen.vitals.filter(|_| !seen.is_silent())?;
+    let MemoryUse { resident_bytes, limit_bytes, is_short } = vitals.memory?;
+    let (name, percent) =
+        (seen.name(), u128::from(resident_bytes) * 100 / u128::from(limit_bytes.max(1)));
+    let (level, what, effect) = match (is_short, percent) {
+        (true, _) => (Level::Bad, format!("{name} has reached its memory limit"), "Writes"),
+        (false, FULL_PERCENT..) => (
+            Level::Warn,
+            format!("{name} uses {percent} % of its memory limit"),
+            "At the limit, writes",
+        ),
+        _ => return None,
+    };
+    Some(Finding {
+        id: "memory-limit",
+        about: Some(name),
+        level,
+        what,
+        evidence: format!("It uses {} of {}.", megabytes(resident_bytes), megabytes(limit_bytes)),
+        follows: format!(
+            "{effect} that add data are refused. Delete keys and compact, or raise --memory-limit."
+        ),
+        mend: String::new(),
+    })
 }
 
 /// What only this member knows of itself.
@@ -314,7 +325,21 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             },
             evidence: format!("{text}."),
             follows: "Do not delete any data directory: it may hold the only copy.".into(),
-            mend: "quorractl doctor explain cluster-replaced".into(),
+            mend: String::new(),
+        });
+    }
+    if let Some(path) = &view.statistics.unused_directory {
+        found.push(Finding {
+            id: "unused-etcd-data",
+            about: Some(name.clone()),
+            level: Level::Warn,
+            what: format!("{name} does not use the data that etcd left"),
+            evidence: format!("It was started without --data-dir, and {path} holds a member."),
+            follows: format!(
+                "Those keys are not served. Restart it with --data-dir {path}, or move that \
+                 directory away and restart it."
+            ),
+            mend: String::new(),
         });
     }
     if let Some(expiry) = &view.statistics.expiry
@@ -330,8 +355,10 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             level,
             what: format!("A certificate of {name} {when}"),
             evidence: format!("It is in {}.", expiry.file),
-            follows: "From then on no new connection is made. A new one needs no restart.".into(),
-            mend: format!("cp RENEWED.pem {}", expiry.file),
+            follows:
+                "From then on no new connection is made. Replace the file; no restart is needed."
+                    .into(),
+            mend: String::new(),
         });
     }
     if let files @ 1..FILES_MIN = view.options.file_descriptor_limit {
@@ -341,55 +368,11 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             what: format!("Few clients have room on {name}"),
             about: Some(name),
             evidence: format!("The process may open {files} files."),
-            follows: "Each client takes one: further ones are turned away.".into(),
-            mend: "ulimit -n 65536".into(),
+            follows: "Each client takes one. Raise the limit, with LimitNOFILE= in a systemd unit."
+                .into(),
+            mend: String::new(),
         });
     }
-}
-
-/// Each API has users of its own. Where a member listens, whether it demands a certificate there, and
-/// whether it serves v2, only it knows.
-fn open_access(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
-    let (state, name) = (view.replica.state(), standing.name(view.replica.id()));
-    let urls = standing.members.iter().flat_map(|seen| &seen.member.client_urls);
-    let mut hosts = urls.filter(|url| url.starts_with("http://")).filter_map(|url| host(url));
-    let (way, about) = match hosts.find(|host| !is_local(host)) {
-        Some(host) => (format!("clients come by {host}"), None),
-        None => {
-            (format!("{name} listens at {}", view.options.exposed_at.as_ref()?), Some(name.clone()))
-        }
-    };
-    let (id, level) = ("open-access", Level::Advice);
-    if !state.v3_auth().is_enabled() {
-        return Some(Finding {
-            id,
-            level,
-            about,
-            what: "Nobody has to say who he is".into(),
-            evidence: format!("Users and roles are switched off, and {way}."),
-            follows: "Whoever reaches that port can read and change everything.".into(),
-            mend: "quorractl user add root && quorractl auth enable".into(),
-        });
-    }
-    let guest = Claim { caller: Caller::Guest, slash: true, recursive: true };
-    let why = match state.v2().auth() {
-        _ if !view.options.v2 => return None,
-        auth if !auth.is_enabled() => "Its own users are switched off",
-        auth if auth.permits(Some(&guest), &Path::root(), Access::Write) => {
-            "Its role guest may write everything"
-        }
-        _ => return None,
-    };
-    Some(Finding {
-        id,
-        level,
-        what: format!("The v2 API of {name} is open to everybody"),
-        about: Some(name),
-        evidence: format!("{why}, and {way}."),
-        follows: "Whoever reaches that port can change v2's keys: v3's users do not guard them."
-            .into(),
-        mend: "quorra --enable-v2=false ..".into(),
-    })
 }
 
 /// What could be better where nothing is wrong.
@@ -410,21 +393,15 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     if voters > 1 && voters.is_multiple_of(2) {
         let evidence = format!("There are {voters}.");
         let follows = "They survive no more losses than one member fewer would.";
-        advise(
-            "even-voters",
-            "The number of members is even",
-            evidence,
-            follows,
-            "quorractl member add NAME --peer-urls=URL",
-        );
+        advise("even-voters", "The number of members is even", evidence, follows, "");
     }
     let hosts = standing.members.iter().filter(|seen| !seen.member.is_learner);
-    let mut hosts: Vec<_> = hosts.filter_map(|seen| host(seen.member.peer_urls.first()?)).collect();
+    let mut hosts: Vec<_> = hosts.filter_map(host_of).collect();
     hosts.sort_unstable();
     if let Some(shared) = hosts.windows(2).find(|pair| pair[0] == pair[1]) {
         let evidence = format!("Two of them are reached at {}.", shared[0]);
         let follows = "What takes one of them along takes both.";
-        advise("same-host", "Members share a machine", evidence, follows, "quorractl member list");
+        advise("same-host", "Members share a machine", evidence, follows, "");
     }
     let Some(usage) = view.statistics.trends.usage else { return };
     let (store, held) = (view.replica.state().v3(), view.replica.status().counted_bytes);
@@ -439,19 +416,22 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     }
     if usage.largest_prefix > held / 2 {
         let evidence = format!("It holds {}.", part(usage.largest_prefix));
-        let follows = "If it uses up the quota, everybody's writes are refused.";
-        advise(
-            "big-prefix",
-            "One prefix fills the store",
-            evidence,
-            follows,
-            "quorractl top --by size",
-        );
+        let follows = "If it uses up the quota, all writes are refused. \"quorractl top --by size\" names it.";
+        advise("big-prefix", "One prefix fills the store", evidence, follows, "");
     }
 }
 
 fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+/// Where a member runs, by its first peer URL.
+fn host_of<'a>(seen: &Seen<'a>) -> Option<&'a str> {
+    host(seen.member.peer_urls.first()?)
+}
+
+fn with_host(seen: &Seen<'_>) -> String {
+    host_of(seen).map_or_else(|| seen.name(), |host| format!("{} on {host}", seen.name()))
 }
 
 /// The host of a URL.

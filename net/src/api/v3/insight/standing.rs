@@ -75,7 +75,10 @@ impl<'a> Standing<'a> {
                 Role::Silent(lost)
             };
             let Heard { behind, ahead, .. } = heard.cloned().unwrap_or_default();
-            Seen { member, role, vitals: last.map(|(_, vitals)| vitals), behind, ahead }
+            let vitals = last.map(|(_, vitals)| vitals);
+            let missed = |last: &Vitals| status.commit_index.0.saturating_sub(last.applied.0);
+            let behind = if role == up { behind } else { vitals.map_or(behind, missed) };
+            Seen { member, role, vitals, behind, ahead }
         };
         let mut members: Vec<_> = view.replica.membership().members.values().map(see).collect();
         members.sort_by_key(|seen| seen.name());

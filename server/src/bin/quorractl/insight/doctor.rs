@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::{Source, list, text};
+use super::source::{Source, list, number, text};
 use super::survey::{ANSWER_TIME, Answers, Survey};
 use super::{ERROR, WARNING, stopped, wants_json};
 use crate::failure::{Failure, Outcome};
@@ -15,8 +16,11 @@ use crate::go;
 
 const ABOUT: &str = "\
 The first line says how the cluster is, and how many more members it can lose. Each finding has a name \
-that stays, what was seen, what follows, and a command. Exit codes: 0 all is well (there may be advice), \
+that stays, what was seen, what follows, and a command if one fixes it. Exit codes: 0 all is well (there may be advice), \
 1 something will go wrong, 2 something is wrong (or --user is needed), 3 nobody answers.";
+
+/// Members disagree about the membership for a moment while it changes.
+const MEMBERSHIP_CHANGE_TIME: Duration = Duration::from_secs(1);
 
 const EXPLANATIONS: &str = include_str!("findings.md");
 
@@ -34,10 +38,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let told = match (flags.arguments().as_slice(), flags.text("data-dir")) {
         (["explain", ids @ ..], _) => return explain(ids, is_json, out),
         ([], Some(directory)) => stopped::findings(directory, flags.text("wal-dir"))?,
-        ([], None) => {
-            let mut survey = Survey::of(&Source::open(flags, out)?)?;
-            merge(&survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?)
-        }
+        ([], None) => examine(&Source::open(flags, out)?)?,
         _ => return Err(Failure::usage("try quorractl doctor, or quorractl doctor explain ID")),
     };
     match is_json {
@@ -48,6 +49,46 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         None | Some(0) => Ok(()),
         Some(code) => Err(Failure { code, message: String::new() }),
     }
+}
+
+/// Asks every member, and every endpoint that was given.
+fn examine(source: &Source) -> Result<Value, Failure> {
+    let mut survey = Survey::of(source)?;
+    if !survey.foreign.is_empty() {
+        std::thread::sleep(MEMBERSHIP_CHANGE_TIME);
+        survey = Survey::of(source)?;
+    }
+    let answers = survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?;
+    let mut report = merge(&answers);
+    let mut findings = list(&report["findings"]).to_vec();
+    // Otherwise they are most likely the members that are reported as down.
+    if answers.silent.is_empty() && !survey.unanswered.is_empty() {
+        findings.push(json!({
+            "id": "endpoint-down", "level": "warn", "what": "An endpoint does not answer",
+            "evidence": format!("{}.", survey.unanswered.join("; ")),
+            "follows": "All members answer, so correct the list of endpoints.", "mend": "",
+        }));
+    }
+    if !survey.foreign.is_empty() {
+        let others = survey.foreign.iter().map(|(endpoint, overview)| (endpoint, overview));
+        let all = [(&survey.endpoint, &survey.overview)].into_iter().chain(others);
+        let sides = all.map(|(endpoint, overview)| {
+            let names = list(&overview["members"]).iter().map(|member| text(&member["name"]));
+            let (names, revision) =
+                (Vec::from_iter(names).join(", "), number(&overview["revision"]));
+            format!("{endpoint} has the members {names} and revision {revision}")
+        });
+        findings.push(json!({
+            "id": "split-brain", "level": "bad", "what": "The endpoints belong to different clusters",
+            "evidence": format!("{}.", Vec::from_iter(sides).join("; ")),
+            "follows": "Clients see different data, and each cluster may accept writes.", "mend": "",
+        }));
+        report["verdict"] = "Split: the endpoints belong to different clusters.".into();
+        report["level"] = "bad".into();
+    }
+    findings.sort_by_key(|finding| Reverse(severity(finding)));
+    report["findings"] = findings.into();
+    Ok(report)
 }
 
 /// Prints the sections of these findings, or all.
@@ -79,7 +120,7 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         json!({
             "id": "member-down", "level": "warn", "about": name,
             "what": format!("{name} does not answer"), "evidence": format!("{reason}."),
-            "follows": "Clients here cannot use it.", "mend": "quorractl doctor explain member-down",
+            "follows": "Clients here cannot use it.", "mend": "",
         })
     });
     for finding in own.chain(down) {
@@ -87,7 +128,6 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
             findings.push(finding);
         }
     }
-    findings.sort_by_key(|finding| Reverse(severity(finding)));
     best["findings"] = findings.into();
     if !silent.is_empty() && best["level"] == "good" {
         let (answering, all, said) =
@@ -119,9 +159,12 @@ fn report(told: &Value) -> String {
         };
         let [id, what, evidence, follows, mend] = ["id", "what", "evidence", "follows", "mend"]
             .map(|field| go::visible(text(&finding[field])));
-        report += &format!(
-            "\n{level:<7} {what} ({id})\n        {evidence} {follows}\n        $ {mend}\n"
-        );
+        let last = match mend.is_empty() {
+            true => format!("See: quorractl doctor explain {id}"),
+            false => format!("$ {mend}"),
+        };
+        report +=
+            &format!("\n{level:<7} {what} ({id})\n        {evidence} {follows}\n        {last}\n");
     }
     report
 }
@@ -135,14 +178,20 @@ mod tests {
         let told = json!({ "verdict": "Working without reserve: 2 of 3 members.", "findings": [{
             "id": "member-down", "level": "warn", "what": "infra\x1b\n2 does not answer",
             "evidence": "It has said nothing for 40 seconds.", "follows": "No further member may fail.",
-            "mend": "systemctl start quorra",
+            "mend": "",
+        }, {
+            "id": "no-compaction", "what": "W", "evidence": "E.", "follows": "F.", "mend": "fix it",
         }]});
         let expected = "\
 Working without reserve: 2 of 3 members.
 
 SOON    infra\\x1b\\n2 does not answer (member-down)
         It has said nothing for 40 seconds. No further member may fail.
-        $ systemctl start quorra
+        See: quorractl doctor explain member-down
+
+ADVICE  W (no-compaction)
+        E. F.
+        $ fix it
 ";
         assert_eq!(report(&told), expected);
     }

@@ -19,7 +19,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
             let finding = json!({
                 "id": "data-damaged", "level": "bad", "what": format!("{directory} is damaged"),
                 "evidence": format!("{error}."), "follows": "Keep a copy before you change it.",
-                "mend": "quorractl doctor explain data-damaged",
+                "mend": "",
             });
             let verdict = "Damaged: this member would not start.";
             return Ok(json!({ "level": "bad", "verdict": verdict, "findings": [finding] }));
@@ -30,7 +30,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
             "id": "alarm", "level": "bad", "what": format!("Member {} has an alarm", alarm.member),
             "evidence": format!("It is {}.", format!("{:?}", alarm.kind).to_uppercase()),
             "follows": "Writes will be refused after the start, too.",
-            "mend": "quorractl doctor explain alarm",
+            "mend": "",
         })
     });
     let mut findings: Vec<_> = alarms.collect();
@@ -51,7 +51,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
             "id": "torn-tail", "level": "note", "what": "The log ends in an unfinished write",
             "evidence": format!("{} at offset {}: {}.", tail.file, tail.offset, tail.reason),
             "follows": "Nobody was told of it, and a start drops it.",
-            "mend": "systemctl start quorra",
+            "mend": "",
         })
     }));
     let verdict = match is_removed {

@@ -1,5 +1,6 @@
 //! Asks every member by itself, all at once: a silent one costs its time-out and hinders no other.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
@@ -19,6 +20,12 @@ pub(super) struct Survey {
     pub(super) overview: Value,
     /// In the order of its members.
     sources: Vec<Result<Source, String>>,
+    /// Where `overview` comes from.
+    pub(super) endpoint: Endpoint,
+    /// The given endpoints that belong to another cluster, each with its own overview.
+    pub(super) foreign: Vec<(Endpoint, Value)>,
+    /// Why each of the given endpoints that did not answer failed.
+    pub(super) unanswered: Vec<String>,
 }
 
 impl Survey {
@@ -48,6 +55,8 @@ impl Survey {
             }
             return Err(nobody_answers(&reasons));
         };
+        let (foreign, answered): (Vec<_>, Vec<_>) =
+            answered.iter().copied().partition(|(_, other)| are_apart(overview, other));
         let reach = |member: &Value| {
             if let Some((at, _)) =
                 answered.iter().find(|(_, told)| told["answers"] == member["name"])
@@ -68,7 +77,10 @@ impl Survey {
             }
         };
         let sources = list(&overview["members"]).iter().map(reach).collect();
-        Ok(Self { overview: overview.clone(), sources })
+        let foreign = foreign.into_iter().map(|(at, other)| (at.clone(), other.clone())).collect();
+        let unanswered = answers.iter().filter_map(|it| it.as_ref().err()).map(reason).collect();
+        let (overview, endpoint) = (overview.clone(), first.clone());
+        Ok(Self { overview, sources, endpoint, foreign, unanswered })
     }
 
     /// What the members answer, and the names of those that do not, each with the reason. Fails if
@@ -109,6 +121,26 @@ impl Survey {
     }
 }
 
+/// Whether two overviews are of different clusters. `--force-new-cluster` and a restore with the same
+/// flags keep the cluster ID, so the members are compared as well.
+fn are_apart(one: &Value, other: &Value) -> bool {
+    let ids = |it| BTreeSet::from_iter(members(it).iter().map(|member| text(&member["id"])));
+    let own_urls = |it: &Value| {
+        let own = members(it).iter().find(|member| member["id"] == it["member"]);
+        own.map(|member| member["urls"].clone())
+    };
+    // A member that is cut off misses changes of the membership, and is still a member.
+    let is_stale = |it: &Value, of| it["leader"].is_null() && ids(of).contains(text(&it["member"]));
+    let clusters = one["cluster"].as_str().zip(other["cluster"].as_str());
+    clusters.is_some_and(|(one, other)| one != other)
+        || (one["member"] == other["member"] && own_urls(one) != own_urls(other))
+        || (ids(one) != ids(other) && !is_stale(one, other) && !is_stale(other, one))
+}
+
+fn members(overview: &Value) -> &[Value] {
+    list(&overview["members"])
+}
+
 /// By the names of members.
 #[derive(Default)]
 pub(super) struct Answers {
@@ -132,4 +164,33 @@ fn at_once<T: Send, R: Send>(
         let threads: Vec<_> = all.into_iter().map(|one| scope.spawn(|| ask(one))).collect();
         threads.into_iter().map(|thread| thread.join().expect("asking does not panic")).collect()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clusters_with_the_same_id_are_told_apart_by_their_members() {
+        let overview = |member: &str, leader: Option<&str>, ids: &str| {
+            let members = ids.chars().map(|id| json!({ "id": id.to_string(), "urls": ["u"] }));
+            let members = Value::from_iter(members);
+            json!({ "cluster": "1", "member": member, "leader": leader, "members": members })
+        };
+        let whole = overview("a", Some("a"), "abc");
+        let (mut other_id, mut copy) = (whole.clone(), whole.clone());
+        other_id["cluster"] = "2".into();
+        copy["members"][0]["urls"][0] = "elsewhere".into();
+        let rows = [
+            (overview("b", Some("a"), "abc"), false),
+            (overview("b", None, "ab"), false),
+            (overview("b", Some("b"), "b"), true),
+            (overview("d", None, "abcd"), true),
+            (other_id, true),
+            (copy, true),
+        ];
+        for (other, expected) in rows {
+            assert_eq!([are_apart(&whole, &other), are_apart(&other, &whole)], [expected; 2]);
+        }
+    }
 }

@@ -80,6 +80,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         for member in overview["members"].as_array_mut().into_iter().flatten() {
             if silent.iter().any(|(name, _)| member["name"] == *name) {
                 member["role"] = "silent".into();
+                // The other members may not have noticed yet, and report no lag.
+                let has_no_lag = member["behind"] == 0;
+                if let Some(fields) = member.as_object_mut().filter(|_| has_no_lag) {
+                    fields.remove("behind");
+                }
             }
         }
         if is_json {

@@ -12,6 +12,7 @@ use super::client::Client;
 use super::named::{change, query};
 use super::none;
 use super::print::{Out, Printable, Style};
+use crate::api::warn_of_open_v2;
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
@@ -44,7 +45,9 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
                 change(&client, "UserGrantRole", &grant)?;
                 change(&client, "AuthEnable", &AuthEnableRequest {})?;
             }
-            Ok(writeln!(out, "Authentication Enabled")?)
+            writeln!(out, "Authentication Enabled")?;
+            warn_of_open_v2(&client.endpoints[0], flags);
+            Ok(())
         }
         "disable" => {
             change(&client, "AuthDisable", &AuthDisableRequest {})?;
