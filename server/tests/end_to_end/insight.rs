@@ -20,7 +20,7 @@ pub(crate) fn quorractl(endpoints: &str, arguments: &[&str]) -> (String, Option<
 
 /// What it prints where it must end with this code.
 #[track_caller]
-fn said(endpoints: &str, line: &str, code: i32) -> String {
+pub(crate) fn said(endpoints: &str, line: &str, code: i32) -> String {
     let (text, found) = quorractl(endpoints, &Vec::from_iter(line.split(' ')));
     assert_eq!(found, Some(code), "{line}: {text}");
     text
@@ -61,7 +61,11 @@ fn a_key_s_past_is_shown_and_taken_back() {
                     as of revision 3: 2 would be put back, 1 would be deleted\n";
     assert_eq!(plan, expected);
     let done = say(&["undo", "--prefix", "/app/", "--rev", "3"]);
-    assert_eq!(done, "as of revision 3: 2 put back, 1 deleted\n");
+    let reverse = format!("quorractl --endpoints {endpoints} undo --rev 7 --prefix /app/");
+    assert_eq!(
+        done,
+        format!("as of revision 3: 2 put back, 1 deleted\nto reverse this: {reverse}\n")
+    );
     let keys = say(&["get", "--prefix", "/"]);
     assert_eq!(keys, "/app/a\n1\n/app/b/c\n2\n/other\n4\n");
     say(&["undo", "/other"]);
@@ -78,6 +82,33 @@ fn a_key_s_past_is_shown_and_taken_back() {
     assert!(sizes.contains(" 2         16  69.6 %  \"/app/\"\n"), "{sizes}");
     say(&["undo", "--prefix", "", "--rev", "2"]);
     assert_eq!(say(&["get", "--prefix", ""]), "/app/a\n1\n");
+}
+
+#[test]
+fn undo_asks_at_a_terminal_before_it_deletes_a_prefix() {
+    let cluster = Cluster::start("insight_undo_asks", 1);
+    let endpoints = cluster.endpoints();
+    said(&endpoints, "put /app/a 1", 0);
+    // `script` runs a command on a pseudo-terminal.
+    let undo = |flags: &str, answer: &str| {
+        let undo = format!(
+            "{} --endpoints {endpoints} undo --prefix /app/ --ago 10m",
+            binaries::quorractl()
+        );
+        let command = format!("echo {answer} | script -qec '{undo} {flags}' /dev/null");
+        let output = Command::new("sh").args(["-c", &command]).output().expect("there is a shell");
+        (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code())
+    };
+    let (text, code) = undo("", "n");
+    assert!(text.contains("  \"/app/a\"") && text.contains("Delete 1 and put back 0?"), "{text}");
+    assert_eq!((code, said(&endpoints, "ls /app/", 0).as_str()), (Some(1), "/app/a\n"));
+    for (flags, answer) in [("", "y"), ("--yes", "n")] {
+        let (text, code) = undo(flags, answer);
+        assert_eq!((code, said(&endpoints, "get /app/a", 0).as_str()), (Some(0), ""), "{text}");
+        let (_, reverse) = text.split_once("to reverse this: quorractl ").expect(&text);
+        said(&endpoints, reverse.trim(), 0);
+        assert_eq!(said(&endpoints, "get /app/a", 0), "/app/a\n1\n");
+    }
 }
 
 #[test]
@@ -131,9 +162,9 @@ fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
     for value in ["needle", "2", "3"] {
         quorractl(&endpoints, &["put", "key", value]);
     }
-    doctor(3, "runs: quorractl doctor --endpoints");
+    doctor(3, "is running. Stop it, or use --endpoints");
     cluster.members[0].terminate();
-    let log = directory.join("wal/0000000000000001.wal");
+    let log = directory.join("member/wal/0000000000000001.wal");
     let changed = || fs::metadata(&log).and_then(|file| file.modified()).expect("a log");
     let before = changed();
     doctor(0, &format!("{} infra0 (this one)", cluster.members[0].peer));
@@ -207,7 +238,8 @@ fn undo_finds_what_has_changed_among_what_has_not() {
     for line in ["del /12 /25", "put /27 x", "put /335 x", "put /34 34", "del /41", "put /49 x"] {
         say(line, 0);
     }
-    assert_eq!(say("undo --prefix / --rev 41", 0), "as of revision 41: 16 put back, 1 deleted\n");
+    let done = say("undo --prefix / --rev 41", 0);
+    assert!(done.starts_with("as of revision 41: 16 put back, 1 deleted\n"), "{done}");
     assert_eq!(say("get --prefix /", 0), before);
     say("compaction 48", 0);
     assert!(say("undo /49", 2).contains("it is too long ago"));

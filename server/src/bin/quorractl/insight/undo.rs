@@ -4,10 +4,11 @@
 //! changes a key meanwhile loses nothing. The undoing is a change like any other, and can be undone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use clap::{ArgGroup, Command};
+use quorra::shell;
 use serde_json::{Value, json};
 
 use super::source::{Source, decoded, encoded, list, number};
@@ -15,11 +16,13 @@ use super::{ERROR, WARNING, history, only, wants_json};
 use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
-use crate::go;
+use crate::{endpoints, go};
 
 /// Keys of one transaction, and what they may have in bytes: servers take a little more than a megabyte.
 const BATCH: usize = 50;
 const BATCH_BYTES: usize = 512 << 10;
+/// How many of the keys to be deleted are shown before the question.
+const SHOWN_KEYS: usize = 20;
 const TOO_LONG_AGO: &str = "Error: that was compacted: it is too long ago";
 const UNDATED: &str = "came from a snapshot, which has no times: it may be later than";
 /// How long a member may take to know what the cluster knows.
@@ -28,7 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ABOUT: &str = "\
 Without --rev, --ago or --to-time it takes back the last change of the key. A key that had a lease then is put \
 back only if it has that lease now, and --prefix deletes no key that a lease holds: it may be a lock. Keys that are left \
-are named, and the exit code is 1. It reaches back to the last compaction.
+are named, and the exit code is 1. It reaches back to the last compaction. At a terminal, --prefix asks before \
+it deletes keys. The command that reverses the change is printed at the end.
 
   quorractl undo /app/config
   quorractl undo --prefix /app/ --ago 10m --dry-run";
@@ -42,6 +46,7 @@ pub(super) fn command() -> Command {
         .arg(valued("to-time", "What it was at this time, in UTC (2026-03-01T12:30:00Z)."))
         .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
         .arg(boolean("dry-run", "Only say what would be done."))
+        .arg(boolean("yes", "Do not ask before keys are deleted."))
         .after_help(ABOUT)
 }
 
@@ -80,6 +85,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         }
     }
     let is_dry = flags.is_set("dry-run");
+    if is_prefix && !is_dry && !flags.is_set("yes") && std::io::stdin().is_terminal() {
+        out.flush()?;
+        confirm(&steps)?;
+    }
     let done = match is_dry {
         true => Done { written: steps.iter().collect(), ..Done::default() },
         false => carry_out(&mut source, &steps),
@@ -103,9 +112,14 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     for (key, why) in &leased {
         writeln!(out, "{} is left as it is: {why}", go::quote(key))?;
     }
+    let has_written = !is_dry && (!done.written.is_empty() || done.failure.is_some());
+    let reverse = has_written.then(|| reversing_command(key, present, flags));
+    if let Some(command) = &reverse {
+        writeln!(out, "to reverse this: {command}")?;
+    }
     let folders = folders.iter().map(|(folder, (back, deleted))| json!({ "folder": encoded(folder), "put_back": back, "deleted": deleted }));
     let told = json!({
-        "revision": revision, "dry_run": is_dry, "put_back": back, "deleted": deleted,
+        "revision": revision, "dry_run": is_dry, "reverse": reverse, "put_back": back, "deleted": deleted,
         "leased": leased.len(), "folders": Value::from_iter(folders),
         "left": Value::from_iter(leased.iter().map(|(key, _)| encoded(key))),
         "changed_meanwhile": Value::from_iter(done.lost.iter().map(|step| encoded(&step.key))),
@@ -123,6 +137,41 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             Err(Failure::new(ERROR, text))
         }
     }
+}
+
+/// Shows the keys that would be deleted, and asks. Fails unless the answer is yes.
+fn confirm(steps: &[Reversal]) -> Outcome {
+    let deleted = Vec::from_iter(steps.iter().filter(|step| step.then.is_none()));
+    if deleted.is_empty() {
+        return Ok(());
+    }
+    eprintln!("These keys did not exist then, and will be deleted:");
+    deleted.iter().take(SHOWN_KEYS).for_each(|step| eprintln!("  {}", go::quote(&step.key)));
+    if deleted.len() > SHOWN_KEYS {
+        eprintln!("  and {} more; --dry-run lists all", deleted.len() - SHOWN_KEYS);
+    }
+    eprint!("Delete {} and put back {}? [y/N] ", deleted.len(), steps.len() - deleted.len());
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::new(WARNING, "Nothing was changed.")),
+    }
+}
+
+/// The command that returns the keys to `revision`. It repeats the endpoints, but no credentials.
+fn reversing_command(key: &[u8], revision: i64, flags: &Flags<'_>) -> String {
+    let (endpoints, revision) = (endpoints::given(flags).join(","), revision.to_string());
+    let key = String::from_utf8_lossy(key);
+    let mut words = vec!["quorractl"];
+    if !endpoints.is_empty() {
+        words.extend(["--endpoints", &endpoints]);
+    }
+    words.extend(["undo", "--rev", &revision]);
+    words.extend(flags.is_set("prefix").then_some("--prefix"));
+    words.extend(key.starts_with('-').then_some("--"));
+    words.push(&key);
+    Vec::from_iter(words.into_iter().map(shell::quote)).join(" ")
 }
 
 /// How many keys of each folder come back, and how many go.
