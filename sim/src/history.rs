@@ -21,7 +21,11 @@ pub enum Outcome {
 pub fn is_definite(failure: Failure) -> bool {
     matches!(
         failure,
-        Failure::TooLarge | Failure::TooManyRequests | Failure::NoSpace | Failure::Membership(_)
+        Failure::TooLarge
+            | Failure::TooManyRequests
+            | Failure::NoSpace
+            | Failure::MemoryLimit(_)
+            | Failure::Membership(_)
     )
 }
 

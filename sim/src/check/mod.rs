@@ -7,6 +7,7 @@
 //! samples. [`size`] and [`memory`] look at what stays behind. `services` holds v3's rights, locks,
 //! elections and snapshots against the log.
 
+pub mod compaction;
 pub mod consensus;
 mod leases;
 pub mod lifetimes;

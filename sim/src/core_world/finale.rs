@@ -13,6 +13,7 @@ use super::membership::by_operator;
 use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
+use crate::check::compaction::kept_value;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
 use crate::check::size::{check_chunks, overgrown};
@@ -45,6 +46,7 @@ impl CoreWorld {
         self.shrink()?;
         self.compact_all()?;
         self.force_copy()?;
+        self.apply_slowly()?;
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
             check_chunks(&member.disk, &self.swarm.knobs)?;
         }
@@ -330,6 +332,9 @@ impl CoreWorld {
             let Some(follower) = member.replica().filter(|_| is_member) else { continue };
             if can_tell && follower.state_hash() != state_hash {
                 return format!("{} holds another state than its leader", member.id());
+            }
+            if let Some(kept) = kept_value(follower.state()) {
+                return format!("{}: {kept}", member.id());
             }
             let history = (self.consensus.ledger(), member.incarnation);
             let overgrown = overgrown(&member.disk, follower, &self.swarm.knobs, history);

@@ -34,6 +34,8 @@ pub(crate) struct Process {
     pub(crate) turn: Option<u64>,
     /// It stands still until then.
     pub(crate) paused: u64,
+    /// How long a turn takes while a write blocks apply, in nanoseconds.
+    pub(crate) busy_turn: u64,
     /// The newest index whose state was compared.
     pub(crate) compared: Option<Index>,
     /// Its present turn changed term and vote, and no entry.

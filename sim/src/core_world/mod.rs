@@ -27,6 +27,7 @@ mod moments;
 mod nemesis;
 mod process;
 mod scenes;
+mod slow_apply;
 mod step;
 
 use std::collections::BTreeMap;

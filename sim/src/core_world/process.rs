@@ -22,7 +22,7 @@ fn tells_time(input: &Input) -> Option<MemberId> {
 }
 
 /// What a driver's turn takes.
-const TURN: u64 = 50_000;
+pub(super) const TURN: u64 = 50_000;
 
 impl CoreWorld {
     /// Starts a member from what its disk holds.
@@ -55,6 +55,7 @@ impl CoreWorld {
             inbox,
             turn: None,
             paused: 0,
+            busy_turn: TURN,
             compared: None,
             votes: false,
             knows_time: false,
@@ -182,9 +183,10 @@ impl CoreWorld {
 
     pub(super) fn wake_at_deadline(&mut self, seat: usize) {
         let member = &self.members[seat];
-        if let Some(replica) = member.replica() {
+        if let Some(Process { replica, busy_turn, .. }) = &member.process {
             let due = member.clock.time_of(replica.deadline());
-            self.wake(seat, due.max(self.now + TURN));
+            let turn = if replica.state().is_blocked() { *busy_turn } else { TURN };
+            self.wake(seat, due.max(self.now + turn));
         }
     }
 

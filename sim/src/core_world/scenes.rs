@@ -6,7 +6,7 @@
 
 use quorra_core::replica::{Effect, Effects, Input, Replica, Request};
 use quorra_core::store::command::Body;
-use quorra_core::store::v3::Write;
+use quorra_core::store::v3::{DeleteRange, Interval, Write};
 
 use super::member::{self, Member};
 use super::step::Step;
@@ -86,6 +86,12 @@ impl CoreWorld {
         let Some(leader) = self.leader().filter(|_| self.chance.per_mille(200)) else {
             return Ok(());
         };
+        if self.chance.per_mille(500) {
+            let all = DeleteRange { interval: Interval::From("\0".into()), previous: false };
+            let deletion = Request::Write(Body::V3(Write::DeleteRange(all)));
+            self.operate(leader, deletion, |operation| Waiting::Witness { operation });
+            self.come_to_rest("all keys were deleted")?;
+        }
         let revision = self.members[leader].replica().map_or(1, |it| it.state().revision());
         let compaction = Request::Write(Body::V3(Write::Compact { revision, physical: true }));
         // With the next entry the log notes that the compaction is committed.

@@ -71,6 +71,9 @@ impl HostWorld {
             Action::Log(_, line) => {
                 self.trace.record(self.now, &Step::Logged { seat, line: &line });
             }
+            Action::Event(event) => {
+                self.trace.record(self.now, &Step::Logged { seat, line: &event.to_string() });
+            }
             Action::Measure => self.tell(seat, incarnation, Input::Measured(Box::default())),
             Action::LogLevel(_) | Action::Trace(_) => {}
             Action::Stop(reason) => self.on_stop(seat, reason)?,

@@ -1,0 +1,21 @@
+//! A compaction frees what was deleted. Of the keys that its own revision deleted, only the
+//! tombstones stay.
+
+use bytes::Bytes;
+use quorra_core::format::Level;
+use quorra_core::store::State;
+use quorra_core::store::v3::Interval;
+
+/// Describes a deleted value that a member at rest still holds, if there is one.
+#[must_use]
+pub fn kept_value(state: &State) -> Option<String> {
+    let (revision, all) = (state.v3().compact_revision(), Interval::From(Bytes::from_static(&[0])));
+    if state.level() < Level::Two || revision < 2 {
+        return None;
+    }
+    let deleted = state.v3().changes(&all, revision, 0).filter(|change| change.is_removal);
+    // A watch from the compacted revision is sent what that revision has put.
+    let mut older = deleted.map(|change| change.record).filter(|it| it.mod_revision() < revision);
+    let key = String::from_utf8_lossy(older.find(|record| !record.value().is_empty())?.key());
+    Some(format!("{key} was deleted and compacted at revision {revision}, and its value is kept"))
+}
