@@ -62,7 +62,7 @@ impl Reader {
     /// When fewer are left.
     pub fn bytes(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         if length > self.remaining() {
-            return Err(self.error("the block ends inside a value"));
+            return Err(self.error("the data ends in the middle of a value"));
         }
         let start = self.offset;
         self.offset = start.saturating_add(length);
@@ -72,7 +72,7 @@ impl Reader {
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let rest = self.block.get(self.offset..).unwrap_or_default();
         let Some((array, _)) = rest.split_first_chunk::<N>() else {
-            return Err(self.error("the block ends inside a value"));
+            return Err(self.error("the data ends in the middle of a value"));
         };
         self.offset = self.offset.saturating_add(N);
         Ok(*array)
@@ -118,7 +118,7 @@ impl Reader {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(self.error("a flag is neither 0 nor 1")),
+            _ => Err(self.error("a boolean is neither 0 nor 1")),
         }
     }
 
@@ -150,7 +150,7 @@ impl Reader {
         let count = self.varint()?;
         match usize::try_from(count) {
             Ok(count) if count <= self.remaining() => Ok(count),
-            _ => Err(self.error("a count exceeds the block")),
+            _ => Err(self.error("a count exceeds the remaining data")),
         }
     }
 
@@ -171,7 +171,7 @@ impl Reader {
         let bytes = self.block()?;
         match core::str::from_utf8(&bytes) {
             Ok(text) => Ok(text.into()),
-            Err(_) => Err(self.error("a text is not UTF-8")),
+            Err(_) => Err(self.error("a string is not valid UTF-8")),
         }
     }
 
@@ -182,7 +182,7 @@ impl Reader {
     pub fn end(&self) -> Result<(), DecodeError> {
         match self.remaining() {
             0 => Ok(()),
-            _ => Err(self.error("bytes behind the last value")),
+            _ => Err(self.error("there is data after the last value")),
         }
     }
 }

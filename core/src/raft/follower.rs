@@ -130,7 +130,7 @@ impl Follower {
         mut entries: Vec<Entry>,
         out: &mut Output,
     ) -> Result<(), &'static str> {
-        let leader = self.leader.ok_or("an append without a leader")?;
+        let leader = self.leader.ok_or("an append request arrived without a known leader")?;
         let mut last = entries.last().map_or(prev.index, |entry| entry.index);
         let conflict = state.log.first_conflict(prev, &entries);
         if let Some(index) = conflict.filter(|conflict| *conflict <= state.commit_index)
@@ -141,7 +141,9 @@ impl Follower {
             return Ok(());
         }
         if conflict.is_some_and(|conflict| conflict <= state.verified) {
-            return Err("its log contradicts what it sent, or what is committed");
+            return Err(
+                "its log conflicts with entries that it sent earlier or that are committed",
+            );
         }
         if prev.index > state.commit_index && state.log.term(prev.index) != Some(prev.term) {
             self.reject(state, leader, prev, out);

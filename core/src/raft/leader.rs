@@ -170,13 +170,13 @@ impl Leader {
             return self.leave(state, out);
         }
         if state.options.check_quorum && !self.hears_quorum(state, now) {
-            return Next::Resign("no majority answers");
+            return Next::Resign("lost contact with the quorum");
         }
         let patience = state.options.election_timeout;
         let is_replaceable = !state.configuration.is_sole_voter(state.id());
         if is_replaceable && state.writes.is_stalled(now, patience) {
             self.order_best_to_campaign(state, now, out);
-            return Next::Resign("its disk does not answer");
+            return Next::Resign("a WAL write has stalled for an election timeout");
         }
         if now >= self.heartbeat_at {
             self.heartbeat_at = now + state.options.heartbeat_interval;
@@ -215,7 +215,7 @@ impl Leader {
     ) -> Result<(), &'static str> {
         let Some(progress) = self.progress.get_mut(&from) else { return Ok(()) };
         if match_index > state.log.last().index {
-            return Err("it acknowledges what was never sent");
+            return Err("it acknowledged entries that were never sent");
         }
         if progress.acknowledged(match_index, state.log.base().index) {
             self.advance_commit(state);
@@ -240,7 +240,7 @@ impl Leader {
     ) -> Result<Next, &'static str> {
         let Some(progress) = self.progress.get_mut(&from) else { return Ok(Next::Stay) };
         if round > self.round {
-            return Err("it answers a heartbeat that was never sent");
+            return Err("it responded to a heartbeat that was never sent");
         }
         if round > progress.round {
             progress.round = round;

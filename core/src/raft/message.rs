@@ -219,23 +219,22 @@ impl Message {
     /// What is wrong with the message, whoever sent it and whenever.
     pub(super) fn flaw(&self) -> Option<&'static str> {
         if self.term().0 > NUMBER_MAX || self.term() == Term(0) {
-            return Some("its term is absurd");
+            return Some("its term is out of range");
         }
         match self {
             Self::RequestVote { term, last_term, last_index, .. } => (last_term >= term
                 || last_index.0 > NUMBER_MAX)
-                .then_some("its last entry is not older than its campaign"),
+                .then_some("the term of its last entry is not below its election term"),
             Self::Append { term, prev_index, prev_term, entries, .. } => {
                 let prev = Position { term: *prev_term, index: *prev_index };
                 flaw_of_entries(*term, prev, entries)
             }
-            Self::Rejected { prev_index, hint_index, .. } => {
-                (hint_index >= prev_index).then_some("its hint is not below what it rejects")
-            }
+            Self::Rejected { prev_index, hint_index, .. } => (hint_index >= prev_index)
+                .then_some("its conflict hint is not below the rejected index"),
             Self::Chunk { term, chunk } => (chunk.snapshot.term > *term
                 || chunk.snapshot.index.0 > NUMBER_MAX
                 || chunk.offset > chunk.total)
-                .then_some("its snapshot cannot be"),
+                .then_some("its snapshot has an invalid index or term"),
             _ => None,
         }
     }
@@ -243,7 +242,7 @@ impl Message {
 
 fn flaw_of_entries(term: Term, prev: Position, entries: &[Entry]) -> Option<&'static str> {
     if prev.term > term || prev.index.0 > NUMBER_MAX {
-        return Some("the entry before is newer than the leader");
+        return Some("the term of the previous entry is above the leader's term");
     }
     let mut previous = prev;
     for entry in entries {

@@ -405,11 +405,11 @@ impl Loader {
         let checksum = u32::from_le_bytes([e, f, g, h]);
         let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).unwrap_or(usize::MAX);
         if length > CHECKPOINT_CHUNK_BYTES_MAX {
-            return Err(error("a checkpoint's chunk is too long"));
+            return Err(error("a snapshot chunk is too long"));
         }
         let Some(payload) = behind.get(..length) else { return Ok(None) };
         if crc32c(payload) != checksum {
-            return Err(error("a checkpoint's chunk does not match its checksum"));
+            return Err(error("the checksum of a snapshot chunk does not match"));
         }
         self.fed.advance(FRONT_BYTES);
         Ok(Some(self.fed.split_to(length).freeze()))
@@ -420,7 +420,7 @@ impl Loader {
         let kind = reader.u8()?;
         match (kind, &mut self.v3, &mut self.v2) {
             _ if self.trailer.is_some() => {
-                Err(reader.error("a chunk behind a checkpoint's trailer"))
+                Err(reader.error("there is a chunk after the snapshot's trailer"))
             }
             (kind::HEADER, None, None) => self.load_head(&mut reader),
             (kind::LEVEL, Some(_), None) if self.chunks == 1 => self.load_level(&mut reader),
@@ -436,7 +436,7 @@ impl Loader {
             }
             (kind::V2, Some(_), Some(v2)) => v2.load(&mut reader),
             (kind::TRAILER, Some(_), Some(_)) => self.load_trailer(&mut reader),
-            _ => Err(reader.error("no such chunk at this place of a checkpoint")),
+            _ => Err(reader.error("a snapshot chunk has an unexpected type")),
         }
     }
 
@@ -444,7 +444,7 @@ impl Loader {
         let is_ours = reader.bytes(MAGIC.len())? == MAGIC[..];
         let version = reader.u8()?;
         if !is_ours || !(1..=VERSION).contains(&version) {
-            return Err(reader.error("not a checkpoint, or one of an unknown version"));
+            return Err(reader.error("the file is not a snapshot, or has an unknown version"));
         }
         let index = Index(reader.u64()?);
         let at = Position { term: Term(reader.u64()?), index };
@@ -482,7 +482,7 @@ impl Loader {
 
     fn load_trailer(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         if reader.u64()? != self.chunks {
-            return Err(reader.error("a checkpoint lacks chunks"));
+            return Err(reader.error("the snapshot is missing chunks"));
         }
         self.trailer = Some(Trailer { keys: reader.u64()?, hash: reader.u64()? });
         reader.end()
@@ -501,19 +501,19 @@ impl Loader {
         let (Some(head), Some(v3), Some(v2), Some(trailer)) =
             (self.head, self.v3, self.v2, self.trailer)
         else {
-            return Err(error("a checkpoint ends before its trailer"));
+            return Err(error("the snapshot ends before its trailer"));
         };
         if !self.fed.is_empty() {
-            return Err(error("bytes behind a checkpoint's trailer"));
+            return Err(error("there is data after the snapshot's trailer"));
         }
         if v3.keys() != trailer.keys {
-            return Err(error("a checkpoint lacks keys"));
+            return Err(error("the snapshot is missing keys"));
         }
         let Head { at, particulars } = head;
         let (v2, (v3, census)) = (v2.finish()?, v3.finish(self.slice_keys)?);
         let state = State::restored((v2, v3), particulars, self.slice_keys);
         if state.hash() != Some(trailer.hash) {
-            return Err(error("a checkpoint's state does not have its hash"));
+            return Err(error("the hash of the snapshot's state does not match"));
         }
         Ok((at, state, census))
     }

@@ -28,14 +28,13 @@ pub enum RecoveryError {
 impl fmt::Display for RecoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoLog => f.write_str(
-                "the log is gone, and with it the member's vote: remove the member from the \
-                 cluster and add it again with an empty data directory",
-            ),
+            Self::NoLog => {
+                f.write_str("the WAL is missing, so this member's term and vote are lost")
+            }
             Self::Corrupt { file, offset, reason } => {
                 write!(f, "{file} is corrupt at offset {offset}: {reason}")
             }
-            Self::Version(file) => write!(f, "{file} was written by a later version of Quorra"),
+            Self::Version(file) => write!(f, "{file} was written by a newer version of Quorra"),
             Self::Unreadable(file) => write!(f, "{file} cannot be read"),
         }
     }

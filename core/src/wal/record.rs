@@ -145,7 +145,7 @@ impl SegmentHeader {
         let (covered, checksum) = header.split_last_chunk::<4>().ok_or(short)?;
         let mut fields = Fields(covered);
         if fields.array() != Some(SEGMENT_MAGIC) {
-            return Err(BadSegment::Corrupt("the segment does not begin with the log's magic"));
+            return Err(BadSegment::Corrupt("the segment has an invalid magic number"));
         }
         if crc32c(covered) != u32::from_le_bytes(*checksum) {
             return Err(BadSegment::Corrupt("the checksum of the segment's header does not match"));
@@ -155,7 +155,7 @@ impl SegmentHeader {
             return Err(BadSegment::LaterVersion);
         }
         if version != VERSION {
-            return Err(BadSegment::Corrupt("the segment's version was never in use"));
+            return Err(BadSegment::Corrupt("the segment has an invalid version"));
         }
         let _zero = fields.u32().ok_or(short)?;
         let identity = Identity {
@@ -200,7 +200,7 @@ impl RecordHeader {
         let short = "the file ends inside a record's header";
         let (header, _) = bytes.split_first_chunk::<RECORD_HEADER_BYTES>().ok_or(short)?;
         if !header.starts_with(&RECORD_MAGIC) {
-            return Err("no record begins here");
+            return Err("the record has an invalid magic number");
         }
         let checksum = checksum_of(header);
         if !header.starts_with(&header_front(checksum)) {

@@ -138,13 +138,13 @@ impl Recovery {
             let reason = match after.0.checked_sub(before.0) {
                 Some(1) => continue,
                 Some(0) | None => "the segment is listed twice",
-                Some(_) => "the segment before it is missing",
+                Some(_) => "the previous segment is missing",
             };
             return Err(corrupt(after.0, 0, reason));
         }
         let Some((newest, _)) = waiting.last() else { return Err(RecoveryError::NoLog) };
         if *newest > NUMBER_MAX {
-            return Err(corrupt(*newest, 0, "no log has that many segments"));
+            return Err(corrupt(*newest, 0, "the segment's sequence number is out of range"));
         }
         Ok(Self {
             listed: waiting.iter().map(|(sequence, _)| *sequence).collect(),
@@ -226,7 +226,7 @@ impl Recovery {
             BadSegment::LaterVersion => RecoveryError::Version(File::Segment(segment)),
         })?;
         if header.sequence != segment {
-            return Err(corrupt(segment, 0, "the segment bears another segment's name"));
+            return Err(corrupt(segment, 0, "the segment's header does not match its file name"));
         }
         let known = self.identity.get_or_insert(header.identity);
         if (known.cluster, known.member) != (header.identity.cluster, header.identity.member) {
@@ -239,7 +239,7 @@ impl Recovery {
 
     fn read_record(&mut self, cursor: Cursor) -> Result<Progress, RecoveryError> {
         if cursor.left() < RECORD_HEADER {
-            return Ok(self.stop(cursor, "the file ends"));
+            return Ok(self.stop(cursor, "the file ends unexpectedly"));
         }
         let bytes = match cursor.window(RECORD_HEADER) {
             Ok(bytes) => bytes,
@@ -280,7 +280,7 @@ impl Recovery {
     ) -> Result<(RecordHeader, u32), &'static str> {
         let (header, checksum) = RecordHeader::decode(bytes)?;
         if (header.segment, header.offset) != (cursor.segment, cursor.offset) {
-            return Err("a record lies where it was not written");
+            return Err("a record is not at the position at which it was written");
         }
         let length = u64::from(header.length);
         let aligned = length.is_multiple_of(wide(record::ALIGNMENT));
@@ -288,13 +288,17 @@ impl Recovery {
             return Err("the length of a record does not fit its segment");
         }
         if header.durable_before >= header.sequence || header.sequence > NUMBER_MAX {
-            return Err("a record promises itself");
+            return Err("a record has an invalid durability marker");
         }
         let newest = &self.newest;
         let follows = newest.sequence.checked_add(1) == Some(header.sequence)
             && newest.checksum == header.previous_checksum;
         let begins = newest.sequence == 0 && self.is_cut() && self.is_first(cursor);
-        if follows || begins { Ok((header, checksum)) } else { Err("the chain of records breaks") }
+        if follows || begins {
+            Ok((header, checksum))
+        } else {
+            Err("a record does not follow the previous one")
+        }
     }
 
     fn accept(

@@ -81,7 +81,7 @@ impl Replay {
         if header.reset {
             self.reset(header.base)?;
         } else if header.base != self.base {
-            return Err("the log's base changed without a reset");
+            return Err("the first index of the log changed without a reset");
         }
         if header.previous_index > self.last.index {
             return Err("entries are missing before a record");
@@ -93,10 +93,10 @@ impl Replay {
             self.push(entry)?;
         }
         if self.last.index.0 > NUMBER_MAX {
-            return Err("an index exceeds every log");
+            return Err("an index is out of range");
         }
         if self.last.term > header.hard_state.term {
-            return Err("an entry's term exceeds the member's");
+            return Err("an entry's term is above the member's term");
         }
         self.committed = self.committed.max(header.commit_index.min(self.last.index));
         Ok(())
@@ -109,7 +109,7 @@ impl Replay {
         }
         self.begun = true;
         if header.previous_index < header.base.index {
-            return Err("the log begins below its base");
+            return Err("a record is below the first index of the log");
         }
         self.base = header.base;
         self.floor = header.previous_index;
@@ -127,10 +127,10 @@ impl Replay {
     fn vote(&mut self, next: HardState) -> Result<(), &'static str> {
         let present = self.hard_state;
         if next.term < present.term {
-            return Err("the term goes back");
+            return Err("the term decreases");
         }
         if next.term.0 > NUMBER_MAX {
-            return Err("a term exceeds every election");
+            return Err("a term is out of range");
         }
         let changed = present.vote.is_some() && present.vote != next.vote;
         if next.term == present.term && changed {
@@ -142,7 +142,7 @@ impl Replay {
 
     fn reset(&mut self, base: Position) -> Result<(), &'static str> {
         if self.checkpoint.index < base.index {
-            return Err("the log was reset to a checkpoint that is not there");
+            return Err("the log was reset to a snapshot that is missing");
         }
         if self.released > self.checkpoint.index {
             return Err("the log was reset below a committed entry");
@@ -159,7 +159,7 @@ impl Replay {
     /// Everything behind `index` is replaced.
     fn overwrite(&mut self, index: Index) -> Result<(), &'static str> {
         if index < self.base.index {
-            return Err("a record overwrites the log's base");
+            return Err("a record overwrites a compacted entry");
         }
         if index >= self.last.index {
             return Ok(());
@@ -181,7 +181,7 @@ impl Replay {
 
     fn push(&mut self, entry: Entry) -> Result<(), &'static str> {
         if entry.term < self.last.term {
-            return Err("the terms of entries go back");
+            return Err("the terms of the entries decrease");
         }
         self.last = Position { term: entry.term, index: entry.index };
         self.newest = self.newest.max(self.last);
@@ -208,7 +208,7 @@ impl Replay {
             return Ok(Vec::new());
         }
         if !self.is_joined() {
-            return Err("the committed log contradicts the checkpoint");
+            return Err("the committed log conflicts with the snapshot");
         }
         let count = self.held.partition_point(|entry| entry.index <= self.committed);
         self.released = self.committed;
@@ -218,7 +218,7 @@ impl Replay {
     /// The log has no more records. Everything committed must have been released.
     pub(super) fn end(self) -> Result<End, &'static str> {
         if self.begun && self.floor > self.checkpoint.index {
-            return Err("the log begins behind what the newest checkpoint covers");
+            return Err("there is a gap between the newest snapshot and the log");
         }
         let void = self.last.index < self.checkpoint.index || !self.is_joined();
         // A log that ends at its floor does not know that entry's term; the checkpoint does.

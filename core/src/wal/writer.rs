@@ -289,7 +289,7 @@ impl Wal {
     ) -> Result<Option<usize>, &'static str> {
         let (header, _) = RecordHeader::decode(&bytes)?;
         if (header.segment, header.offset) != place {
-            return Err("a record lies where it was not written");
+            return Err("a record is not at the position at which it was written");
         }
         let length = usize::try_from(header.length).unwrap_or(usize::MAX);
         if length > bytes.len() {

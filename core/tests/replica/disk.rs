@@ -64,7 +64,7 @@ fn a_log_that_has_lost_its_end_is_not_served() {
             true
         },
     ];
-    for (cut, reason) in cuts.into_iter().zip(["is missing", "was cut"]) {
+    for (cut, reason) in cuts.into_iter().zip(["is missing", "is truncated"]) {
         let mut cluster = Cluster::started(1);
         write(&mut cluster, 0, 20);
         pass(&mut cluster, Duration::from_secs(2));

@@ -290,7 +290,7 @@ fn a_followers_clients_do_not_notice_a_handover() {
 /// A checkpoint of another cluster, copied into a data directory, once broke an assertion at the
 /// start; and one that a peer sent was installed, and did so at the next start.
 #[test]
-#[should_panic(expected = "snap/0000000000000001.snap belongs to another cluster")]
+#[should_panic(expected = "snap/0000000000000001.snap belongs to a different cluster")]
 fn a_checkpoint_of_another_cluster_is_refused() {
     let mut cluster = Cluster::started(1);
     let mut foreign = State::new(10);
@@ -306,8 +306,10 @@ fn a_checkpoint_of_another_cluster_is_refused() {
 
 /// The log behind a damaged checkpoint was named as what is corrupt, not the checkpoint.
 #[test]
-#[should_panic(expected = ".snap is corrupt at offset 0: a checkpoint's chunk does not match its \
-                           checksum; without it, wal/")]
+#[should_panic(
+    expected = ".snap is corrupt at offset 0: the checksum of a snapshot chunk does not match. \
+                Recovery without this snapshot failed too: wal/"
+)]
 fn a_damaged_checkpoint_that_the_log_needs_is_named() {
     let mut cluster = Cluster::started(1);
     let member = MemberId(1);

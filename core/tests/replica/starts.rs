@@ -130,7 +130,7 @@ fn a_record_that_is_damaged_or_anothers_is_named() {
         (vec![damage], "origin is corrupt: its checksum does not match"),
         (
             other.iter().filter(is_record).cloned().collect(),
-            "origin belongs to another cluster or member than the log beside it",
+            "origin belongs to a different cluster or member than the WAL",
         ),
     ];
     for (more, reason) in rows {
@@ -140,7 +140,7 @@ fn a_record_that_is_damaged_or_anothers_is_named() {
         node.write(more);
         match cluster.recover(ME, flags(7, ME, &[1, 2])) {
             Ok(_) => panic!("it starts although {reason}"),
-            Err(error) => assert_eq!(error.to_string(), reason),
+            Err(error) => assert!(error.to_string().starts_with(reason), "{error}"),
         }
     }
 }

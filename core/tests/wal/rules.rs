@@ -30,19 +30,16 @@ fn content(disk: &mut Disk, segment: u64) -> &mut Vec<u8> {
 fn a_listing_must_have_every_segment_once() {
     let found = |sequence| Found { file: File::Segment(sequence), length: 64 };
     let rows: [(&[u64], &str); 4] = [
-        (
-            &[],
-            "the log is gone, and with it the member's vote: remove the member from the \
-               cluster and add it again with an empty data directory",
-        ),
+        (&[], "the WAL is missing, so this member's term and vote are lost"),
         (
             &[1, 3],
-            "wal/0000000000000003.wal is corrupt at offset 0: the segment before it is missing",
+            "wal/0000000000000003.wal is corrupt at offset 0: the previous segment is missing",
         ),
         (&[4, 4], "wal/0000000000000004.wal is corrupt at offset 0: the segment is listed twice"),
         (
             &[u64::MAX],
-            "wal/ffffffffffffffff.wal is corrupt at offset 0: no log has that many segments",
+            "wal/ffffffffffffffff.wal is corrupt at offset 0: the segment's sequence number is \
+             out of range",
         ),
     ];
     for (sequences, expected) in rows {
@@ -75,11 +72,11 @@ fn a_segment_header_must_be_the_right_one() {
     other.append_synced(&batch(1, 1, 1, 10));
     let foreign = content(&mut other.disk, 1)[..64].to_vec();
     let own = content(&mut long_log().disk, 1)[..64].to_vec();
-    let second = "wal/0000000000000002.wal is corrupt at offset 0: the segment ";
+    let second = "wal/0000000000000002.wal is corrupt at offset 0: the segment";
     let rows = [
-        (2, Vec::new(), "ends inside its header"),
-        (2, vec![0; 64], "does not begin with the log's magic"),
-        (2, own, "bears another segment's name"),
+        (2, Vec::new(), " ends inside its header"),
+        (2, vec![0; 64], " has an invalid magic number"),
+        (2, own, "'s header does not match its file name"),
     ];
     for (segment, bytes, expected) in rows {
         let mut disk = long_log().disk;
@@ -88,7 +85,7 @@ fn a_segment_header_must_be_the_right_one() {
     }
     let mut disk = long_log().disk;
     content(&mut disk, 1)[..64].copy_from_slice(&foreign);
-    let expected = format!("{second}belongs to another cluster or member");
+    let expected = format!("{second} belongs to another cluster or member");
     assert_eq!(reason(&disk, Position::default()), expected);
 }
 
@@ -99,7 +96,7 @@ fn a_log_of_a_later_version_is_left_alone() {
     header[8] = 2;
     let checksum = crc32c::crc32c(&header[..60]);
     header[60..64].copy_from_slice(&checksum.to_le_bytes());
-    let expected = "wal/0000000000000001.wal was written by a later version of Quorra";
+    let expected = "wal/0000000000000001.wal was written by a newer version of Quorra";
     assert_eq!(reason(&disk, Position::default()), expected);
 }
 
@@ -109,7 +106,7 @@ fn a_checkpoint_must_reach_the_beginning_of_a_cut_log() {
     writer.cut(40);
     let first = writer.wal.locate(Index(41), 1).expect("it was kept");
     assert_ne!(first.file, File::Segment(1), "the cut removed something");
-    let expected = "the log begins behind what the newest checkpoint covers";
+    let expected = "there is a gap between the newest snapshot and the log";
     assert!(reason(&writer.disk, position(1, 10)).ends_with(expected));
     let (committed, recovered) = writer.disk.recover(position(1, 40)).expect("it does");
     assert_eq!(committed.first().map(|entry| entry.index), Some(Index(41)));
@@ -126,7 +123,9 @@ fn the_first_record_of_a_cut_log_was_durable() {
     };
     writer.disk.files.retain(|file, _| *file == File::Segment(last));
     content(&mut writer.disk, last)[64..].fill(0);
-    let expected = format!("wal/{last:016x}.wal is corrupt at offset 64: no record begins here");
+    let expected = format!(
+        "wal/{last:016x}.wal is corrupt at offset 64: the record has an invalid magic number"
+    );
     assert_eq!(reason(&writer.disk, position(1, 60)), expected);
 }
 
@@ -147,7 +146,7 @@ fn a_lost_batch_before_an_unsynced_one_is_a_tail_and_before_a_promise_is_not() {
         if promised {
             let error = outcome.map(|_| ()).expect_err("the second batch was synced");
             let (file, offset) = (File::Segment(1), second as u64);
-            let reason = "no record begins here";
+            let reason = "the record has an invalid magic number";
             assert_eq!(error, RecoveryError::Corrupt { file, offset, reason });
         } else {
             let (_, recovered) = outcome.expect("the second batch was not synced");
@@ -186,7 +185,7 @@ fn a_record_of_another_life_is_not_the_next_one() {
     let (_, recovered) = disk.recover(Position::default()).expect("it looks like a tail");
     assert_eq!(recovered.last, position(1, 1));
     let reason = recovered.dropped.map(|tail| tail.reason);
-    assert_eq!(reason, Some("the chain of records breaks"));
+    assert_eq!(reason, Some("a record does not follow the previous one"));
 }
 
 #[test]
@@ -258,12 +257,12 @@ fn what_cannot_be_is_named() {
             position(0, 0),
             "a record overwrites a committed entry",
         ),
-        (vec![step(1, 1, 5, 5)], position(2, 3), "the committed log contradicts the checkpoint"),
+        (vec![step(1, 1, 5, 5)], position(2, 3), "the committed log conflicts with the snapshot"),
         (vec![vote(3, 1), vote(3, 2)], position(0, 0), "the vote changes within a term"),
         (
             vec![step(1, 1, 5, 0), LogBatch { reset: Some(position(1, 8)), ..step(1, 9, 9, 8) }],
             position(1, 5),
-            "the log was reset to a checkpoint that is not there",
+            "the log was reset to a snapshot that is missing",
         ),
     ];
     for (batches, checkpoint, expected) in rows {

@@ -135,7 +135,7 @@ impl Origin {
             return Err(reader.error("its checksum does not match"));
         }
         if reader.bytes(MAGIC.len())? != MAGIC || reader.u32()? != VERSION {
-            return Err(reader.error("it is of another version"));
+            return Err(reader.error("it has an unknown format version"));
         }
         let cluster = ClusterId(reader.u64()?);
         let member = MemberId(reader.u64()?);

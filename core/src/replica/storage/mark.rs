@@ -77,14 +77,14 @@ impl Remembered {
 fn decode_slot(slot: Bytes) -> Result<Remembered, DecodeError> {
     let mut reader = Reader::new(slot.clone());
     if reader.bytes(MAGIC.len())? != MAGIC[..] {
-        return Err(reader.error("no note begins here"));
+        return Err(reader.error("the record has an invalid magic number"));
     }
     let number = reader.u64()?;
     let mark = Mark { record: reader.u64()?, segment: reader.u64()?, last: Index(reader.u64()?) };
     let member = Some(MemberId(reader.u64()?)).filter(|member| *member != MemberId::default());
     let covered = slot.len() - reader.remaining();
     if crc32c(&slot[..covered]) != reader.u32()? {
-        return Err(reader.error("the checksum of a note does not match"));
+        return Err(reader.error("the checksum of the record does not match"));
     }
     Ok(Remembered { number, mark, member })
 }

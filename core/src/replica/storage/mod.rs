@@ -363,7 +363,7 @@ impl Storage {
         if let Some((to, read, from)) = self.log_reads.remove(&id) {
             let entries = match bytes {
                 Ok(bytes) => self.log.wal.decode(read, bytes, from).map_err(|error| error.rule),
-                Err(_) => Err("the disk does not read it"),
+                Err(_) => Err("the read failed with an I/O error"),
             };
             // Reading it again would bring the same. This member has applied what is damaged: a new
             // checkpoint takes its place, and the follower gets that.

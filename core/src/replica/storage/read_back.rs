@@ -86,7 +86,7 @@ impl Pass {
         let finished = core::mem::take(&mut self.verifier).finish();
         Some(finished.map_err(|error| error.rule).and_then(|(at, rest)| {
             remains.push(rest);
-            if at == self.source.at { Ok(()) } else { Err("it is another checkpoint") }
+            if at == self.source.at { Ok(()) } else { Err("it holds a different snapshot") }
         }))
     }
 }

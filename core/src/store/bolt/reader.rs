@@ -51,7 +51,7 @@ impl File for Bytes {
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         match start.checked_add(bytes) {
             Some(end) if end <= self.len() => Ok(self.slice(start..end)),
-            _ => Err(Damage { rule: "the file is cut short", offset }),
+            _ => Err(Damage { rule: "the file is truncated", offset }),
         }
     }
 }
@@ -143,10 +143,10 @@ impl<'a, F: File> Bolt<'a, F> {
             }
         }
         let damage = |rule, offset| Err(Damage { rule, offset }.into());
-        let Some((_, bolt)) = newest else { return damage("not a file of bbolt's", 0) };
+        let Some((_, bolt)) = newest else { return damage("not a bbolt database file", 0) };
         match bolt.pages.checked_mul(bolt.page_bytes) {
             Some(bytes) if bytes <= file.bytes() => Ok(bolt),
-            _ => damage("the file is cut short", file.bytes()),
+            _ => damage("the file is truncated", file.bytes()),
         }
     }
 
@@ -188,10 +188,10 @@ impl<'a, F: File> Bolt<'a, F> {
         let mut root = self.items(Place::Root(self.root));
         while let Some((key, content, offset)) = root.next_item()? {
             let Content::Pair { is_bucket: true, value, offset: at } = content else {
-                return Err(Damage { rule: "a pair outside of all buckets", offset }.into());
+                return Err(Damage { rule: "a key outside of any bucket", offset }.into());
             };
             if buckets.len() == BUCKETS_MAX {
-                return Err(Damage { rule: "more buckets than anybody makes", offset }.into());
+                return Err(Damage { rule: "too many buckets", offset }.into());
             }
             buckets.push((key, self.items(place(value, at)?)));
         }
@@ -207,7 +207,7 @@ impl<'a, F: File> Bolt<'a, F> {
         let offset = id.saturating_mul(self.page_bytes);
         let damage = |rule| Damage { rule, offset };
         if id < 2 || id >= self.pages {
-            return Err(damage("a page that the file does not have").into());
+            return Err(damage("a page number beyond the end of the file").into());
         }
         let header = self.file.read(offset, HEADER_BYTES)?;
         let overflow = || -> Result<u64, DecodeError> {
@@ -218,10 +218,10 @@ impl<'a, F: File> Bolt<'a, F> {
         let overflow = overflow().map_err(|error| damage(error.rule))?;
         let length = overflow.saturating_add(1);
         if length > self.pages.saturating_sub(id) {
-            return Err(damage("a page that is longer than the file").into());
+            return Err(damage("a page that extends beyond the end of the file").into());
         }
         let length = usize::try_from(length.saturating_mul(self.page_bytes));
-        let length = length.map_err(|_| damage("a page that is longer than memory"))?;
+        let length = length.map_err(|_| damage("a page that is too large"))?;
         Ok(Page::read(self.file.read(offset, length)?, offset, Some(id))?)
     }
 }
@@ -236,7 +236,7 @@ fn place(value: Bytes, offset: u64) -> Result<Place, Damage> {
             Ok(Place::Inline(value.slice(BUCKET_BYTES..), offset.saturating_add(behind)))
         }
         Ok(root) if root > 0 => Ok(Place::Root(root)),
-        _ => Err(Damage { rule: "a bucket that ends in its front", offset }),
+        _ => Err(Damage { rule: "a truncated bucket header", offset }),
     }
 }
 
@@ -247,11 +247,11 @@ impl Page {
         let mut reader = Reader::new(bytes.clone());
         let (id, flags) = (reader.u64(), reader.u32());
         let (Ok(id), Ok(flags)) = (id, flags) else {
-            return Err(damage("a page that ends in its header"));
+            return Err(damage("a truncated page header"));
         };
         let (found, count) = (flags & 0xFFFF, flags >> 16);
         if place.is_some_and(|place| place != id) {
-            return Err(damage("a page that belongs elsewhere"));
+            return Err(damage("a page with the wrong page number"));
         }
         let is_leaf = found == u32::from(kind::LEAF);
         let is_branch = found == u32::from(kind::BRANCH) && place.is_some();
@@ -260,7 +260,7 @@ impl Page {
             return Err(damage("a page that is neither a branch nor a leaf"));
         }
         if is_branch && count == 0 {
-            return Err(damage("a branch that leads nowhere"));
+            return Err(damage("a branch page without children"));
         }
         Ok(Self { bytes, offset, is_leaf, count, next: 0 })
     }
@@ -315,7 +315,7 @@ impl<F: File> Items<'_, F> {
         match self.next_item()? {
             None => Ok(None),
             Some((key, Content::Pair { is_bucket: false, value, .. }, _)) => Ok(Some((key, value))),
-            Some((.., offset)) => Err(Damage { rule: "a bucket within a bucket", offset }.into()),
+            Some((.., offset)) => Err(Damage { rule: "a nested bucket", offset }.into()),
         }
     }
 
@@ -340,7 +340,7 @@ impl<F: File> Items<'_, F> {
             };
             let Content::Child(id) = content else {
                 if key.is_empty() || self.last.as_ref().is_some_and(|last| *last >= key) {
-                    return Err(Damage { rule: "keys that do not ascend", offset }.into());
+                    return Err(Damage { rule: "keys that are out of order", offset }.into());
                 }
                 self.last = Some(key.clone());
                 return Ok(Some((key, content, offset)));

@@ -79,10 +79,10 @@ fn the_newer_whole_meta_page_counts() {
     };
     assert_eq!(damaged(40), read(&file), "the second one says the same");
     assert_eq!(damaged(PAGE_BYTES + 40), read(&file));
-    let rule = "the file is cut short";
+    let rule = "the file is truncated";
     let offset = file.len() as u64 - 1;
     assert_eq!(read(&file.slice(..file.len() - 1)), Err(Damage { rule, offset }));
-    let rule = "not a file of bbolt's";
+    let rule = "not a bbolt database file";
     assert_eq!(read(&Bytes::from_static(b"nothing")), Err(Damage { rule, offset: 0 }));
 }
 

@@ -281,7 +281,7 @@ fn leases_have_a_chunk_of_their_own_and_find_their_keys_again() {
     assert_eq!((loaded.v3().lease(lease), loaded.revision()), (None, 3));
     let orphan = [&chunks[0], &chunks[2], &chunks[3], &chunks[4]].map(|chunk| chunk.to_vec());
     let error = load(&orphan.concat(), 100).err().map(|error| error.rule);
-    assert_eq!(error, Some("a checkpoint lacks chunks"));
+    assert_eq!(error, Some("the snapshot is missing chunks"));
 }
 
 /// A chunk's size was looked at after sixteen items of the v2 store. Past events hold the values of

@@ -250,7 +250,7 @@ pub fn stamped(payload: Bytes, stamp: WallTime) -> Result<Bytes, DecodeError> {
         payload.try_into_mut().unwrap_or_else(|shared| BytesMut::from(shared.as_ref()));
     match payload.get_mut(STAMP_OFFSET..FRONT_BYTES) {
         Some(place) => place.copy_from_slice(&stamp.0.to_le_bytes()),
-        None => return Err(DecodeError { rule: "a command ends in its front", offset: 0 }),
+        None => return Err(DecodeError { rule: "a command has a truncated header", offset: 0 }),
     }
     Ok(payload.freeze())
 }
@@ -567,7 +567,7 @@ pub(super) fn read_alarm(reader: &mut Reader) -> Result<Alarm, DecodeError> {
 
 fn read_lease(reader: &mut Reader) -> Result<LeaseId, DecodeError> {
     let id = reader.i64()?;
-    if id == 0 { Err(reader.error("a lease without a name")) } else { Ok(LeaseId(id)) }
+    if id == 0 { Err(reader.error("a lease has the ID 0")) } else { Ok(LeaseId(id)) }
 }
 
 fn read_lease_checkpoint(reader: &mut Reader) -> Result<LeaseCheckpoint, DecodeError> {
@@ -608,7 +608,7 @@ fn read_texts(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
 /// A key as its bytes; checkpoints use it as well.
 pub(super) fn read_key(reader: &mut Reader) -> Result<PeerKey, DecodeError> {
     let bytes = reader.bytes(KEY_BYTES)?;
-    PeerKey::new(&bytes).ok_or_else(|| reader.error("a key has another length"))
+    PeerKey::new(&bytes).ok_or_else(|| reader.error("the cluster key has the wrong length"))
 }
 
 /// Counts the bytes that are written to it.

@@ -290,7 +290,7 @@ fn transactions_nest_only_so_deep() {
     };
     assert!(nest(crate::limits::TXN_DEPTH_MAX).is_ok());
     let refused = nest(crate::limits::TXN_DEPTH_MAX + 1).map_err(|error| error.rule);
-    assert_eq!(refused, Err("transactions nest too deep"));
+    assert_eq!(refused, Err("transactions are nested too deeply"));
 }
 
 fn any_bytes() -> impl Strategy<Value = Bytes> {

@@ -98,7 +98,7 @@ fn read_path(reader: &mut Reader) -> Result<Path, DecodeError> {
     if path.as_bytes() == raw.as_ref() {
         Ok(path)
     } else {
-        Err(reader.error("a v2 path is not clean"))
+        Err(reader.error("a v2 path is not canonical"))
     }
 }
 
@@ -114,7 +114,7 @@ fn read_condition(reader: &mut Reader) -> Result<Condition, DecodeError> {
     let value = if reader.flag()? { Some(reader.block()?) } else { None };
     let index = read_optional(reader)?;
     if value.is_none() && index.is_none() {
-        return Err(reader.error("a condition that compares nothing"));
+        return Err(reader.error("a v2 condition is empty"));
     }
     Ok(Condition { value, index })
 }

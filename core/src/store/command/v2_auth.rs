@@ -75,7 +75,7 @@ pub(super) fn read_change(reader: &mut Reader) -> Result<Change, DecodeError> {
         kind::DELETE_ROLE => Change::DeleteRole(reader.text()?),
         kind::ENABLE => Change::Enable,
         kind::DISABLE => Change::Disable,
-        _ => return Err(reader.error("a change of authentication of an unknown kind")),
+        _ => return Err(reader.error("a v2 auth change of an unknown kind")),
     })
 }
 

@@ -99,7 +99,7 @@ fn put_txn(out: &mut impl Write, txn: &Txn) {
 /// Reads a transaction that lies within `depth` others.
 pub(super) fn read_txn(reader: &mut Reader, depth: usize) -> Result<Txn, DecodeError> {
     if depth >= TXN_DEPTH_MAX {
-        return Err(reader.error("transactions nest too deep"));
+        return Err(reader.error("transactions are nested too deeply"));
     }
     let compares = read_list(reader, read_compare)?;
     let success = read_list(reader, |reader| read_op(reader, depth))?;
@@ -228,7 +228,7 @@ fn read_interval(reader: &mut Reader) -> Result<Interval, DecodeError> {
         0 => Interval::Key(read_key(reader)?),
         1 => Interval::Between(read_key(reader)?, reader.block()?),
         2 => Interval::From(read_key(reader)?),
-        _ => return Err(reader.error("an interval of an unknown kind")),
+        _ => return Err(reader.error("a key range of an unknown kind")),
     })
 }
 
@@ -255,5 +255,5 @@ fn code<T: PartialEq + Copy>(table: &[T], value: T) -> u8 {
 
 fn read_code<T: Copy>(reader: &mut Reader, table: &[T]) -> Result<T, DecodeError> {
     let place = usize::from(reader.u8()?);
-    table.get(place).copied().ok_or_else(|| reader.error("a value outside of its table"))
+    table.get(place).copied().ok_or_else(|| reader.error("an enum value is out of range"))
 }

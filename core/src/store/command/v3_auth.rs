@@ -68,7 +68,7 @@ pub(super) fn read_change(reader: &mut Reader) -> Result<Change, DecodeError> {
             let role = reader.text()?;
             Change::Revoke { role, key: reader.block()?, end: reader.block()? }
         }
-        _ => return Err(reader.error("a change of v3's users of an unknown kind")),
+        _ => return Err(reader.error("a v3 auth change of an unknown kind")),
     })
 }
 

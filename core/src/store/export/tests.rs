@@ -236,7 +236,7 @@ fn the_v2_store_is_that_of_one_moment_however_many_slices_it_takes() {
     let value = damaged.windows(3).rposition(|bytes| bytes == b"old").expect("it is in the file");
     damaged[value] ^= 1;
     let refused = imported(&damaged.into()).expect_err("it is another store");
-    assert_eq!(refused.rule, "a v2 store that does not have its hash");
+    assert_eq!(refused.rule, "the hash of the v2 store does not match");
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) fn read_auth<F: File>(
             match &key[..] {
                 b"authEnabled" => enabled = value == [1][..],
                 b"authRevision" => {
-                    let number = value.first_chunk().copied().ok_or("a revision that is short")?;
+                    let number = value.first_chunk().copied().ok_or("a truncated auth revision")?;
                     revision = u64::from_be_bytes(number);
                 }
                 _ => {}

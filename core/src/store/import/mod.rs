@@ -89,7 +89,7 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
                     found.compact_revision = found.compact_revision.max(read_revision(&value)?.0);
                 }
                 (b"meta", b"consistent_index") => {
-                    let index = value.first_chunk().copied().ok_or("an index that is short")?;
+                    let index = value.first_chunk().copied().ok_or("a truncated Raft index")?;
                     found.applied_index = u64::from_be_bytes(index);
                 }
                 (b"meta", b"storageVersion") => found.is_versioned = true,
@@ -178,7 +178,8 @@ pub fn import<F: File>(
             Ok(true)
         })?;
     }
-    let keys = buckets.remove(&b"key"[..]).ok_or_else(|| damage("a file without etcd's keys"))?;
+    let keys =
+        buckets.remove(&b"key"[..]).ok_or_else(|| damage("the database has no key bucket"))?;
     let mut authorships = Authorships::default();
     if let Some(items) = own_bucket(bolt, authorship::BUCKET)? {
         each(items, |key, value| authorships.read(&key, value).map(|()| true))?;
@@ -249,11 +250,11 @@ fn read_record(
     let number = |field| pair.number(field).cast_signed();
     let (created, modified, version) = (number(2), number(3), number(4));
     if created < 1 || modified < created || version < 1 {
-        return Err("a key whose revisions are not ascending");
+        return Err("a key whose revisions are out of order");
     }
     let value = pair.text(5);
     if key.len().saturating_add(value.len()) > ENTRY_BYTES_MAX {
-        return Err("a pair that is larger than any that can be put");
+        return Err("a key-value pair that exceeds the maximum request size");
     }
     let record = v3::Record::new(created, modified, version, number(6), &key, &value);
     store.put(main, sub, record.by(authorship))

@@ -8,7 +8,7 @@ use crate::codec::{DecodeError, Reader};
 
 /// Main and sub revision, and whether it is that of a tombstone.
 pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str> {
-    const SHAPE: &str = "a revision that is none";
+    const SHAPE: &str = "a malformed revision";
     let (main, rest) = key.split_first_chunk().ok_or(SHAPE)?;
     let rest = rest.strip_prefix(b"_").ok_or(SHAPE)?;
     let (sub, mark) = rest.split_first_chunk().ok_or(SHAPE)?;

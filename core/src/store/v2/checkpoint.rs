@@ -160,7 +160,7 @@ impl Loader {
                     let (key, node) = node(items, &self.history)?;
                     tree.add(key, node).map_err(|rule| items.error(rule))?;
                 }
-                _ => return Err(items.error("no such item at this place of a v2 checkpoint")),
+                _ => return Err(items.error("a v2 snapshot item has an unexpected type")),
             }
         }
         Ok(())
@@ -169,10 +169,10 @@ impl Loader {
     fn load_slot(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
         let index = items.u64()?;
         if self.last_slot.is_some_and(|last| last.checked_add(1) != Some(index)) {
-            return Err(items.error("the slots of a v2 history are not consecutive"));
+            return Err(items.error("the indexes of the v2 history are not consecutive"));
         }
         if index > self.index {
-            return Err(items.error("a v2 history goes beyond its store"));
+            return Err(items.error("the v2 history extends beyond the store's index"));
         }
         self.last_slot = Some(index);
         let mut event = if items.flag()? { Some(event(items, &self.history)?) } else { None };
@@ -191,9 +191,9 @@ impl Loader {
     /// When items are missing.
     pub fn finish(self) -> Result<Store, DecodeError> {
         let error = |rule| DecodeError { rule, offset: 0 };
-        let tree = self.tree.ok_or_else(|| error("a v2 checkpoint has no header"))?;
+        let tree = self.tree.ok_or_else(|| error("the v2 snapshot has no header"))?;
         if self.last_slot.unwrap_or(0) != self.index {
-            return Err(error("a v2 history ends before its store"));
+            return Err(error("the v2 history ends before the store's index"));
         }
         record::finish(&self.auth)?;
         Ok(Store::loaded(self.index, tree.finish(), self.history, self.auth))
@@ -204,14 +204,14 @@ impl Loader {
 fn number(items: &mut Reader) -> Result<u64, DecodeError> {
     match items.u64()? {
         number if number <= NUMBER_MAX => Ok(number),
-        _ => Err(items.error("no v2 store has counted so far")),
+        _ => Err(items.error("a v2 index or counter is out of range")),
     }
 }
 
 fn node(items: &mut Reader, history: &History) -> Result<(Key, Node), DecodeError> {
     let key: Box<[u8]> = Box::from(&items.block()?[..]);
     if key.len() < 8 {
-        return Err(items.error("the place of a v2 node has no directory"));
+        return Err(items.error("a v2 node has no parent directory"));
     }
     let expiration = time(items)?;
     let modified_index = items.varint()?;
@@ -242,7 +242,7 @@ fn put_event(event: &Event, known: &BTreeSet<u64>, out: &mut impl Write) {
 
 fn event(items: &mut Reader, history: &History) -> Result<Event, DecodeError> {
     let number = items.u8()?;
-    let action = action(number).ok_or_else(|| items.error("no such v2 action"))?;
+    let action = action(number).ok_or_else(|| items.error("a v2 event has an unknown action"))?;
     let index = items.varint()?;
     let at = time(items)?;
     let created = items.flag()?;
@@ -277,7 +277,7 @@ fn view(items: &mut Reader, history: &History) -> Result<NodeView, DecodeError> 
     let value = match place {
         VALUE_NONE | VALUE_KNOWN => None,
         VALUE_HERE => Some(Bytes::copy_from_slice(&items.block()?)),
-        _ => return Err(items.error("the value of a v2 event is at no place that there is")),
+        _ => return Err(items.error("a v2 event has an invalid value reference")),
     };
     let mut view = NodeView {
         path,
@@ -291,7 +291,7 @@ fn view(items: &mut Reader, history: &History) -> Result<NodeView, DecodeError> 
     if place == VALUE_KNOWN {
         view.value = history.value_at(view.modified_index);
         if view.value.is_none() {
-            return Err(items.error("a v2 event shows the value of one that has none"));
+            return Err(items.error("a v2 event refers to an event that has no value"));
         }
     }
     Ok(view)

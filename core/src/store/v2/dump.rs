@@ -101,7 +101,7 @@ impl Dump {
         let store = loader.finish()?;
         match store.hash() == hash {
             true => Ok(store),
-            false => Err(reader.error("a v2 store that does not have its hash")),
+            false => Err(reader.error("the hash of the v2 store does not match")),
         }
     }
 }

@@ -37,7 +37,7 @@ impl Store {
     /// When no store can hold them.
     pub fn of(index: u64, entries: Vec<Entry>) -> Result<Self, &'static str> {
         if index > u64::MAX / 2 {
-            return Err("no v2 store has counted so far");
+            return Err("a v2 index or counter is out of range");
         }
         let mut tree = Builder::new(DirectoryId(directories(&entries)));
         // Directories are numbered as they are met, level by level: so places ascend.
@@ -48,7 +48,7 @@ impl Store {
                 let Entry { name, value, expiration, modified_index, created_index, entries } =
                     entry;
                 if modified_index > index || created_index > modified_index {
-                    return Err("a v2 node of an index that was not there");
+                    return Err("a v2 node has an index that is out of range");
                 }
                 let content = value.map_or_else(
                     || {

@@ -195,6 +195,6 @@ fn a_checkpoint_that_nothing_could_be_added_to_is_refused() {
         crate::codec::Write::put_u64(&mut items, index);
         crate::codec::Write::put_u64(&mut items, directory);
         let error = Loader::new().load(&mut Reader::new(items.into()));
-        assert_eq!(error.map_err(|error| error.rule), Err("no v2 store has counted so far"));
+        assert_eq!(error.map_err(|error| error.rule), Err("a v2 index or counter is out of range"));
     }
 }

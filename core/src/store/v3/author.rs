@@ -97,7 +97,7 @@ impl Authors {
             let count = authors.names.len();
             authors.add(&reader.text()?);
             if authors.names.len() == count {
-                return Err(reader.error("an author who cannot have got a number"));
+                return Err(reader.error("the table of authors has an invalid entry"));
             }
         }
         Ok(authors)

@@ -65,7 +65,7 @@ impl Census {
             None => place.sub == 0 && is_set(&page.puts, at),
         };
         if is_taken {
-            return Err("two changes at one place of a v3 history");
+            return Err("two changes have the same revision and sub-revision");
         }
         if !is_first_put {
             self.others.insert(place, is_tombstone);
@@ -85,7 +85,7 @@ impl Census {
         if self.revisions == revision - self.compact_revision {
             return Ok(());
         }
-        Err(DecodeError { rule: "a revision of a v3 history has no change", offset: 0 })
+        Err(DecodeError { rule: "a revision in the history has no changes", offset: 0 })
     }
 }
 

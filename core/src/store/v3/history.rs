@@ -451,7 +451,7 @@ impl Founding {
 
     fn take(&mut self, place: Revision, slot: Slot) -> Result<(), &'static str> {
         if self.last.replace(place) == Some(place) {
-            return Err("two changes at one place of a v3 history");
+            return Err("two changes have the same revision and sub-revision");
         }
         let history = &mut self.history;
         if place.main <= history.settled {
@@ -463,7 +463,7 @@ impl Founding {
             history.begin();
         }
         if history.revision != place.main {
-            return Err("a revision of a v3 history has no change");
+            return Err("a revision in the history has no changes");
         }
         let new = history.push(slot);
         if new != place {
@@ -491,7 +491,9 @@ impl Founding {
         assert!(self.open.is_empty(), "a history is finished when it has all of its changes");
         match self.history.revision == revision {
             true => Ok((self.history, self.moved, self.touched)),
-            false => Err(DecodeError { rule: "a v3 history ends before its store", offset: 0 }),
+            false => {
+                Err(DecodeError { rule: "the history ends before the store's revision", offset: 0 })
+            }
         }
     }
 }

@@ -67,7 +67,7 @@ impl Import {
     /// When it cannot have been.
     pub fn new(compact_revision: i64) -> Result<Self, &'static str> {
         if !(-1..REVISION_MAX).contains(&compact_revision) {
-            return Err("a compaction outside of all revisions");
+            return Err("a compaction revision that is out of range");
         }
         Ok(Self {
             revision: compact_revision.max(1),
@@ -90,7 +90,7 @@ impl Import {
         let lease = Lease { ttl, remaining: remaining.min(ttl), granted_at: Self::GRANTED_AT };
         match id != LeaseId(0) && self.leases.grant(id, lease) {
             true => Ok(()),
-            false => Err("a lease without a name of its own"),
+            false => Err("a lease with a zero or duplicate ID"),
         }
     }
 
@@ -102,7 +102,7 @@ impl Import {
         let sub = u32::try_from(sub).map_err(|_| "a revision with too many changes")?;
         let place = Revision { main, sub };
         if !(2..REVISION_MAX).contains(&main) || self.last.is_some_and(|last| last >= place) {
-            return Err("revisions that do not ascend");
+            return Err("revisions that are out of order");
         }
         self.last = Some(place);
         if main + 1 == self.compact_revision {
@@ -166,7 +166,7 @@ impl Import {
         let known = self.keys.get_mut(key).and_then(|key| Some((key.alive.take()?, key)));
         let Some((at, key)) = known else {
             let is_left = main == self.compact_revision;
-            return if is_left { Ok(()) } else { Err("a tombstone that ends nothing") };
+            return if is_left { Ok(()) } else { Err("a tombstone for a key that does not exist") };
         };
         let ended = key.record.clone();
         self.placed.put(at, ended.clone());

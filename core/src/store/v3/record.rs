@@ -73,13 +73,13 @@ impl Record {
         };
         if known_bytes < AUTHORSHIP_BYTES {
             let Some((known, rest)) = block.split_at_checked(known_bytes) else {
-                return error("a record ends in its time");
+                return error("a record has a truncated timestamp");
             };
             let unknown = &[0; AUTHORSHIP_BYTES][known_bytes..];
             return Self::of_block(&[known, unknown, rest].concat(), u8::MAX);
         }
         let Some(length) = block.get(KEY_LENGTH_AT..HEADER_BYTES) else {
-            return error("a record ends in its header");
+            return error("a record has a truncated header");
         };
         let length = u32::from_le_bytes(length.try_into().expect("four bytes")) as usize;
         if length == 0 || length > block.len() - HEADER_BYTES {
@@ -87,7 +87,7 @@ impl Record {
         }
         let record = Self(block.into());
         if record.create_revision() < 1 || record.mod_revision() < record.create_revision() {
-            return error("a record's revisions are not ascending");
+            return error("a record's revisions are out of order");
         }
         if record.version() < 1 {
             return error("a record's version is below one");

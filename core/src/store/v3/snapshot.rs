@@ -273,7 +273,7 @@ impl Loader {
     /// When no store can have these revisions.
     pub fn new(revision: i64, compact_revision: i64, version: u8) -> Result<Self, DecodeError> {
         if revision < 1 || compact_revision < -1 || compact_revision > revision {
-            return Err(DecodeError { rule: "revisions that no v3 store has", offset: 0 });
+            return Err(DecodeError { rule: "the store's revisions are out of range", offset: 0 });
         }
         let kept = Kept::All(KeyIndex::default(), Placed::default());
         Ok(Self {
@@ -305,7 +305,7 @@ impl Loader {
         let swept = reader.i64()?;
         let is_first = self.open.is_none() && self.leases.iter().next().is_none();
         if !is_first || !(-1..self.compact_revision).contains(&swept) {
-            return Err(reader.error("what was swept of a v3 store does not fit it"));
+            return Err(reader.error("the compacted revision does not match the store"));
         }
         self.swept = swept;
         if let Kept::Places(census) = &mut self.kept {
@@ -320,12 +320,12 @@ impl Loader {
     /// When a snapshot cannot have written them.
     pub fn load_leases(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
         if self.open.is_some() {
-            return Err(items.error("leases behind the first key"));
+            return Err(items.error("a lease follows the first key"));
         }
         while items.remaining() > 0 {
             let (id, lease) = Lease::read(items)?;
             if id == LeaseId(0) || !self.leases.grant(id, lease) {
-                return Err(items.error("a lease without a name of its own"));
+                return Err(items.error("a lease has a zero or duplicate ID"));
             }
         }
         Ok(())
@@ -340,7 +340,7 @@ impl Loader {
             let last = self.close();
             let open = self.load_changes(items, None)?;
             if last.is_some_and(|last| last.key() >= open.key.key()) {
-                return Err(items.error("keys are not in order"));
+                return Err(items.error("keys are out of order"));
             }
             self.keys = self.keys.saturating_add(1);
             self.open = Some(open);
@@ -353,7 +353,8 @@ impl Loader {
     /// # Errors
     /// See [`Self::load`].
     pub fn load_rest(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
-        let open = self.open.take().ok_or_else(|| items.error("the rest of no key"))?;
+        let open =
+            self.open.take().ok_or_else(|| items.error("a continuation has no preceding key"))?;
         self.open = Some(self.load_changes(items, Some(open))?);
         self.load(items)
     }
@@ -383,7 +384,7 @@ impl Loader {
         for _ in 0..count {
             let place = self.read_place(items)?;
             if open.as_ref().is_some_and(|open| open.versions.newest() >= place) {
-                return Err(items.error("the changes of a key are not in order"));
+                return Err(items.error("the changes of a key are out of order"));
             }
             let put = items.flag()?;
             let put = put.then(|| Record::of_block(&items.block()?, self.version)).transpose()?;
@@ -405,7 +406,9 @@ impl Loader {
                         kept.map_err(|rule| items.error(rule))?;
                     }
                 }
-                (None, _) => return Err(items.error("a tombstone that ends nothing")),
+                (None, _) => {
+                    return Err(items.error("a tombstone deletes a key that does not exist"));
+                }
             }
         }
         open.filter(|_| count > 0).ok_or_else(|| items.error("a key without changes"))
@@ -417,7 +420,7 @@ impl Loader {
         let milliseconds = i64::try_from(milliseconds).unwrap_or(i64::MAX);
         let author = if self.version > 4 { items.varint()? } else { 0 };
         let author =
-            u16::try_from(author).map_err(|_| items.error("an author without a number"))?;
+            u16::try_from(author).map_err(|_| items.error("an author number is unknown"))?;
         let time = WallTime(milliseconds.saturating_mul(NANOSECONDS));
         Ok(Authorship { time, author: Author(author) })
     }
@@ -433,7 +436,7 @@ impl Loader {
             (Kept::All(_, placed), Some(by)) => placed.remove(place, record.clone(), by),
             (Kept::All(_, placed), None) => placed.put(place, record.clone()),
             (Kept::Places(census), _) => return census.count(place, tombstone.is_some()),
-            (Kept::Founding(..), _) => return Err("a change behind the last one"),
+            (Kept::Founding(..), _) => return Err("there are more changes than were declared"),
         }
         Ok(())
     }
@@ -560,7 +563,7 @@ fn put_version(
             open.versions.put(place);
             open.alive = Some(record);
         }
-        Some(_) => return Err("versions of two keys under one"),
+        Some(_) => return Err("the versions of a key have different key names"),
     }
     Ok(())
 }
@@ -571,11 +574,11 @@ pub(super) fn check_version(
     before: Option<&Record>,
 ) -> Result<(), &'static str> {
     if record.mod_revision() != place.main {
-        return Err("a version that is not of its revision");
+        return Err("a version has the wrong revision");
     }
     match before {
         Some(before) if record.create_revision() != before.create_revision() => {
-            Err("a generation was created twice")
+            Err("a key was created twice without a deletion")
         }
         Some(before) if before.version().checked_add(1) != Some(record.version()) => {
             Err("the versions of a key have a gap")

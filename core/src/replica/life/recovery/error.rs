@@ -36,10 +36,17 @@ pub enum RecoveryError {
 }
 
 /// How to go on with a member that has lost what it had.
-const WAYS_BACK: &str = "Put the file back if there is a copy. Otherwise this member must not go on \
-                         as if nothing had been there: remove it from the cluster and add it again \
-                         with an empty data directory, or, if there is no other member, start it \
-                         with --force-new-cluster to go on with what is left";
+const WAYS_BACK: &str = "If the file was moved, move it back. Otherwise this member has lost \
+                         acknowledged writes: remove it from the cluster and add it again with an \
+                         empty data directory. If it is the only member left, start it once with \
+                         --force-new-cluster to continue with the remaining data";
+
+/// How to go on with a member whose files are damaged.
+const REPLACE: &str = "Check the disk. Then remove this member from the cluster and add it again \
+                       with an empty data directory. If it is the only member, restore a backup";
+
+/// How to go on with files that a newer version wrote.
+const UPGRADE: &str = "Start that version or a newer one";
 
 /// What is wrong with a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,40 +69,50 @@ impl fmt::Display for RecoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Empty => {
-                write!(f, "a member has run here, but its log (wal/) is missing. {WAYS_BACK}")
+                write!(f, "this member has run before, but its WAL (wal/) is missing. {WAYS_BACK}")
             }
-            Self::Origin(rule) => write!(f, "{} is corrupt: {rule}", File::Origin),
+            Self::Origin(rule) => write!(f, "{} is corrupt: {rule}. {REPLACE}", File::Origin),
             Self::Unreadable(File::Mark) => write!(
                 f,
-                "{} cannot be read, which tells how far the log had come. {WAYS_BACK}",
+                "{} cannot be read, so a truncated WAL cannot be detected. {WAYS_BACK}",
                 File::Mark
             ),
-            Self::Unreadable(file) => write!(f, "{file} cannot be read"),
+            Self::Unreadable(file) => write!(f, "{file} cannot be read. {REPLACE}"),
             Self::Damaged(Damage { file, offset, reason }, log) => {
-                write!(f, "{file} is corrupt at offset {offset}: {reason}; without it, {log}")
+                write!(
+                    f,
+                    "{file} is corrupt at offset {offset}: {reason}. Recovery without this \
+                     snapshot failed too: {log}. {REPLACE}"
+                )
             }
             Self::Foreign(file) => {
-                write!(f, "{file} belongs to another cluster or member than the log beside it")
+                write!(
+                    f,
+                    "{file} belongs to a different cluster or member than the WAL. If it was \
+                     copied here by mistake, move it away"
+                )
             }
             Self::NotAMember(member) => write!(
                 f,
-                "the log does not name this member, {member}: it was removed, or has not joined \
-                 yet, and no cluster can be made of it"
+                "--force-new-cluster cannot use this data, because member {member} was removed or \
+                 has not finished joining. Use another member's data directory, or restore a \
+                 backup"
             ),
             Self::UnknownCommand(index) => {
-                write!(f, "entry {index} holds a command of a later version")
+                write!(f, "entry {index} was written by a newer version of Quorra. {UPGRADE}")
             }
-            Self::Log(error) => error.fmt(f),
+            Self::Log(error @ wal::RecoveryError::Version(_)) => write!(f, "{error}. {UPGRADE}"),
+            Self::Log(error) => write!(f, "{error}. {REPLACE}"),
             Self::Lost { known, found: None } => write!(
                 f,
-                "{} is missing, which held the log up to entry {}. {WAYS_BACK}",
+                "{} is missing. It held the WAL up to entry {}. {WAYS_BACK}",
                 File::Segment(known.segment),
                 known.last
             ),
             Self::Lost { known, found: Some(found) } => write!(
                 f,
-                "{} was cut: the log had come to entry {} (record {}) and ends with entry {} \
-                 (record {}). {WAYS_BACK}",
+                "{} is truncated: the WAL had reached entry {} (record {}), but it ends at entry \
+                 {} (record {}). {WAYS_BACK}",
                 File::Segment(known.segment),
                 known.last,
                 known.record,

@@ -67,11 +67,11 @@ pub(in crate::store::v2) fn load(auth: &mut Auth, reader: &mut Reader) -> Result
             let permissions = read_permissions(reader)?;
             expect_behind(&auth.roles, &name, reader)?;
             if name == ROOT {
-                return Err(reader.error("the role root is no record"));
+                return Err(reader.error("the built-in v2 role root is stored as a role"));
             }
             auth.put_role(name, Some(permissions));
         }
-        _ => return Err(reader.error("no such record of authentication at this place")),
+        _ => return Err(reader.error("a v2 auth record has an unexpected type")),
     }
     if auth.bytes > limits::V2_AUTH_BYTES_MAX {
         return Err(reader.error("too many users and roles"));
@@ -85,7 +85,7 @@ pub(in crate::store::v2) fn load(auth: &mut Auth, reader: &mut Reader) -> Result
 /// When the switch is on, and nobody could turn it off.
 pub(in crate::store::v2) fn finish(auth: &Auth) -> Result<(), DecodeError> {
     let locked = auth.enabled && !auth.users.contains_key(ROOT);
-    let rule = "authentication is on without a user root";
+    let rule = "v2 authentication is enabled without a user root";
     if locked { Err(DecodeError { rule, offset: 0 }) } else { Ok(()) }
 }
 
@@ -95,7 +95,7 @@ fn expect_behind<T>(
     reader: &Reader,
 ) -> Result<(), DecodeError> {
     let behind = records.last_key_value().is_none_or(|(last, _)| last.as_str() < name);
-    if behind { Ok(()) } else { Err(reader.error("records of authentication out of order")) }
+    if behind { Ok(()) } else { Err(reader.error("v2 auth records are out of order")) }
 }
 
 /// Writes a list that may not have been given.

@@ -42,11 +42,11 @@ impl Builder {
     /// When the node cannot be one of an image's at this place.
     pub(in crate::store::v2) fn add(&mut self, key: Key, node: Node) -> Result<(), &'static str> {
         if self.nodes.last().is_some_and(|(last, _)| *last >= key) {
-            return Err("nodes are not in order");
+            return Err("v2 nodes are out of order");
         }
         let (parent, name) = split(&key);
         if name.is_empty() || name.contains(&b'/') {
-            return Err("a name is not one component");
+            return Err("a v2 node name is not a single path component");
         }
         if self.opened.0 == parent {
             self.current = self.opened.clone();
@@ -59,7 +59,7 @@ impl Builder {
         let path = self.current.1.child(name);
         if let Content::Directory(id) = node.content {
             if id <= parent || id > self.tree.last || self.tree.directories.contains_key(&id) {
-                return Err("a directory's number is out of order");
+                return Err("v2 directory numbers are out of order");
             }
             let record = Directory { parent, name: name.into(), below: Totals::default() };
             self.tree.directories.insert(id, record);

@@ -166,9 +166,11 @@ impl Auth {
         let is_new = self.revision < 2 && self.bytes > 0;
         match () {
             () if self.is_too_large() => Err("too many users and roles"),
-            () if self.revision == 0 || is_new => Err("users and roles that were never made"),
+            () if self.revision == 0 || is_new => {
+                Err("the auth revision does not match the users and roles")
+            }
             () if self.enabled && self.has_root().is_err() => {
-                Err("authentication is on without a user root")
+                Err("authentication is enabled without a user root")
             }
             () => Ok(self),
         }

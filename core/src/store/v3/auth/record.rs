@@ -49,7 +49,7 @@ pub(in crate::store) fn read_permission(reader: &mut Reader) -> Result<Permissio
     let access = ACCESSES.get(usize::from(reader.u8()?)).copied();
     let (key, end) = (reader.block()?, reader.block()?);
     let permission = access.and_then(|access| Permission::new(access, key, end));
-    permission.ok_or_else(|| reader.error("a permission is none"))
+    permission.ok_or_else(|| reader.error("a permission is invalid"))
 }
 
 /// Writes everything: the switch, the revision, and the records.
@@ -82,11 +82,11 @@ pub(in crate::store) fn read_all(reader: &mut Reader) -> Result<Auth, DecodeErro
                     (0..count).map(|_| read_permission(reader)).collect();
                 let permissions = permissions?;
                 if !permissions.is_sorted_by_key(Permission::key) {
-                    return Err(reader.error("permissions out of order"));
+                    return Err(reader.error("a role's permissions are out of order"));
                 }
                 auth.put_role(name, Some(permissions));
             }
-            _ => return Err(reader.error("no such record of authentication at this place")),
+            _ => return Err(reader.error("an auth record has an unexpected type")),
         }
     }
     auth.complete().map_err(|rule| reader.error(rule))
@@ -98,7 +98,7 @@ fn read_user(reader: &mut Reader) -> Result<User, DecodeError> {
     let roles: Result<Vec<String>, _> = (0..count).map(|_| reader.text()).collect();
     let roles = roles?;
     if !roles.is_sorted_by(|one, next| one < next) {
-        return Err(reader.error("a user's roles out of order"));
+        return Err(reader.error("a user's roles are out of order"));
     }
     Ok(User { hash, roles })
 }
