@@ -13,7 +13,7 @@ pub fn raise_limit() -> u64 {
     let current = match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(error) => {
-            log::warn!(error:% = error; "cannot raise the limit of open files");
+            log::warn!(error:% = error; "cannot raise the open file limit");
             limit.current
         }
     };

@@ -46,7 +46,7 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
     let name = root.display();
     let directory = DataDir::lock_shared(root, wal_dir).map_err(|error| match error {
         DataDirError::Locked(_) => {
-            format!("the member of {name} is running. Stop it, or use --endpoints instead")
+            format!("the member in {name} is running. Stop it, or use --endpoints instead")
         }
         other => other.to_string(),
     })?;
@@ -55,9 +55,9 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
             Ok(Inspection { member: read(&directory)?, directory })
         }
         Contents::Etcd => Err(DataDirError::Etcd(root.to_path_buf()).into()),
-        Contents::Empty => {
-            Err(format!("{name} holds no member of Quorra. Give the directory that has member/"))
-        }
+        Contents::Empty => Err(format!(
+            "{name} is not a Quorra data directory. Specify the directory that contains member/"
+        )),
         Contents::Unfinished => Err(format!(
             "the conversion of {name} was interrupted. Start quorra on it once to complete it"
         )),

@@ -113,7 +113,9 @@ impl MemberTls {
             let secure = tls.clone().filter(|_| place.secure);
             let secure = secure.map(|tls| Secure { tls, takes_plain: place.plain });
             Listening::bind_with(place.url, kind, secure, config.reuse_port).map_err(|reason| {
-                format!("{reason}. Stop whatever listens there, or give other --listen-{flag}-urls")
+                format!(
+                    "{reason}. Stop the process that listens there, or change --listen-{flag}-urls"
+                )
             })
         };
         places(urls).into_values().map(bind).collect()

@@ -128,7 +128,7 @@ fn send(client: &mut Client, settings: &Settings, batch: &[Span]) -> Result<(), 
     let response = client.exchange(&settings.collector, &request, Limits::within(REQUEST_TIMEOUT));
     match response.map_err(|error| error.to_string())?.status {
         200..300 => Ok(()),
-        status => Err(format!("the collector answers {status}")),
+        status => Err(format!("the collector responded with status {status}")),
     }
 }
 

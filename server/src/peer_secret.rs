@@ -27,8 +27,9 @@ pub fn read(config: &Config) -> Result<Option<PeerKey>, String> {
     }
     if let Some(url) = config.listen_peer_urls.iter().find(|url| is_open(url)) {
         log::warn!(
-            "members speak plain text at {url}: whoever reads along can pass for one of them. Give \
-             --peer-secret-file, or TLS (--peer-cert-file, --peer-client-cert-auth)"
+            "peer traffic on {url} is not encrypted, so an attacker who can read it can \
+             impersonate a member. Set --peer-secret-file, or use TLS (--peer-cert-file, \
+             --peer-client-cert-auth)"
         );
     }
     Ok(None)
@@ -42,10 +43,10 @@ fn text(path: &Path) -> Result<Vec<u8>, String> {
         .map_err(|error| error.to_string())?;
     text.truncate(text.trim_ascii_end().len());
     if text.len() < SECRET_BYTES_MIN {
-        return Err(format!("a secret has at least {SECRET_BYTES_MIN} bytes"));
+        return Err(format!("the secret must have at least {SECRET_BYTES_MIN} bytes"));
     }
     if text.len() > SECRET_BYTES_MAX {
-        return Err(format!("a secret has at most {SECRET_BYTES_MAX} bytes"));
+        return Err(format!("the secret must have at most {SECRET_BYTES_MAX} bytes"));
     }
     Ok(text)
 }
@@ -68,9 +69,12 @@ mod tests {
             text(&path)
         };
         assert_eq!(read(b"0123456789abcdef\r\n"), Ok(b"0123456789abcdef".to_vec()));
-        assert_eq!(read(b"0123456789abcde\n"), Err("a secret has at least 16 bytes".into()));
+        assert_eq!(
+            read(b"0123456789abcde\n"),
+            Err("the secret must have at least 16 bytes".into())
+        );
         let long = vec![b'x'; SECRET_BYTES_MAX + 9];
-        assert_eq!(read(&long), Err("a secret has at most 65536 bytes".into()));
+        assert_eq!(read(&long), Err("the secret must have at most 65536 bytes".into()));
         std::fs::remove_file(&path).expect("the file goes");
         assert!(text(&path).is_err());
     }

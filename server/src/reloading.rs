@@ -79,11 +79,11 @@ impl<T> Reloading<T> {
         match (self.make)() {
             Ok(value) => {
                 made.value = Arc::new(value);
-                log::info!(tls = self.what.as_str(); "read the changed TLS files");
+                log::info!(tls = self.what.as_str(); "reloaded the TLS files");
             }
             Err(error) => log::error!(
                 tls = self.what.as_str(), error = error.as_str();
-                "cannot use the changed TLS files: what was read before stays in use"
+                "cannot reload the TLS files, so the previous ones stay in use"
             ),
         }
     }

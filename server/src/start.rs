@@ -78,7 +78,7 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
         "starting"
     );
     config.log();
-    let early = Early::new().map_err(|error| format!("the operating system refuses: {error}"));
+    let early = Early::new().map_err(|error| format!("a system call failed: {error}"));
     let ended = early.and_then(|early| match is_proxy(config)? {
         true => proxy::run(config, &early, || bootstrap::peer_urls(config)),
         false => run(config, &early, command_line),
@@ -102,11 +102,15 @@ fn is_proxy(config: &Config) -> Result<bool, String> {
     let wanted = config.proxy.mode != ProxyMode::Off;
     match (purpose, wanted) {
         (Purpose::Member, true) => {
-            log::warn!("this data directory is a member's: starting a member in spite of --proxy");
+            log::warn!(
+                "the data directory belongs to a member, so --proxy is ignored. To run a proxy, \
+                 use another --data-dir"
+            );
         }
         (Purpose::Proxy, false) => {
             log::warn!(
-                "this data directory is a proxy's: starting a proxy in spite of --proxy=off"
+                "the data directory belongs to a proxy, so a proxy is started although --proxy is \
+                 off. To run a member, use another --data-dir"
             );
         }
         _ => {}
@@ -122,7 +126,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     // What is made in it only its owner can read, but who may write to it can replace all that.
     if data_dir.root().metadata().is_ok_and(|root| root.mode() & 0o022 != 0) {
         log::warn!(
-            "others may write to the data directory: chmod 700 {}",
+            "the data directory is writable by other users. Run: chmod 700 {}",
             data_dir.root().display()
         );
     }
@@ -151,7 +155,10 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let is_noted = found.iter().any(|found| matches!(found.file, File::Mark | File::Origin));
     if !found.is_empty() && !is_noted {
         // Directories of earlier builds have none.
-        log::warn!("{} is missing: if the log was cut, nothing tells", File::Mark);
+        log::warn!(
+            "the file \"{}\" is missing, so this start cannot detect a truncated WAL",
+            File::Mark
+        );
     }
     let clock = Clock::start();
     let incarnation =
@@ -191,12 +198,12 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         Some(key) => host.with_peer_key(key),
         None => host,
     };
-    let system = |error: std::io::Error| format!("the operating system refuses: {error}");
+    let system = |error: std::io::Error| format!("a system call failed: {error}");
     let waiter = Waiter::new().map_err(system)?;
     signals.end();
     let syncing = if config.unsynced { Syncing::Never } else { Syncing::Always };
     if config.unsynced {
-        log::warn!("--unsafe-no-fsync: a power cut loses acknowledged writes");
+        log::warn!("--unsafe-no-fsync is set, so a power failure can lose acknowledged writes");
     }
     let disk = Disk::start_at(data_dir.paths(), syncing, waiter.wake()).map_err(system)?;
     let network = Network {
@@ -218,7 +225,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         .map_err(system)?;
     if ended == Ended::Removed {
         if let Err(error) = data_dir.set_removed(true) {
-            log::warn!("cannot record the removal: {error}");
+            log::warn!("cannot record this member's removal in the data directory: {error}");
         }
         if !was_removed {
             report_removal(&data_dir);
@@ -280,15 +287,17 @@ fn first_start(
     if replica::needs_bootstrap(found, has_run, config.force_new_cluster) {
         if let Some(etcds) = unused_etcd_directory(config) {
             log::warn!(
-                "{etcds} holds data of etcd, and this member begins without it. To go on with that \
-                 data, stop etcd and this member, and start it with: --data-dir {etcds}"
+                "{etcds} holds etcd's data, but this member starts without it. To continue with \
+                 that data, stop etcd and this member, and restart this member with --data-dir \
+                 {etcds}"
             );
         }
         return bootstrap::checked(config, tls).map(Some);
     }
     log::info!(
-        "found data in {0}: the initial flags are ignored. To begin anew, give another --data-dir; \
-         to see what it holds, stop and run: quorractl doctor --data-dir {0}",
+        "found existing data in {0}, so the --initial-* flags are ignored. To bootstrap a new \
+         member, use another --data-dir. To inspect the data, stop the member and run: quorractl \
+         doctor --data-dir {0}",
         config.data_dir.display()
     );
     Ok(None)
@@ -312,10 +321,10 @@ fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
         && let Some(intended) = bootstrap::intended(config).filter(|it| *it != cluster)
     {
         log::warn!(
-            "{0} was made with another --initial-cluster or --initial-cluster-token, and those \
-             given now are ignored: this member stays in cluster {cluster} and cannot join \
-             {intended}. It has never had a leader and holds no keys. If the flags are right now, \
-             stop it, and start it again after: mv {0} {0}.old",
+            "{0} was created with a different --initial-cluster or --initial-cluster-token, and \
+             the new values are ignored: this member stays in cluster {cluster} and cannot join \
+             {intended}. It has never had a leader and holds no keys. If the new values are \
+             correct, stop the member, and start it again after running: mv {0} {0}.old",
             config.data_dir.components().as_path().display()
         );
     }
@@ -326,7 +335,10 @@ fn forced(config: &Config, recovery: Recovery) -> Recovery {
     if !config.force_new_cluster {
         return recovery;
     }
-    log::warn!("--force-new-cluster: all other members are removed; do not give it again");
+    log::warn!(
+        "--force-new-cluster is set, so all other members are removed from the cluster. Remove \
+         this flag before the next start"
+    );
     recovery.forcing_new_cluster()
 }
 
@@ -338,7 +350,7 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
             RecoveryStep::Read(read) => {
                 bytes = data_dir
                     .read(read)
-                    .map_err(|error| log::error!(error:% = error; "cannot read {:?}", read.file))
+                    .map_err(|error| log::error!(error:% = error; "cannot read {}", read.file))
                     .ok();
             }
             RecoveryStep::Write(operations) => {
@@ -347,7 +359,10 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
             RecoveryStep::Ready(replica) => {
                 if let Some(tail) = recovery.dropped() {
                     let (offset, reason) = (tail.offset, tail.reason);
-                    log::warn!(offset, reason; "dropped an unsynced tail of {}", tail.file);
+                    log::warn!(
+                        offset, reason;
+                        "discarded an incomplete write at the end of {}", tail.file
+                    );
                 }
                 return Ok(*replica);
             }

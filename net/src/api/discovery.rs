@@ -98,7 +98,10 @@ fn refuse_registration(request: &Request, place: &Place<'_>, view: View<'_>) -> 
     let store = view.replica.state().v2();
     let registry = Path::clean(REGISTRY.as_bytes());
     let Some(used) = store.bytes_below(&registry.child(place.token)) else {
-        return Some(plain_error(404, "no such discovery token: make one by /new"));
+        return Some(plain_error(
+            404,
+            "no such discovery token: create one with a request to /new",
+        ));
     };
     let value = request.query.as_ref().map_or(0, Bytes::len) + request.body.len();
     if used + value as u64 > limits::DISCOVERY_TOKEN_BYTES_MAX {
@@ -114,7 +117,7 @@ fn is_full(view: View<'_>) -> bool {
 }
 
 fn full() -> Response {
-    let text = "the discovery registry is full: remove old tokens below /v2/keys/_etcd/registry";
+    let text = "the discovery registry is full: delete old tokens under /v2/keys/_etcd/registry";
     plain_error(503, text)
 }
 

@@ -88,7 +88,8 @@ impl Service {
     /// Answers a request that came by a listener which is for others.
     #[must_use]
     pub fn begin_elsewhere(&self) -> (Outcome, Option<Call>) {
-        let text = "gRPC and HTTP have listeners of their own here: this is the other's";
+        let text = "this listener does not serve this protocol: send gRPC to --listen-client-urls \
+                    and HTTP to --listen-client-http-urls";
         (Outcome::Respond(plain_error(404, text)), None)
     }
 
@@ -276,7 +277,7 @@ fn with_origin(origin: Option<&Bytes>, mut outcome: Outcome) -> Outcome {
 
 /// What a page of another site is told that wants to change something.
 const FOREIGN_CHANGE: &str =
-    "a page of another site may not change anything here (--cors can allow it)";
+    "cross-origin writes are not allowed: add the origin to --cors to allow them";
 
 /// Whether a request changes something if it succeeds: by its meaning, since v3's reads are POSTs
 /// and a discovery token is made by GET.

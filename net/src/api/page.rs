@@ -17,7 +17,7 @@ use crate::options::Ui;
 
 /// What is told of a page that may only look.
 pub(super) const READ_ONLY: &str =
-    "this page only shows things (--ui=edit allows it to change them)";
+    "the dashboard is read-only: start the member with --ui=edit to allow changes";
 
 macro_rules! files {
     ($($name:literal: $media_type:literal,)*) => {
@@ -99,8 +99,8 @@ pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Opti
         || view.options.host_whitelist.iter().any(is_listed);
     (!is_known).then(|| {
         let text = format!(
-            "{host:?} is no name of this member. Open the page by an address, or start the member with \
-             that name among its --advertise-client-urls, or in its --host-whitelist"
+            "{host:?} is not a known host name of this member. Open the dashboard by IP address, \
+             or add the name to --advertise-client-urls or --host-whitelist"
         );
         plain_error(421, &text)
     })

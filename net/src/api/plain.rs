@@ -41,7 +41,8 @@ fn log_level(request: &Request, view: View<'_>) -> Begun {
     if !v2::is_open(view) || !v3::are_open(view) {
         return respond(v2::message(
             403,
-            "The log level is a matter of --log-level while authentication is on",
+            "The log level cannot be changed while authentication is enabled. Restart the member \
+             with --log-level",
         ));
     }
     if request.body.len() > LEVEL_BYTES_MAX {
@@ -94,7 +95,10 @@ impl Exchange for LogLevelSet {
 /// Begins a request by a peer listener: what operators and etcd's own tools ask there.
 pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     if path == b"/raft" || path.starts_with(b"/raft/") {
-        return respond(plain_error(412, "this member does not speak etcd's peer protocol"));
+        return respond(plain_error(
+            412,
+            "this member runs Quorra, which does not support etcd's peer protocol",
+        ));
     }
     if path == b"/members" {
         return match request.method {

@@ -161,7 +161,11 @@ impl<C> Connection<C> {
         if seen.first() != Some(&TLS_RECORD) {
             return Sniffed::Stays;
         }
-        Sniffed::Tls(format!("rejected {}: it speaks TLS where plain text is spoken", self.remote))
+        Sniffed::Tls(format!(
+            "rejected {}: it sent a TLS handshake to a listener without TLS. Use an http:// URL, \
+             or configure TLS on this member",
+            self.remote
+        ))
     }
 
     /// The protocol, once it is known.

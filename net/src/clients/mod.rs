@@ -283,7 +283,10 @@ pub(crate) trait Server {
         let (clients, actions) = self.parts();
         let unmoving = clients.budget.unmoving(now, is_starved || clients.budget.is_wanted());
         if let count @ 1.. = unmoving.len() {
-            let line = format!("closed {count} connections that kept memory which others wait for");
+            let line = format!(
+                "closed {count} stalled connections, because the memory for client buffers is \
+                 exhausted"
+            );
             actions.push_back(Action::Log(Level::Warn, line));
         }
         unmoving.into_iter().for_each(|id| self.close_at_once(now, id));

@@ -63,7 +63,10 @@ impl Host {
         if self.clients.connections.len() < most {
             return true;
         }
-        let line = format!("refused {remote}: too many connections");
+        let line = format!(
+            "refused {remote}: too many connections. Close idle clients, and check the open file \
+             limit and --memory-limit"
+        );
         self.complain(now, "refused connections", line);
         self.close_at_once(now, id);
         false

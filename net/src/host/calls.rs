@@ -115,7 +115,9 @@ impl Host {
             }
         }
         if is_etcd {
-            let line = "an etcd member tried to connect: etcd members cannot join".to_owned();
+            let line = "an etcd member tried to connect, but etcd and Quorra members cannot be in \
+                        one cluster. Stop it, or correct its peer URLs"
+                .to_owned();
             self.log(Level::Warn, line);
         }
         self.carry_out(now, id, stream, outcome);
@@ -218,7 +220,8 @@ impl Host {
 
     /// Closes the connection of somebody who has not taken what he heard before.
     pub(super) fn give_up_watcher(&mut self, now: Now, id: ConnectionId) {
-        let line = "closed the connection of a watcher that is too slow".to_owned();
+        let line =
+            "closed the connection of a slow watcher that did not read its events".to_owned();
         self.complain(now, "slow watchers", line);
         self.close_at_once(now, id);
     }

@@ -37,7 +37,7 @@ impl Complaints {
         let untold = self.0.remove(about)?.lines.saturating_sub(LINES_MAX);
         Some(match untold {
             0 => String::new(),
-            _ => format!("and {untold} more {about}"),
+            _ => format!("suppressed {untold} more log messages about {about}"),
         })
     }
 }
@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(complaints.summary(Instant(1)), None);
         let summaries: Vec<_> =
             std::iter::from_fn(|| complaints.summary(Instant(2) + WHILE)).collect();
-        assert_eq!(summaries, ["and 3812 more refused connections", ""]);
+        assert_eq!(summaries, ["suppressed 3812 more log messages about refused connections", ""]);
         assert!(complaints.tells(Instant(3) + WHILE, "refused connections"));
     }
 }

@@ -81,7 +81,13 @@ impl Host {
             }
         }
         let count = leaving.len();
-        self.log(Level::Warn, format!("closed {count} connections with too many or large watches"));
+        self.log(
+            Level::Warn,
+            format!(
+                "closed {count} connections with the most or largest watches, because the memory \
+                 for watches is exhausted"
+            ),
+        );
         leaving.into_iter().for_each(|id| self.close_at_once(now, id));
     }
 }

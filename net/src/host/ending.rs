@@ -95,8 +95,8 @@ impl Host {
     /// A member that was removed may have to wait.
     pub(super) fn tell_removal(&mut self) {
         if self.replica.membership().removed.contains(&self.replica.id()) {
-            let line = "this member was removed from its cluster: it stays, and serves nobody, \
-                        until the others say that they can do without it";
+            let line = "this member was removed from the cluster. It no longer serves clients, \
+                        and exits when the other members do not need its vote any more";
             self.log(Level::Warn, line.to_owned());
         }
     }

@@ -64,15 +64,17 @@ impl EventLog {
 pub(super) fn of_notice(notice: Notice, replica: &Replica) -> Option<LogEvent> {
     let (event, member) = match notice {
         Notice::Leader { term, leader: Some(leader) } => {
-            let event = info("a leader is known").with("term", term.0);
+            let event = info("elected leader").with("term", term.0);
             (event.with("leader", leader.to_string()), leader)
         }
         Notice::Misbehaved { peer, reason } => {
-            let event = LogEvent::new(Level::Error, "dropped a message of a peer");
+            let event = LogEvent::new(Level::Error, "dropped an invalid Raft message from a peer");
             (event.with("peer", peer.to_string()).with("reason", reason), peer)
         }
         Notice::Diverged { member, index } => {
-            let text = "the state of a member differs from the majority's: it will be replaced";
+            let text = "the state hash of a member differs from that of the quorum, so its state \
+                        will be replaced by a snapshot from the leader. Check the memory and disk \
+                        of its host";
             let event = LogEvent::new(Level::Error, text).with("member", member.to_string());
             (event.with("index", index.0), member)
         }

@@ -340,7 +340,7 @@ impl Host {
         if self.options.v2 && self.is_v2_implicit && self.replica.state().is_v2_closed() {
             self.options.v2 = false;
             let text = "the v2 API is disabled, because this data comes from an etcd with v3 \
-                        authentication and no v2 keys. To serve it, give --enable-v2=true";
+                        authentication and no v2 keys. To serve it, set --enable-v2=true";
             self.log(Level::Info, text.to_owned());
         }
     }

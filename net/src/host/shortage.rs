@@ -60,7 +60,11 @@ impl Host {
         self.step(now, replica::Input::Memory { is_short });
         self.broadcast_vitals(now.monotonic);
         let (level, line) = match is_short {
-            true => (Level::Warn, "--memory-limit is reached: only reads and deletes are accepted"),
+            true => (
+                Level::Warn,
+                "--memory-limit is reached, so writes that add data are rejected. Delete keys and \
+                 compact, or raise the limit",
+            ),
             false => (Level::Info, "memory is below --memory-limit again"),
         };
         let figures = format!("{line} ({resident_bytes} of {bytes_max} bytes are in use)");

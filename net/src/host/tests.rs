@@ -180,7 +180,7 @@ fn get(target: &str) -> String {
 fn the_log_says_in_etcds_words_that_a_member_serves() {
     let published = "published local member to cluster through raft";
     let mut told = Driver::new().log;
-    told.retain(|line| !line.starts_with("a leader is known") && !line.contains("format level"));
+    told.retain(|line| !line.starts_with("elected leader") && !line.contains("format level"));
     told.sort();
     assert_eq!(told, ["enabled capabilities for version 3.7", published], "each is told once");
 }

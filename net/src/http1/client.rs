@@ -50,7 +50,7 @@ pub struct Malformed(pub &'static str);
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "malformed answer: {}", self.0)
+        write!(f, "malformed response: {}", self.0)
     }
 }
 
@@ -58,7 +58,7 @@ impl std::error::Error for Malformed {}
 
 impl From<BadRequest> for Malformed {
     fn from(refusal: BadRequest) -> Self {
-        Self(if refusal.detail.is_empty() { "bad head" } else { refusal.detail })
+        Self(if refusal.detail.is_empty() { "invalid header" } else { refusal.detail })
     }
 }
 
@@ -141,7 +141,7 @@ impl Connection {
     pub fn next_event(&mut self) -> Result<Option<Event>, Malformed> {
         match std::mem::replace(&mut self.state, Awaited::Idle) {
             Awaited::Idle if self.input.is_empty() => Ok(None),
-            Awaited::Idle => Err(Malformed("bytes that nobody asked for")),
+            Awaited::Idle => Err(Malformed("unexpected data without a request")),
             Awaited::Head(head_only) => self.next_head(head_only),
             Awaited::Body(body) => self.next_piece(body),
             Awaited::Rest => {
@@ -164,7 +164,7 @@ impl Connection {
                 self.state = Awaited::Idle;
                 Ok(Some(Event::End))
             }
-            Awaited::Head(_) | Awaited::Body(_) => Err(Malformed("the answer ends too early")),
+            Awaited::Head(_) | Awaited::Body(_) => Err(Malformed("the response is truncated")),
         }
     }
 
@@ -195,14 +195,18 @@ impl Connection {
         loop {
             // Another protocol's greeting has no empty line to wait for.
             if self.input.iter().zip(b"HTTP/1.").any(|(found, expected)| found != expected) {
-                return Err(Malformed("the answer is not HTTP/1"));
+                return Err(Malformed("the response is not HTTP/1"));
             }
             let room = HEAD_BYTES_MAX.saturating_sub(self.informational);
             let within = self.input.get(..room).unwrap_or(&self.input);
             let Some(length) = head::find_end(within, &mut self.scanned)? else {
                 self.state = Awaited::Head(head_only);
                 let too_large = self.input.len() >= room;
-                return if too_large { Err(Malformed("the head is too large")) } else { Ok(None) };
+                return if too_large {
+                    Err(Malformed("the header is too large"))
+                } else {
+                    Ok(None)
+                };
             };
             let bytes = self.input.split_to(length);
             if let Some((head, end)) = self.parse(&bytes, head_only)? {
@@ -223,13 +227,13 @@ impl Connection {
         let mut answer = httparse::Response::new(&mut fields);
         let complete = answer.parse(bytes).is_ok_and(|status| status.is_complete());
         let (true, Some(status), Some(version)) = (complete, answer.code, answer.version) else {
-            return Err(Malformed("bad head"));
+            return Err(Malformed("invalid header"));
         };
         match status {
-            101 => return Err(Malformed("nobody asked for another protocol")),
+            101 => return Err(Malformed("unexpected protocol upgrade")),
             100..200 => return Ok(None),
             200..600 => {}
-            _ => return Err(Malformed("bad status")),
+            _ => return Err(Malformed("invalid status code")),
         }
         let meaning = Meaning::of(answer.headers, version == 0)?;
         let bodiless = head_only || matches!(status, 204 | 304);
@@ -436,12 +440,12 @@ mod tests {
     fn heads_are_bounded() {
         let field = format!("A: {}\r\n", "x".repeat(1_000));
         let endless = format!("HTTP/1.1 200 OK\r\n{}", field.repeat(HEAD_BYTES_MAX / 1_000 + 1));
-        assert_eq!(read(&[endless.as_bytes()]), Err(Malformed("the head is too large")));
+        assert_eq!(read(&[endless.as_bytes()]), Err(Malformed("the header is too large")));
         let fields = "A: b\r\n".repeat(FIELDS_MAX + 1);
         let many = format!("HTTP/1.1 200 OK\r\n{fields}\r\n");
-        assert_eq!(read(&[many.as_bytes()]), Err(Malformed("bad head")));
+        assert_eq!(read(&[many.as_bytes()]), Err(Malformed("invalid header")));
         let informational = "HTTP/1.1 100 Continue\r\n\r\n".repeat(HEAD_BYTES_MAX / 20);
-        assert_eq!(read(&[informational.as_bytes()]), Err(Malformed("the head is too large")));
+        assert_eq!(read(&[informational.as_bytes()]), Err(Malformed("the header is too large")));
     }
 
     proptest! {

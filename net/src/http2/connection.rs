@@ -229,7 +229,7 @@ impl Connection {
             return Ok(());
         }
         if id.is_multiple_of(2) {
-            return Err(Fault(ErrorCode::Protocol, "clients' streams are odd"));
+            return Err(Fault(ErrorCode::Protocol, "client stream ID is not odd"));
         }
         self.last_stream = id;
         let full = self.streams.len() >= self.limits.streams_max as usize || self.is_crowded();

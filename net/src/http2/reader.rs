@@ -156,11 +156,13 @@ impl Reader {
             Kind::Headers => self.headers(&head, payload)?,
             Kind::Continuation => self.continuation(&head, payload)?,
             Kind::Reset if payload.len() == 4 => Frame::Reset { stream: head.stream },
-            Kind::Reset => return Err(Fault(ErrorCode::FrameSize, "reset has four bytes")),
+            Kind::Reset => return Err(Fault(ErrorCode::FrameSize, "RST_STREAM length is not 4")),
             Kind::Settings => settings(&head, payload)?,
             Kind::Ping => ping(&head, payload)?,
             Kind::WindowUpdate => window_update(&head, payload)?,
-            Kind::PushPromise => return Err(Fault(ErrorCode::Protocol, "clients push nothing")),
+            Kind::PushPromise => {
+                return Err(Fault(ErrorCode::Protocol, "PUSH_PROMISE from a client"));
+            }
             Kind::GoAway | Kind::Priority | Kind::Unknown => Frame::Other,
         };
         self.work += FRAME_WORK;
@@ -194,7 +196,7 @@ impl Reader {
         const PRIORITY_BYTES: usize = 5;
         let mut block = unpadded(head, payload)?;
         if head.has(frame::PRIORITY) {
-            let short = Fault(ErrorCode::FrameSize, "priority is cut off");
+            let short = Fault(ErrorCode::FrameSize, "priority field is truncated");
             block = block.get(PRIORITY_BYTES..).ok_or(short)?;
         }
         let end = head.has(END_STREAM);
@@ -265,7 +267,7 @@ fn settings<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fault> 
         return Ok(Frame::Other);
     }
     if !payload.len().is_multiple_of(6) {
-        return Err(Fault(ErrorCode::FrameSize, "settings have six bytes each"));
+        return Err(Fault(ErrorCode::FrameSize, "SETTINGS length is not a multiple of 6"));
     }
     let mut settings = Settings::default();
     for setting in payload.chunks_exact(6) {
@@ -285,13 +287,13 @@ fn settings<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fault> 
 
 fn ping<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fault> {
     let payload = <[u8; 8]>::try_from(payload)
-        .map_err(|_| Fault(ErrorCode::FrameSize, "ping has eight bytes"))?;
+        .map_err(|_| Fault(ErrorCode::FrameSize, "PING length is not 8"))?;
     Ok(if head.has(frame::ACK) { Frame::Other } else { Frame::Ping(payload) })
 }
 
 fn window_update<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fault> {
     let bytes = <[u8; 4]>::try_from(payload)
-        .map_err(|_| Fault(ErrorCode::FrameSize, "window update has four bytes"))?;
+        .map_err(|_| Fault(ErrorCode::FrameSize, "WINDOW_UPDATE length is not 4"))?;
     let bytes = i64::from(u32::from_be_bytes(bytes) & 0x7fff_ffff);
     Ok(Frame::WindowUpdate { stream: head.stream, bytes })
 }

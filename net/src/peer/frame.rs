@@ -143,14 +143,14 @@ pub fn next(
     let Some(code) = rest.first() else { return Ok(None) };
     let (kind, most) = Kind::of_code(*code);
     if !allowed(kind) {
-        return error("the kind of a frame is not allowed here", FRAME_HEADER_BYTES);
+        return error("the frame type is not allowed here", FRAME_HEADER_BYTES);
     }
     if length == 0 || length > most.saturating_add(1) {
-        return error("the length of a frame is out of bounds", 0);
+        return error("the frame length is out of range", 0);
     }
     let Some(body) = rest.get(..length) else { return Ok(None) };
     if u64::from(crc32c(body)) != word >> 32 {
-        return error("the checksum of a frame does not hold", 4);
+        return error("the checksum of a frame does not match", 4);
     }
     let frame = input.split_to(FRAME_HEADER_BYTES.saturating_add(length)).freeze();
     Ok(Some(Frame { kind, content: frame.slice(FRAME_HEADER_BYTES.saturating_add(1)..) }))

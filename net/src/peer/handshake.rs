@@ -91,16 +91,22 @@ impl fmt::Display for Rejection {
             }
             Self::Cluster(cluster) => write!(f, "cluster ID mismatch: this is cluster {cluster}"),
             Self::Member(member) => write!(f, "member ID mismatch: this is member {member}"),
-            Self::Unknown => f.write_str("the member is not known here"),
+            Self::Unknown => f.write_str("the connecting member is not in the member list"),
             Self::Removed => {
                 f.write_str("the member has been permanently removed from the cluster")
             }
             Self::Incarnation(seen) => {
-                write!(f, "a later start of the member was seen: incarnation {}", seen.0)
+                write!(
+                    f,
+                    "a newer process with the same member ID has already connected (incarnation \
+                     {})",
+                    seen.0
+                )
             }
-            Self::Stranger => {
-                f.write_str("the member did not prove that it belongs to the cluster")
-            }
+            Self::Stranger => f.write_str(
+                "peer authentication failed: the member did not prove that it belongs to the \
+                 cluster",
+            ),
         }
     }
 }
@@ -228,14 +234,17 @@ fn answer_parts<'a>(kind: &'a [u8], hello: &'a [u8], said: &'a [u8]) -> [&'a [u8
 }
 
 pub(super) fn read_proof(content: &Bytes) -> Result<Proof, DecodeError> {
-    let error = DecodeError { rule: "a proof has another length", offset: 0 };
+    let error = DecodeError { rule: "the authentication code has the wrong length", offset: 0 };
     content[..].try_into().map_err(|_| error)
 }
 
 /// The version behind the magic, once both are there.
 pub(super) fn take_preface(input: &mut BytesMut) -> Result<Option<u32>, DecodeError> {
     if !is_magic_so_far(input) {
-        return Err(DecodeError { rule: "a peer connection begins with our magic", offset: 0 });
+        return Err(DecodeError {
+            rule: "the connection does not use Quorra's peer protocol",
+            offset: 0,
+        });
     }
     if input.len() < PREFACE_BYTES {
         return Ok(None);

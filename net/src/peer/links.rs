@@ -190,7 +190,7 @@ impl Links {
 
     /// A caller that has not shown who it is makes room for another one.
     pub fn give_way(&mut self, now: Instant, connection: ConnectionId) {
-        self.abandon(now, connection, "others came");
+        self.abandon(now, connection, "too many unauthenticated peer connections");
     }
 
     /// A connection that was ordered is open.
@@ -264,7 +264,7 @@ impl Links {
                 }
             }
             Role::Stranger | Role::Caller | Role::Claimant => {
-                let text = format!("a connection to the peer listener was given up: {reason}");
+                let text = format!("closed an unauthenticated peer connection: {reason}");
                 self.orders.push_back(Order::Log(Level::Debug, text));
             }
             Role::Ending => {}
@@ -328,8 +328,8 @@ impl Links {
                     self.orders.push_back(Order::Unreadable(peer));
                     let peer = self.label(peer);
                     format!(
-                        "cannot read a message from peer {peer}: {error}. Check that its version \
-                         can be mixed with this one"
+                        "cannot read a message from peer {peer}: {error}. Check that it runs a \
+                         compatible version of Quorra"
                     )
                 }
                 None => format!("closed a peer connection: {error}"),
@@ -353,7 +353,10 @@ impl Links {
                 match self.versions.readable(theirs) {
                     Ok(version) => (found.role, found.version) = (Role::Caller, version),
                     Err(rejection) => {
-                        let text = format!("refused a peer that speaks protocol version {theirs}");
+                        let text = format!(
+                            "refused a peer that uses the unsupported protocol version {theirs}. \
+                             Check that all members run compatible versions of Quorra"
+                        );
                         self.orders.push_back(Order::Complain("refused peers", text));
                         self.refuse(now, connection, rejection);
                     }
@@ -487,7 +490,7 @@ impl Links {
                     Some(
                         Attempt::Opening(connection, end) | Attempt::Greeting(connection, end),
                     ) if end <= now => {
-                        self.abandon(now, connection, "no answer in time");
+                        self.abandon(now, connection, "timed out while connecting");
                     }
                     _ => {}
                 }

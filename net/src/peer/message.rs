@@ -97,7 +97,7 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
         | Kind::Refused
         | Kind::Proof
         | Kind::Introduction
-        | Kind::Vitals => Err(DecodeError { rule: "no message between members", offset: 0 }),
+        | Kind::Vitals => Err(DecodeError { rule: "a message has an unknown type", offset: 0 }),
     }
 }
 
@@ -217,7 +217,7 @@ fn read_entry(reader: &mut Reader) -> Result<Entry, DecodeError> {
     if entry.is_intact() {
         Ok(entry)
     } else {
-        Err(reader.error("the checksum of an entry does not hold"))
+        Err(reader.error("the checksum of an entry does not match"))
     }
 }
 
@@ -238,7 +238,7 @@ fn read_chunk(mut reader: Reader) -> Result<Message, DecodeError> {
     let bytes: Bytes = reader.block()?;
     reader.end()?;
     if crc32c(&bytes) != checksum {
-        return Err(reader.error("the checksum of a snapshot chunk does not hold"));
+        return Err(reader.error("the checksum of a snapshot chunk does not match"));
     }
     let chunk = SnapshotChunk { snapshot, offset, total, checksum, bytes };
     Ok(Message::Raft(raft::Message::Chunk { term, chunk }))
@@ -418,7 +418,7 @@ mod tests {
         encode(Message::Raft(append), &mut out);
         assert_eq!(
             read(out).map_err(|error| error.rule),
-            Err("the checksum of an entry does not hold")
+            Err("the checksum of an entry does not match")
         );
     }
 }

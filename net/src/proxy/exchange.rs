@@ -80,7 +80,7 @@ impl Proxy {
         };
         let held = self.held_bytes.saturating_add(request.bytes());
         if self.exchanges.len() >= self.options.connections_max || held > HELD_BYTES_MAX {
-            let response = error(503, "too many requests are under way");
+            let response = error(503, "too many requests are in flight");
             return self.respond(now, id, stream, with_origin(response, origin.as_ref()));
         }
         let Some(client) = self.clients.connections.get_mut(&id) else { return };
@@ -185,7 +185,7 @@ impl Proxy {
         self.metrics.dropped(&exchange.method, Dropped::NoAnswer);
         let count = exchange.endpoints;
         let path = String::from_utf8_lossy(&exchange.path);
-        let line = format!("no answer from {count} endpoint(s) to a request for {path:?}");
+        let line = format!("no response from {count} endpoint(s) to a request for {path:?}");
         self.actions.push_back(Action::Log(Level::Warn, line));
         let response = error(502, &format!("unable to get response from {count} endpoint(s)"));
         let response = with_origin(response, exchange.origin.as_ref());

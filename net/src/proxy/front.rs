@@ -67,7 +67,7 @@ impl Front {
         } else if request.oversized {
             error(500, "failed to read request body: http: request body too large")
         } else if fields::hops(request) >= HOPS_MAX {
-            error(502, "forwarding loop: does a member advertise the URL of a proxy?")
+            error(502, "forwarding loop: check that no member advertises the URL of a proxy")
         } else {
             return Begun::Forward(origin);
         };

@@ -235,7 +235,7 @@ impl Machine for Proxy {
             Input::HalfClosed(id) if is_client(id) => self.on_client_half_closed(now, id),
             Input::HalfClosed(id) => self.on_upstream_half_closed(now, id),
             Input::Closed(id) if is_client(id) => self.remove(now, id),
-            Input::Closed(id) => self.fail_upstream(now, id, "the connection broke"),
+            Input::Closed(id) => self.fail_upstream(now, id, "the connection was lost"),
             Input::Tick => self.on_tick(now),
             Input::Flush => self.on_flush(now),
             Input::Stop => self.on_stop(now),

@@ -141,7 +141,7 @@ impl Proxy {
             }
         };
         if !good {
-            self.fail_upstream(now, id, "this is not a member's answer");
+            self.fail_upstream(now, id, "the response is not a member list");
         }
     }
 
@@ -178,7 +178,11 @@ impl Proxy {
             self.refresh.complained = !answered;
             let line = match has_endpoints {
                 true => format!("found the endpoints {}", urls.join(",")),
-                false => format!("none of {} tells any endpoint", self.refresh.peers.join(",")),
+                false => format!(
+                    "cannot get any client URL from the peers {}. Check that the members are \
+                     running and reachable",
+                    self.refresh.peers.join(",")
+                ),
             };
             let level = if has_endpoints { Level::Info } else { Level::Warn };
             self.actions.push_back(Action::Log(level, line));

@@ -156,7 +156,7 @@ impl Proxy {
         let Some(upstream) = self.upstreams.get_mut(&id) else { return };
         match upstream.wire.ended() {
             Ok(Some(event)) => self.deliver(now, id, event),
-            Ok(None) => self.fail_upstream(now, id, "closed by its other side"),
+            Ok(None) => self.fail_upstream(now, id, "the endpoint closed the connection"),
             Err(malformed) => self.fail_upstream(now, id, &malformed.to_string()),
         }
     }

@@ -179,7 +179,7 @@ fn resolve(url: &Url, deadline: Instant) -> Result<SocketAddr, String> {
         let reason = match url.resolve() {
             Ok(addresses) => match addresses.first() {
                 Some(address) => return Ok(*address),
-                None => "no address".to_string(),
+                None => "the name has no address".to_string(),
             },
             Err(error) => error.to_string(),
         };

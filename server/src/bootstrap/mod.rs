@@ -150,16 +150,16 @@ fn join(
         .expect("each member of the list was matched, this one among them");
     if running::is_etcds(&cluster.others(&config.name), config.local_address, tls, JOIN_TIMEOUT) {
         return Err(
-            "incompatible with current running cluster: its members are etcd's, which speak \
-                    another protocol among themselves; members of both cannot form one cluster"
+            "incompatible with current running cluster: its members run etcd, and etcd and Quorra \
+             members cannot be in one cluster. To migrate, restore a snapshot on all members"
                 .into(),
         );
     }
     if running.has_published(own.id) {
         // What it has voted for and acknowledged is gone: it must not come back as who it was.
         return Err(format!(
-            "member {0} has already been bootstrapped: to start it again without its data, remove \
-             it (\"member remove {0}\") and add it as a new member",
+            "member {0} has already been bootstrapped, and cannot rejoin without its data. Run \
+             \"quorractl member remove {0}\", and add it as a new member",
             own.id
         ));
     }

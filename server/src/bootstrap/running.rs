@@ -67,7 +67,10 @@ impl Running {
                 .map_err(|error| error.to_string())
                 .and_then(|answer| Self::read(&answer).ok_or_else(|| "unreadable".to_string()));
             if let Err(error) = &described {
-                log::debug!(peer:% = peer, error = error.as_str(); "no member list from a peer");
+                log::debug!(
+                    peer:% = peer, error = error.as_str();
+                    "cannot get the member list from a peer"
+                );
             }
             described.ok()
         })

@@ -136,7 +136,9 @@ impl<'a> Joining<'a> {
             let (key, value) = (text(pair, "key")?, text(pair, "value")?);
             let is_member = value.contains('=');
             if !is_member {
-                log::warn!("{key} does not tell where a member is: {value:?}");
+                log::warn!(
+                    "the discovery key {key} does not have the form NAME=PEER-URL: {value:?}"
+                );
             }
             is_member.then(|| (key[prefix.len()..].to_string(), value))
         });
@@ -172,7 +174,13 @@ impl<'a> Joining<'a> {
             let reason = match self.client.exchange(endpoint, &request, limits) {
                 Ok(answer) if answer.status == 200 => {
                     let read = serde_json::from_slice(&answer.body);
-                    return read.map_err(|_| Fault::Final("discovery: no answer of etcd's".into()));
+                    return read.map_err(|_| {
+                        Fault::Final(
+                            "discovery: the response is not from a v3 API. Check \
+                             --discovery-endpoints"
+                                .into(),
+                        )
+                    });
                 }
                 Ok(answer) if answer.status >= 500 => answer.text().trim().to_string(),
                 Ok(answer) => {
@@ -208,7 +216,10 @@ impl<'a> Joining<'a> {
             };
             self.retries = (self.retries + 1).min(LONGEST_PAUSE);
             let pause = Duration::from_secs(1 << self.retries);
-            log::warn!(error = reason.as_str(); "discovery is in trouble, retrying in {pause:?}");
+            log::warn!(
+                error = reason.as_str();
+                "a discovery request failed, retrying in {pause:?}"
+            );
             thread::sleep(pause);
         }
     }

@@ -37,7 +37,7 @@ impl<'a> Incoming<'a> {
         let mut body = Vec::new();
         while let Event::Data(piece) = self.next_event(limits.whole)? {
             if body.len() + piece.len() > BODY_BYTES_MAX {
-                return Err(ClientError::Malformed("the answer is too large"));
+                return Err(ClientError::Malformed("the response is too large"));
             }
             body.extend_from_slice(&piece);
         }

@@ -170,7 +170,7 @@ pub fn exchange_through(
         stream.write_all(connect.as_bytes(), limits.whole)?;
         let (answer, _) = Incoming::new(&mut stream).answer(true, limits)?;
         if answer.status != 200 {
-            return Err(ClientError::Malformed("the proxy refuses a tunnel to the server"));
+            return Err(ClientError::Malformed("the HTTP proxy refused the CONNECT request"));
         }
         stream.secure(url, limits.until_head())?;
         path = request.path;
@@ -408,7 +408,7 @@ mod tests {
             (
                 "https://h:1",
                 "CONNECT h:1 HTTP/1.1\r\nHost: h:1\r\n",
-                Some("the proxy refuses a tunnel to the server"),
+                Some("the HTTP proxy refused the CONNECT request"),
             ),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");

@@ -107,7 +107,9 @@ impl Stream {
         deadline: Option<Instant>,
     ) -> Result<(), ClientError> {
         if self.tls.is_some() {
-            return Err(ClientError::Malformed("a tunnel needs a proxy without TLS"));
+            return Err(ClientError::Malformed(
+                "an https URL can be reached only through an http:// proxy",
+            ));
         }
         self.socket.deadline = deadline;
         let session = shake_hands(&mut self.socket, None, url);

@@ -38,7 +38,7 @@ impl Contents {
         let is_etcds = has_etcd_wal || paths.snap().join("db").exists();
         if is_flat(root, is_etcds)? {
             if !own.is_empty() {
-                let both = format!("{member} holds a member, and so does the directory around it");
+                let both = format!("both {member} and its parent directory hold member data");
                 return Err(choice(root, &both)?);
             }
             if !is_same(&paths.wal, &root.join("wal")) && paths.has_wal_dir() {
@@ -51,7 +51,7 @@ impl Contents {
                 let own: Vec<_> = own.iter().map(|path| shell_word(path)).collect();
                 return Err(DataDirError::Conflict(format!(
                     "{member}/ holds files of both Quorra and etcd. To restore a backup, replace \
-                     {member}/ as a whole. To continue with etcd's files, move Quorra's away: {}",
+                     all of {member}/. To continue with etcd's files, move Quorra's away: {}",
                     own.join(" ")
                 )));
             }

@@ -34,18 +34,24 @@ impl fmt::Display for DataDirError {
             Self::Both(path) => write!(
                 f,
                 "invalid datadir {}: both member and proxy directories exist. Remove proxy/ to \
-                 start the member, or give the proxy another --data-dir",
+                 start the member, or use another --data-dir for the proxy",
                 path.display()
             ),
             Self::Locked(path) => write!(
                 f,
-                "{} is in use by another process: stop that one, or give another --data-dir",
+                "{} is in use by another process. Stop that process, or use another --data-dir",
                 path.display()
             ),
-            Self::Incarnation(path) => write!(f, "{} does not hold a number", path.display()),
+            Self::Incarnation(path) => write!(
+                f,
+                "{} is corrupt: it must hold a number. Check the disk and the system clock, then \
+                 delete this file and start again",
+                path.display()
+            ),
             Self::Unreadable(path, rule) => write!(
                 f,
-                "{} does not read back: {rule}. Keep what it was made from, and check the disk",
+                "{} failed verification after it was written: {rule}. Keep the source data, check \
+                 the disk, and try again",
                 path.display()
             ),
             Self::Conflict(text) => f.write_str(text),

@@ -57,8 +57,8 @@ impl Paths {
             [root, &self.member, &self.snap()].into_iter().any(|it| is_same(it, &self.wal));
         match shared {
             true => Err(DataDirError::Conflict(format!(
-                "--wal-dir {} holds other files of the member. Give a directory of its own, such \
-                 as {}",
+                "--wal-dir {} holds other files of the member. Use a dedicated directory, such as \
+                 {}",
                 self.wal.display(),
                 root.join("wal").display()
             ))),

@@ -46,7 +46,7 @@ fn a_directory_is_private_and_has_one_user() {
     let mode = fs::metadata(first.root()).expect("it is there").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     let second = DataDir::open(&scratch.0).expect_err("it is in use");
-    assert!(second.to_string().contains("is in use by another process: stop"), "{second}");
+    assert!(second.to_string().contains("is in use by another process. Stop"), "{second}");
     drop(first);
     DataDir::open(&scratch.0).expect("it is free again");
 }
@@ -132,5 +132,5 @@ fn every_start_has_a_number_of_its_own() {
     fs::write(scratch.0.join("member/incarnation"), "many").expect("it can be written");
     let directory = DataDir::open(&scratch.0).expect("it is free");
     let refused = directory.next_incarnation(WallTime(0)).expect_err("that is no number");
-    assert!(refused.to_string().ends_with("incarnation does not hold a number"));
+    assert!(refused.to_string().contains("incarnation is corrupt: it must hold a number"));
 }

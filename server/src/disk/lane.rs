@@ -106,11 +106,14 @@ pub(super) fn run_bulk(
         match (is_full, &performed) {
             (false, Err(DiskFailure::Full)) => {
                 is_full = true;
-                log::warn!("the disk is nearly full: only removals are taken until it has space");
+                log::warn!(
+                    "the disk is nearly full, so writes that add data are rejected. Free disk \
+                     space, or delete keys and compact"
+                );
             }
             (true, Ok(())) if asks => {
                 is_full = false;
-                log::info!("the disk has space again");
+                log::info!("the disk has enough free space again");
             }
             _ => {}
         }

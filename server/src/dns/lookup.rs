@@ -49,7 +49,9 @@ pub(super) fn query(
         _ => Reason::Unreachable(error.to_string()),
     })?;
     match answer.header().rcode() {
-        _ if answer.is_truncated() => Err(Reason::Malformed("it is truncated over TCP too")),
+        _ if answer.is_truncated() => {
+            Err(Reason::Malformed("the response is truncated, even over TCP"))
+        }
         Rcode::NOERROR => Ok(answer),
         Rcode::NXDOMAIN => Err(Reason::NoSuchHost),
         code => Err(Reason::Refused(code.to_string())),

@@ -169,7 +169,7 @@ fn what_does_not_fit_is_asked_for_over_tcp() {
     let services = found(vec![By::Udp(cut), By::Tcp(many)]).expect("all of them");
     assert_eq!((services.len(), services[999].as_str()), (1_000, "m999.example.org:2380"));
     let error = found(vec![By::Udp(cut), By::Tcp(cut)]);
-    assert_eq!(error, Err(Reason::Malformed("it is truncated over TCP too")));
+    assert_eq!(error, Err(Reason::Malformed("the response is truncated, even over TCP")));
 }
 
 #[test]

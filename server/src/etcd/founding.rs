@@ -32,7 +32,9 @@ pub(super) fn install_state(
 ) -> Result<Option<PathBuf>, DataDirError> {
     if !matches!(directory.contents(), Contents::Empty | Contents::Etcd) {
         let root = directory.root().display();
-        return Err(DataDirError::Conflict(format!("{root} holds a member already")));
+        return Err(DataDirError::Conflict(format!(
+            "{root} already holds member data. Move it away, or use another --data-dir"
+        )));
     }
     let target = directory.target();
     install::discard(target)?;

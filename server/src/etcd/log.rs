@@ -65,7 +65,7 @@ impl Log {
             log.take(bytes.into(), is_last, at == 0).map_err(|reason| named(path, &reason))?;
         }
         match log.member {
-            MemberId(0) => Err(named(directory, &"the log does not say whose it is")),
+            MemberId(0) => Err(named(directory, &"the WAL has no member ID")),
             _ => Ok(log),
         }
     }
@@ -139,9 +139,9 @@ impl Log {
         let (content, checksum) = (record.text(3), record.number(2));
         if record.number(1) == kind::CHECKSUM {
             if !begins && self.checksum != 0 && u64::from(self.checksum) != checksum {
-                return Err("a file that does not follow the one before it");
+                return Err("a WAL segment that does not follow the previous one");
             }
-            self.checksum = u32::try_from(checksum).map_err(|_| "a checksum that is none")?;
+            self.checksum = u32::try_from(checksum).map_err(|_| "a malformed checksum")?;
             return Ok(true);
         }
         self.checksum = crc32c_append(self.checksum, &content);

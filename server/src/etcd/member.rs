@@ -43,7 +43,9 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     let locked = Snapshot::open(&path).map_err(|error| at(&path, error))?;
     match locked.handle().try_lock_shared() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(at(&path, "an etcd that is running uses it")),
+        Err(TryLockError::WouldBlock) => {
+            return Err(at(&path, "a running etcd is using it. Stop that etcd first"));
+        }
         Err(TryLockError::Error(error)) => return Err(at(&path, error)),
     }
     let known = Bolt::open(&locked).and_then(|bolt| particulars(&bolt));
@@ -59,8 +61,7 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     let count = members.current.len() as u64;
     let is_restored = (log.term, log.commit_index, known.applied_index) == (1, count, count);
     if !members.current.contains_key(&log.member) {
-        let text =
-            format!("member {} is not in its cluster any more. {RESTORE_ADVICE}", log.member);
+        let text = format!("member {} was removed from its cluster. {RESTORE_ADVICE}", log.member);
         return Err(at(&path, text));
     }
     if alone {
@@ -72,8 +73,9 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
         members.current.values_mut().for_each(|member| member.is_learner = false);
     } else if count > 1 && !is_restored {
         let text = format!(
-            "it is of one of {count} members, and the others cannot come along one by one. Restore \
-             a snapshot on all of them, or go on with this one alone: --force-new-cluster"
+            "it belongs to one of {count} members, and a cluster cannot be migrated one member at \
+             a time. Restore one snapshot on all members. Or stop all etcd members, and start \
+             this one with --force-new-cluster as a one-member cluster"
         );
         return Err(at(&path, text));
     }

@@ -42,8 +42,7 @@ struct Described {
 
 impl Described {
     fn read(text: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(text)
-            .map_err(|error| format!("a member that is not described as one: {error}"))
+        serde_json::from_slice(text).map_err(|error| format!("a malformed member record: {error}"))
     }
 
     fn member(self, id: MemberId) -> Member {

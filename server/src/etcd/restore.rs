@@ -76,9 +76,9 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
         Ok(0) => -1,
         Ok(bump) => {
             let current = current_revision(&bolt).map_err(|error| named(&error))?;
-            current.checked_add(bump).ok_or("--bump-revision leaves no revisions")?
+            current.checked_add(bump).ok_or("--bump-revision is too large")?
         }
-        Err(_) => return Err("--bump-revision leaves no revisions".into()),
+        Err(_) => return Err("--bump-revision is too large".into()),
     };
     let members = bootstrap.members.iter().map(|member| (member.id, member.clone())).collect();
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };

@@ -48,7 +48,7 @@ pub(super) fn etcd_wal(paths: &Paths) -> Result<PathBuf, String> {
     let (member, db) = (shell_word(&paths.member), shell_word(&paths.snap().join("db")));
     if !paths.snap().join("db").exists() {
         return Err(format!(
-            "{member} holds etcd's WAL, but {db} is missing. Put that file back, or delete \
+            "{member} holds etcd's WAL, but {db} is missing. Restore that file, or delete \
              {member} and run \"quorractl snapshot restore\" with a backup"
         ));
     }
@@ -63,7 +63,7 @@ pub(super) fn etcd_wal(paths: &Paths) -> Result<PathBuf, String> {
         (true, _) => Ok(given),
         (false, true) => Ok(inside),
         (false, false) => Err(format!(
-            "{db} has no WAL in {}. If etcd ran with --wal-dir, give the same flag. If the file is \
+            "{db} has no WAL in {}. If etcd ran with --wal-dir, set the same flag. If the file is \
              a snapshot or a copy, move it away, delete {member}, and run \"quorractl snapshot \
              restore\" with it (a copy needs --skip-hash-check)",
             shell_word(&given)
@@ -76,10 +76,9 @@ pub(super) fn lock_db(paths: &Paths) -> Result<Option<File>, String> {
     let path = paths.snap().join("db");
     let Ok(file) = File::open(&path) else { return Ok(None) };
     match file.try_lock_shared() {
-        Err(std::fs::TryLockError::WouldBlock) => Err(format!(
-            "{}: an etcd that is running uses it. Stop that etcd first",
-            path.display()
-        )),
+        Err(std::fs::TryLockError::WouldBlock) => {
+            Err(format!("{}: a running etcd is using it. Stop that etcd first", path.display()))
+        }
         _ => Ok(Some(file)),
     }
 }

@@ -159,7 +159,7 @@ fn entry(name: String, node: Node) -> Result<Entry, String> {
 /// Reads a time of Go's, which is local.
 fn instant(text: &str) -> Result<WallTime, String> {
     const DATE_AND_TIME_BYTES: usize = 19;
-    let wrong = || format!("{text:?} is no time");
+    let wrong = || format!("{text:?} is not a valid time");
     // A TTL that overflows ends before 1970, which the parser below does not accept.
     if text.get(..4).and_then(|year| year.parse::<u16>().ok()).is_some_and(|year| year < 1970) {
         return Ok(WallTime(1));

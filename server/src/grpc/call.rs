@@ -80,7 +80,7 @@ impl Call {
         let message = self.next().await?;
         // The status stands behind the message.
         while self.next_bytes().await?.is_some() {}
-        message.ok_or_else(|| Status::new(Code::Internal, "the answer has no message"))
+        message.ok_or_else(|| Status::new(Code::Internal, "the response has no message"))
     }
 
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {

@@ -159,7 +159,7 @@ impl Connection {
             request = request.header(*name, value);
         }
         let request = request.body(()).map_err(|error| {
-            Status::new(Code::Internal, format!("the call cannot be written down: {error}"))
+            Status::new(Code::Internal, format!("cannot encode the request: {error}"))
         })?;
         let (answer, out) = requests.send_request(request, false).map_err(lost)?;
         Ok(Call::new(answer, out, self.message_bytes_max, self.calls.clone()))

@@ -24,7 +24,8 @@ impl fmt::Display for DirectoryError {
             Self::DataDir(error) => error.fmt(f),
             Self::List(path) => write!(
                 f,
-                "{} does not hold a list of peer URLs: remove it to go by the flags",
+                "{} does not hold a list of peer URLs. Delete it, so that the proxy uses its \
+                 flags again",
                 path.display()
             ),
         }
@@ -114,7 +115,7 @@ mod tests {
         for damaged in ["", "{}", r#"{"PeerURLs":[1]}"#, r#"{"PeerURLs":[]}"#] {
             fs::write(&path, damaged).expect("it can be written");
             let refused = Directory::kept(&scratch.0).expect_err("that is no list");
-            assert!(refused.to_string().contains("remove it"), "{refused}");
+            assert!(refused.to_string().contains("Delete it"), "{refused}");
         }
     }
 }

@@ -35,7 +35,8 @@ pub fn run(
     let kept = Directory::kept(&config.data_dir).map_err(|error| error.to_string())?;
     let peers = match kept {
         Some(peers) => {
-            log::info!(peers:? = peers; "found the cluster's peer URLs: the flags are ignored");
+            log::info!(peers:? = peers; "found saved peer URLs in the data directory, so the \
+                                         bootstrap flags are ignored");
             peers
         }
         None => urls::strings(&peer_urls()?),
@@ -43,7 +44,7 @@ pub fn run(
     let tls = MemberTls::of_proxy(config, &config.data_dir)?;
     let listeners = tls.listen(config, Listener::Client)?;
     let directory = Directory::open(&config.data_dir).map_err(|error| error.to_string())?;
-    let system = |error: std::io::Error| format!("the operating system refuses: {error}");
+    let system = |error: std::io::Error| format!("a system call failed: {error}");
     let options = options(config, descriptor_limit, entropy.seed().map_err(system)?);
     let clock = Clock::start();
     let proxy = Proxy::new(options, peers, clock.now());
@@ -88,7 +89,10 @@ impl Machine for Keeper {
         if let Some(peers) = self.proxy.news()
             && let Err(error) = self.directory.keep(peers)
         {
-            log::warn!(error:% = error; "cannot keep the peer URLs of the cluster");
+            log::warn!(
+                error:% = error;
+                "cannot save the peer URLs of the cluster in the data directory"
+            );
         }
     }
 

@@ -66,7 +66,7 @@ impl<M: Machine> Reactor<M> {
             if self.complaints.is_news(remote, &reason, now.monotonic) {
                 log::warn!(
                     "remote-addr" = remote, error = reason.as_str();
-                    "a TLS connection has failed"
+                    "a TLS connection failed"
                 );
             }
         }

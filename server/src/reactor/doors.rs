@@ -74,7 +74,10 @@ impl Doors {
                 early: Vec::new(),
             }));
             if let Some(error) = error {
-                log::warn!(error:% = error; "cannot accept connections for the moment");
+                log::warn!(
+                    error:% = error;
+                    "cannot accept connections; retrying. Check the open file limit"
+                );
                 self.accept_after = now + ACCEPT_PAUSE;
             }
         }

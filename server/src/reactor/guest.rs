@@ -160,9 +160,9 @@ impl Guest {
     fn ended(&self) -> Progress {
         match &self.stage {
             Stage::Silent | Stage::Leaving(_) => Progress::Silent,
-            Stage::Shaking(_) | Stage::Shaken(_) | Stage::Plain => {
-                Progress::Gone("EOF: it went before the handshake was over".into())
-            }
+            Stage::Shaking(_) | Stage::Shaken(_) | Stage::Plain => Progress::Gone(
+                "EOF: the other side closed the connection during the TLS handshake".into(),
+            ),
         }
     }
 

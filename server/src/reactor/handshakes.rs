@@ -146,7 +146,8 @@ impl Porch {
             let timeout = self.timeout(Instant::now());
             match self.poll.poll(&mut events, timeout) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                    return log::error!(error:% = error; "TLS listeners stop");
+                    return log::error!(error:% = error; "the TLS listeners have stopped, because \
+                                                         polling failed. Restart the member");
                 }
                 _ => {}
             }
@@ -217,10 +218,16 @@ impl Porch {
             while self.guests.len() > self.under_way_max
                 && let Some(oldest) = self.idle.first().copied()
             {
-                self.dismiss(oldest, "gave its place to others: it has said too little");
+                self.dismiss(
+                    oldest,
+                    "too many TLS handshakes are in progress, and this connection was idle",
+                );
             }
             if let Some(error) = error {
-                log::warn!(error:% = error; "cannot accept connections for the moment");
+                log::warn!(
+                    error:% = error;
+                    "cannot accept connections; retrying. Check the open file limit"
+                );
                 self.accept_after = now + ACCEPT_PAUSE;
             }
         }
@@ -231,7 +238,10 @@ impl Porch {
         let enough = now + HANDSHAKE_TIME_MAX - PLACE_TIME_MIN;
         while let Some((_, token)) = self.deadlines.first().filter(|(at, _)| *at <= enough) {
             let token = *token;
-            self.dismiss(token, "gave its place to others: the handshake took too long");
+            self.dismiss(
+                token,
+                "too many TLS handshakes are in progress, and this handshake took too long",
+            );
         }
     }
 
@@ -240,7 +250,10 @@ impl Porch {
         self.next_guest += 1;
         let interests = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.poll.registry().register(socket.source(), token, interests) {
-            return log::warn!(error:% = error; "cannot watch a connection");
+            return log::warn!(
+                error:% = error;
+                "cannot register a connection for polling, so it was closed"
+            );
         }
         let until = now + HANDSHAKE_TIME_MAX;
         self.deadlines.insert((until, token));
@@ -314,7 +327,10 @@ impl Porch {
     fn hand_over(&mut self, token: Token) -> Result<(), Gone> {
         let Some(mut guest) = self.remove(token) else { return Ok(()) };
         if let Err(error) = self.poll.registry().deregister(guest.socket.source()) {
-            log::warn!(error:% = error; "cannot hand a connection over");
+            log::warn!(
+                error:% = error;
+                "cannot pass a TLS connection to the event loop, so it was closed"
+            );
             return Ok(());
         }
         let kind = self.listeners[guest.listener].kind();
@@ -342,7 +358,7 @@ impl Porch {
     fn expire(&mut self, now: Instant) {
         while let Some((_, token)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             let token = *token;
-            self.dismiss(token, "the handshake took too long");
+            self.dismiss(token, "the TLS handshake took too long");
         }
     }
 

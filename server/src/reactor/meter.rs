@@ -39,7 +39,8 @@ impl Meter {
             self.told = Some(now);
             log::warn!(
                 step = step.name(), took:? = took;
-                "a step of the loop took too long: every client waited for it"
+                "the event loop stalled, which delayed all requests. Check for CPU throttling, \
+                 swapping and very large requests"
             );
         }
     }

@@ -498,7 +498,12 @@ impl<M: Machine> Driver for Reactor<M> {
                         self.host.input(now, Input::Received(connection, &early));
                     }
                 }
-                Err(error) => log::warn!(error:% = error; "cannot watch a connection"),
+                Err(error) => {
+                    log::warn!(
+                        error:% = error;
+                        "cannot register a connection for polling, so it was closed"
+                    );
+                }
             }
             self.done(Step::Tick);
         }

@@ -1,5 +1,6 @@
 //! What the operator and the service manager are told.
 
+use quorra_core::disk::{DiskFailure, Lane};
 use quorra_core::raft::Notice;
 use quorra_core::replica::StopReason;
 use quorra_net::host::{Level, LogEvent};
@@ -35,7 +36,7 @@ pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
 /// A client has set the log's level.
 pub(super) fn set_log_level(level: Level) {
     log::set_max_level(level_of(level).to_level_filter());
-    log::log!(level_of(level), "the log level is {} from now on", level_of(level));
+    log::log!(level_of(level), "changed the log level to {}", level_of(level));
 }
 
 fn level_of(level: Level) -> log::Level {
@@ -51,7 +52,7 @@ fn level_of(level: Level) -> log::Level {
 pub(super) fn notice(notice: Notice) {
     match notice {
         Notice::Role { term, role } => {
-            log::info!(term = term.0, role:? = role; "the role has changed");
+            log::info!(term = term.0, role:? = role; "changed Raft role");
         }
         // The host logs these, with the member's name.
         Notice::Leader { leader: Some(_), .. }
@@ -61,12 +62,13 @@ pub(super) fn notice(notice: Notice) {
             log::warn!(term = term.0; "no leader is known");
         }
         Notice::SteppedDown { term, reason } => {
-            log::warn!(term = term.0, reason; "stepped down");
+            log::warn!(term = term.0, reason; "stepped down as leader");
         }
         Notice::Incomplete => {
             log::warn!(
-                "the others remember more of this member than its data directory holds: it neither \
-                 votes nor campaigns until it has caught up with a leader"
+                "this member has lost log entries that it had acknowledged, so its data directory \
+                 may be an old copy. It does not vote or campaign until it has caught up with a \
+                 leader"
             );
         }
         // The member ends, and says why.
@@ -74,16 +76,19 @@ pub(super) fn notice(notice: Notice) {
         Notice::Unreadable { file, reason } => {
             log::error!(
                 reason;
-                "{file} does not read back as it was written: a new checkpoint will take its place, \
-                 and what went before is kept until then. Check the disk"
+                "{file} failed verification after it was written. A new snapshot will replace it, \
+                 and older files are kept until then. Check the disk"
             );
         }
         Notice::Undecided { index } => log::error!(
             index = index.0;
-            "members hold different states, and no majority agrees on one: compare them"
+            "the members have different state hashes, and no quorum agrees on one. Back up every \
+             member, and compare them with \"quorractl endpoint hashkv --cluster\""
         ),
         Notice::TimeForgotten => {
-            log::info!("times to live go on from this member's wall clock");
+            log::info!(
+                "the cluster clock is not known, so TTLs continue from this member's wall clock"
+            );
         }
     }
 }
@@ -96,31 +101,44 @@ pub(super) fn ready() {
 
 /// The member goes.
 pub(super) fn stopping(signal: &str) {
-    log::info!(signal; "stopping: handing leadership over");
+    log::info!(signal; "stopping, and transferring leadership first if this member is the leader");
     notify("STOPPING=1");
 }
 
 /// Why the member ends, in one line.
 pub(super) fn reason(reason: StopReason) -> String {
     match reason {
-        StopReason::Asked => "asked to".into(),
+        StopReason::Asked => "a shutdown was requested".into(),
         StopReason::Removed => "the member has been permanently removed from the cluster".into(),
         StopReason::Superseded => {
-            "another process has started as this member since: does it run on \
-             a copy of this data directory?"
+            "another process has started with this member's ID. Check whether it runs on a copy \
+             of this data directory, and keep only one of the two"
                 .into()
         }
-        StopReason::Disk(lane, failure) => format!(
-            "a write or sync of the {lane:?} lane failed ({failure:?}): what the disk holds is \
-             unknown, so the member stops"
-        ),
+        StopReason::Disk(lane, failure) => {
+            let files = match lane {
+                Lane::Log => "the WAL",
+                Lane::Bulk => "a snapshot or a new WAL segment",
+            };
+            let cause = match failure {
+                DiskFailure::Full => "no space left on device",
+                DiskFailure::Io => "I/O error",
+            };
+            format!(
+                "a write or fsync of {files} failed ({cause}), so the member exits. Check the \
+                 disk and restart the member"
+            )
+        }
         StopReason::UnknownCommand(index) => {
-            format!("the entry at index {} was written by a later version", index.0)
+            format!(
+                "entry {} was written by a newer version of Quorra. Upgrade this member",
+                index.0
+            )
         }
         StopReason::Overruled(index) => format!(
-            "the cluster has decided without entries that this member holds as committed, at index \
-             {} and perhaps behind it: other members have lost their data. What is missing there \
-             may be in this data directory: keep a copy, then remove this member and add a new one",
+            "the leader's log conflicts with entries that this member has committed, from index \
+             {}, because other members have lost their data. This data directory may hold the \
+             only copy of those writes. Back it up, then remove this member and add a new one",
             index.0
         ),
     }

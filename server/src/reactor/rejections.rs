@@ -27,7 +27,10 @@ impl Rejections {
     pub(super) fn tell(&mut self, now: Instant, at: Listener, remote: &str, reason: &str) {
         let (tells, untold) = self.count(now);
         if untold > 0 {
-            log::warn!(connections = untold; "rejected more connections than were told");
+            log::warn!(
+                connections = untold;
+                "suppressed log messages about further rejected connections"
+            );
         }
         if tells {
             let endpoint = if at == Listener::Peer { "peer" } else { "client" };

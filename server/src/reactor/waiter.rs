@@ -72,7 +72,7 @@ impl Waiter {
         let waker = self.waker.clone();
         move || {
             if let Err(error) = waker.wake() {
-                log::error!(error:% = error; "cannot wake the reactor");
+                log::error!(error:% = error; "cannot wake the event loop");
             }
         }
     }

@@ -116,7 +116,7 @@ fn check_host(leaf: &Certificate, host: &str) -> Result<(), Error> {
     let instead = match leaf.hosts() {
         hosts if hosts.is_empty() => {
             "it has no DNS name or IP address among its subject alternative names, and the common \
-             name does not count"
+             name is not used"
                 .to_string()
         }
         hosts => format!("it is valid only for {hosts:?}"),

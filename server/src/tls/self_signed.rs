@@ -41,12 +41,17 @@ pub fn self_signed(
         return Ok(pair.clone());
     }
     let pair = if first.0.exists() || first.1.exists() { replacement } else { first };
-    let failed = |error: rcgen::Error| format!("cannot make a certificate: {error}");
+    let failed =
+        |error: rcgen::Error| format!("cannot generate a self-signed certificate: {error}");
     let key = KeyPair::generate().map_err(failed)?;
     let begins = OffsetDateTime::now_utc();
-    let ends = begins
-        .checked_add(Duration::days(DAYS_PER_YEAR * i64::from(years)))
-        .ok_or_else(|| format!("a certificate cannot last {years} years from {begins}"))?;
+    let ends =
+        begins.checked_add(Duration::days(DAYS_PER_YEAR * i64::from(years))).ok_or_else(|| {
+            format!(
+                "a certificate cannot be valid for {years} years from {begins}. Lower \
+                 --self-signed-cert-validity"
+            )
+        })?;
     let certificate =
         parameters(hosts, begins, ends).and_then(|made| made.self_signed(&key)).map_err(failed)?;
     fs::DirBuilder::new()

@@ -85,7 +85,7 @@ fn a_listener_for_metrics_serves_them_and_health_and_nothing_else() {
 
 #[test]
 fn the_log_level_changes_while_a_member_runs() {
-    let farewell = "stopping: handing leadership over";
+    let farewell = "stopping, and transferring leadership first if this member is the leader";
     for (first, then, is_logged) in [("error", "INFO", true), ("info", "ERROR", false)] {
         let mut cluster = Cluster::new(&format!("level-{first}"), 1).with(&["--log-level", first]);
         let member = &mut cluster.members[0];

@@ -52,7 +52,7 @@ fn peers_are_named_and_another_cluster_is_reported_in_the_words_of_etcd() {
         cluster.members[2].wait_until_healthy();
         is_named.then_some(())
     });
-    cluster.members[2].wait_for_line(&["a leader is known", r#""name":"infra"#]);
+    cluster.members[2].wait_for_line(&["elected leader", r#""name":"infra"#]);
     for member in &mut cluster.members[..2] {
         member.kill();
         fs::remove_dir_all(&member.data_dir).expect("it is there");

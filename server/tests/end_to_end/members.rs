@@ -269,7 +269,7 @@ fn nobody_joins_without_the_secret_of_the_members() {
     let mut cluster = Cluster::new("secret", 2).with(&[&right]);
     cluster.members[0].start_with(&[wrong]);
     assert_eq!(cluster.members[0].wait_for_end().code(), Some(1));
-    assert!(cluster.members[0].log().contains("a secret has at least 16 bytes"));
+    assert!(cluster.members[0].log().contains("the secret must have at least 16 bytes"));
     assert!(has_no_log(&cluster.members[0]), "nothing is written before");
     cluster.members.iter_mut().for_each(Member::start);
     cluster.members.iter().for_each(Member::wait_until_healthy);
@@ -279,7 +279,7 @@ fn nobody_joins_without_the_secret_of_the_members() {
     late.start();
     wait_for("the newcomer to be refused", || {
         let log = cluster.members[0].log() + &cluster.members[1].log();
-        log.contains("is --peer-secret-file the same everywhere?").then_some(())
+        log.contains("have the same --peer-secret-file").then_some(())
     });
     assert!(!late.is_healthy());
     late.kill();

@@ -106,7 +106,7 @@ fn a_first_start_beside_etcds_directory_names_it() {
     let directory = Directory::new("beside-etcd");
     fs::create_dir_all(directory.path().join("default.etcd/member")).expect("it can be made");
     let (_, log) = failed_start(&directory, &["--initial-cluster", "other=http://localhost:2380"]);
-    assert!(log.contains("start it with: --data-dir default.etcd"), "{log}");
+    assert!(log.contains("this member with --data-dir default.etcd"), "{log}");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_member_whose_log_is_gone_names_it_and_starts_anew_only_when_forced() {
     }
     member.start();
     assert_eq!(member.wait_for_end().code(), Some(1), "only the count of its starts is left");
-    assert!(member.log().contains("its log (wal/) is missing"), "{}", member.log());
+    assert!(member.log().contains("its WAL (wal/) is missing"), "{}", member.log());
     member.start_with(&["--force-new-cluster".to_string()]);
     member.wait_until_healthy();
 }
@@ -249,7 +249,11 @@ fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing()
     member.start();
     member.wait_until_healthy();
     member.terminate();
-    assert!(member.log().contains("others may write to the data directory"), "{}", member.log());
+    assert!(
+        member.log().contains("the data directory is writable by other users"),
+        "{}",
+        member.log()
+    );
     for entry in fs::read_dir(&member.data_dir).expect("it is there").flatten() {
         let mode = entry.metadata().expect("it is there").permissions().mode();
         assert_eq!(mode & 0o077, 0, "{entry:?}");

@@ -50,7 +50,7 @@ const UNAVAILABLE: [&str; 8] = [
     "too many requests",
     "database space exceeded",
     "not supported for learner",
-    "snapshot is taken too slowly",
+    "snapshot download was aborted",
 ];
 
 fn grpc(service: &str, method: &str, message: &impl Message) -> Call {

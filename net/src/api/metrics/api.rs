@@ -30,8 +30,8 @@ fn operations(families: &mut Families, view: View<'_>) {
         .collect();
     families.histograms(
         "etcd_server_apply_duration_seconds",
-        "The latency distributions of v3 apply called by backend; what takes one turn of the loop \
-         takes no time.",
+        "The latency distributions of v3 apply called by backend. An apply that completes within \
+         one event-loop iteration is recorded as 0.",
         labels.iter().map(|labels| &labels[..]).zip(carried_out.values()),
     );
     let slow = carried_out.values().map(|took| took.above(SLOW_APPLY)).sum();
@@ -40,7 +40,7 @@ fn operations(families: &mut Families, view: View<'_>) {
     let requests = &view.statistics.requests;
     families.histograms(
         "etcd_server_range_duration_seconds",
-        "The latency distributions of ranges.",
+        "The latency distributions of range requests.",
         [false, true].iter().zip(&requests.ranges).map(|(succeeded, took)| {
             (
                 if *succeeded { &[("success", "true")][..] } else { &[("success", "false")][..] },
@@ -58,7 +58,7 @@ fn operations(families: &mut Families, view: View<'_>) {
         .collect();
     families.histograms(
         "etcd_server_request_duration_seconds",
-        "The latency distributions of requests, from their coming to their answer.",
+        "The latency distributions of v3 requests, from arrival to response.",
         asked.iter().map(|(labels, took)| (&labels[..], *took)),
     );
     let versions = requests.versions.all();

@@ -118,11 +118,12 @@ fn server(families: &mut Families, view: View<'_>) {
     let help = "Current backend storage quota size in bytes.";
     let quota = view.options.quota_bytes.map_or(-1.0, |bytes| bytes as f64);
     families.gauge("etcd_server_quota_backend_bytes", help, quota);
-    let help = "The total number of heartbeats that were dropped for want of a connection.";
+    let help =
+        "The total number of heartbeats that were dropped because the peer was not connected.";
     families.counter("etcd_server_heartbeat_send_failures_total", help, counted.heartbeats_failed);
-    let help = "The total number of reads that the leader did not confirm in time.";
+    let help = "The total number of linearizable reads that the leader did not confirm in time.";
     families.counter("etcd_server_read_indexes_failed_total", help, counted.reads_failed);
-    let help = "The total number of reads that were confirmed late.";
+    let help = "The total number of linearizable reads that the leader was slow to confirm.";
     families.counter("etcd_server_slow_read_indexes_total", help, counted.reads_slow);
     let applying = view.replica.is_installing();
     let help = "1 if the server is applying the incoming snapshot. 0 if none.";
@@ -192,7 +193,7 @@ fn network(families: &mut Families, view: View<'_>) {
     );
     families.histograms(
         "etcd_network_peer_round_trip_time_seconds",
-        "Round-Trip-Time histogram between peers: from an append to its acknowledgement.",
+        "Round-Trip-Time histogram between peers, from an append request to its acknowledgement.",
         to.iter().map(|(labels, peer)| (&labels[..], &peer.round_trips)),
     );
     families.gauges(
@@ -256,16 +257,18 @@ fn own(families: &mut Families, view: View<'_>) {
     };
     families.gauges(
         "quorra_step_longest_seconds",
-        "The longest step of the loop since the start, by what it did: nobody else is served \
-         meanwhile.",
+        "The duration of the longest event-loop step since the member started, by type of work. \
+         No other request is served during a step.",
         series().map(|(labels, seen)| (labels, seen.longest.as_secs_f64())),
     );
     families.counters(
         "quorra_steps_slow_total",
-        "The total number of steps of the loop that took more than 5 ms.",
+        "The total number of event-loop stalls, which are steps that took more than 5 ms, by type \
+         of work.",
         series().map(|(labels, seen)| (labels, seen.slow)),
     );
     let limit = measured.memory_bytes_max.map_or(f64::INFINITY, |bytes| bytes as f64);
-    let help = "Resident memory above which the member refuses to grow, in bytes.";
+    let help = "The resident memory above which writes that add data are rejected \
+                (--memory-limit), in bytes. +Inf means no limit.";
     families.gauge("quorra_memory_limit_bytes", help, limit);
 }

@@ -23,17 +23,19 @@ fn sizes(families: &mut Families, view: View<'_>) {
         // is nothing to defragment.
         (
             "etcd_mvcc_db_total_size_in_bytes",
-            "Total size of v3's part of the state in bytes.",
+            "Total size of the v3 data in bytes, including history. The quota applies to this \
+             size.",
             status.counted_bytes as f64,
         ),
         (
             "quorra_disk_size_in_bytes",
-            "Total size of the log and the checkpoints on disk in bytes.",
+            "Total size of the WAL and the snapshot files on disk in bytes.",
             status.disk_bytes as f64,
         ),
         (
             "etcd_mvcc_db_total_size_in_use_in_bytes",
-            "Total size of v3's part of the state in bytes.",
+            "Total size of the v3 data in bytes. It equals etcd_mvcc_db_total_size_in_bytes, \
+             because there is no fragmentation.",
             status.counted_bytes as f64,
         ),
         (
@@ -84,42 +86,46 @@ fn disk(families: &mut Families, view: View<'_>) {
     let histograms = [
         (
             "etcd_disk_wal_write_duration_seconds",
-            "The latency distributions of writing a batch of the log.",
+            "The latency distributions of writing a batch to the WAL.",
             &measured.log_writes,
         ),
         (
             "etcd_disk_wal_fsync_duration_seconds",
-            "The latency distributions of writing and syncing a batch of the log.",
+            "The latency distributions of writing a batch to the WAL and calling fsync.",
             &measured.log_syncs,
         ),
         (
             "etcd_disk_backend_commit_duration_seconds",
-            "The latency distributions of syncs of checkpoints and snapshots.",
+            "The latency distributions of fsync of snapshot files. Writes do not wait for it.",
             &measured.bulk_syncs,
         ),
         (
             "etcd_snap_fsync_duration_seconds",
-            "The same, as etcd calls it of its snapshots.",
+            "The latency distributions of fsync of snapshot files.",
             &measured.bulk_syncs,
         ),
         (
             "etcd_debugging_snap_save_total_duration_seconds",
-            "The same, as dashboards ask for it.",
+            "The latency distributions of fsync of snapshot files. It equals \
+             etcd_snap_fsync_duration_seconds.",
             &measured.bulk_syncs,
         ),
         (
             "etcd_snap_db_fsync_duration_seconds",
-            "The latency distributions of syncing a received file of bbolt's: there are none.",
+            "The latency distributions of fsync of a received bbolt file. Always empty, because \
+             members do not exchange bbolt files.",
             &never[1],
         ),
         (
             "etcd_snap_db_save_total_duration_seconds",
-            "The latency distributions of saving a received file of bbolt's: there are none.",
+            "The latency distributions of saving a received bbolt file. Always empty, because \
+             members do not exchange bbolt files.",
             &never[1],
         ),
         (
             "etcd_disk_backend_defrag_duration_seconds",
-            "The latency distribution of backend defragmentation: it is never needed.",
+            "The latency distribution of backend defragmentation. Always empty, because \
+             defragmentation is never needed.",
             &never[0],
         ),
         (
@@ -139,7 +145,8 @@ fn disk(families: &mut Families, view: View<'_>) {
         ),
     ];
     histograms.into_iter().for_each(|(name, help, took)| families.histogram(name, help, took));
-    let help = "Whether or not defrag is active on the member. 1 means active, 0 means not.";
+    let help = "Whether or not defrag is active on the member. Always 0, because defragmentation \
+                is never needed.";
     families.gauge("etcd_disk_defrag_inflight", help, 0.0);
 }
 
@@ -174,10 +181,16 @@ fn watches(families: &mut Families, view: View<'_>) {
         ("watcher", "Total number of watchers.", store.watchers() as f64),
         (
             "slow_watcher",
-            "Total number of unsynced slow watchers: they are places in history.",
+            "Total number of unsynced slow watchers. Always 0, because every watcher reads from \
+             the history at its own pace.",
             0.0,
         ),
-        ("pending_events", "Total number of pending events to be sent: none ever queues.", 0.0),
+        (
+            "pending_events",
+            "Total number of pending events to be sent. Always 0, because v3 events are read from \
+             the history and not queued.",
+            0.0,
+        ),
     ];
     for (name, help, value) in gauges {
         families.gauge(&format!("etcd_debugging_mvcc_{name}_total"), help, value);

@@ -100,9 +100,10 @@ pub(super) fn of_store(error: Error) -> Status {
         Error::FutureRevision => {
             (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision")
         }
-        Error::AnswerTooLarge => {
-            (Code::ResourceExhausted, "etcdserver: the answer is too large: ask for less at once")
-        }
+        Error::AnswerTooLarge => (
+            Code::ResourceExhausted,
+            "etcdserver: the response is too large; request fewer keys at a time",
+        ),
         Error::Auth(refusal) => return of_auth(refusal),
     };
     Status::new(code, text)

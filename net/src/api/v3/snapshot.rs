@@ -122,7 +122,8 @@ impl Exchange for Snapshot {
             return self.stream.end(Err(errors::of_replica(Failure::LeaderChanged)), view);
         }
         if self.export.as_ref().is_some_and(|export| export.is_overtaken(state)) {
-            let text = "etcdserver: the snapshot is taken too slowly for how fast v2's keys change";
+            let text = "etcdserver: the snapshot download was aborted, because too many v2 keys \
+                        changed during it; retry over a faster connection";
             return self.stream.end(Err(Status::new(Code::ResourceExhausted, text)), view);
         }
         let status = view.replica.status();
@@ -217,7 +218,8 @@ impl Snapshot {
 
     fn check_pin(&self) -> Result<(), Status> {
         if self.export.as_ref().is_some_and(|export| export.pin().is_revoked()) {
-            let text = "etcdserver: the snapshot is taken too slowly, and others wait for its end";
+            let text = "etcdserver: the snapshot download was aborted, because it is slow and \
+                        blocks a compaction; retry over a faster connection";
             return Err(Status::new(Code::ResourceExhausted, text));
         }
         Ok(())

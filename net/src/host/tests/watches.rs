@@ -413,7 +413,7 @@ fn a_socket_carries_a_stream_both_ways() {
     assert_eq!(driver.closed.remove(&C), Some(false));
     for (path, origin, expected) in [
         ("kv/range", "h", r#""code":3"#),
-        ("watch", "elsewhere", "a page of another site"),
+        ("watch", "elsewhere", "cross-origin writes"),
         ("nope", "h", "Not Found"),
     ] {
         driver.open(C);

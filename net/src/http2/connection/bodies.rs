@@ -36,7 +36,7 @@ impl Connection {
     /// Counts received data and opens the connection's window again: always, so that bodies
     /// which wait for each other cannot use it up.
     fn take_window(&mut self, bytes: u32) -> Result<(), Fault> {
-        let exceeded = |Exceeded| Fault(ErrorCode::FlowControl, "window is exceeded");
+        let exceeded = |Exceeded| Fault(ErrorCode::FlowControl, "flow-control window is exceeded");
         if let Some(more) = self.receiving.take(bytes).map_err(exceeded)? {
             frame::put_window_update(&mut self.sender.output, 0, more);
         }

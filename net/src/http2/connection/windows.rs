@@ -25,7 +25,7 @@ impl Connection {
     pub(super) fn on_window_update(&mut self, more: i64) -> Result<(), Fault> {
         self.sender.window += more;
         match more {
-            0 => Err(Fault(ErrorCode::Protocol, "window update of nothing")),
+            0 => Err(Fault(ErrorCode::Protocol, "window increment is zero")),
             _ if self.sender.window > frame::WINDOW_MAX => {
                 Err(Fault(ErrorCode::FlowControl, "window is too large"))
             }

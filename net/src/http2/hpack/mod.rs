@@ -34,9 +34,9 @@ impl Malformed {
             Self::Truncated => "header block is truncated",
             Self::Integer => "header block has too large an integer",
             Self::Index => "header index is unknown",
-            Self::Huffman => "header string is not Huffman code",
-            Self::TableSize => "header table is resized wrongly",
-            Self::Churn => "header table is filled again and again",
+            Self::Huffman => "header string has invalid Huffman encoding",
+            Self::TableSize => "header table size update is invalid",
+            Self::Churn => "header table has too many insertions",
         }
     }
 }

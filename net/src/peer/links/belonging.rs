@@ -85,8 +85,8 @@ impl Keys {
             Some(true) => Ok(true),
             None if !self.is_given => Ok(false),
             _ if self.is_given => Err(DecodeError {
-                rule: "the peer did not prove that it belongs to the cluster; is \
-                       --peer-secret-file the same everywhere?",
+                rule: "the peer did not prove that it belongs to the cluster. Check that all \
+                       members have the same --peer-secret-file",
                 offset: 0,
             }),
             _ => Err(DecodeError { rule: OTHER_KEY, offset: 0 }),
@@ -108,7 +108,7 @@ impl Keys {
     pub(super) fn describe(&self, rejection: Rejection) -> String {
         match rejection {
             Rejection::Stranger if self.is_given => {
-                format!("{rejection}; is --peer-secret-file the same everywhere?")
+                format!("{rejection}. Check that all members have the same --peer-secret-file")
             }
             _ => rejection.to_string(),
         }
@@ -166,7 +166,10 @@ impl Links {
             return Ok(());
         }
         if !self.keys.accept(id, &found.hello, &proof) {
-            return Err(DecodeError { rule: "a caller does not belong to the cluster", offset: 0 });
+            return Err(DecodeError {
+                rule: "the connecting peer does not belong to the cluster",
+                offset: 0,
+            });
         }
         found.proven = true;
         found.shows_by = None;
@@ -215,7 +218,7 @@ impl Links {
         by: MemberId,
         content: &Bytes,
     ) -> Result<(), DecodeError> {
-        let error = DecodeError { rule: "a key has another length", offset: 0 };
+        let error = DecodeError { rule: "the cluster key has the wrong length", offset: 0 };
         let key = PeerKey::new(content).ok_or(error)?;
         let Some(peer) = self.peers.get_mut(&by).filter(|_| !self.keys.are_known()) else {
             return Ok(());

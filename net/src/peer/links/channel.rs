@@ -98,16 +98,16 @@ impl Connection {
     /// Only a listener expects to hear, and only who has something to say can stall.
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
         if !self.output.is_empty() && self.taken + self.stall_max() <= now {
-            return Some(Due::GiveUp("nothing was taken"));
+            return Some(Due::GiveUp("write timed out"));
         }
         if self.shows_by.is_some_and(|by| by <= now) {
-            return Some(Due::GiveUp("it was not shown in time who called"));
+            return Some(Due::GiveUp("the peer did not authenticate in time"));
         }
         match self.role {
             Role::Outgoing(..) => (self.open && self.output.is_empty())
                 .then_some(Due::Ping)
                 .filter(|_| self.spoke + PING_INTERVAL <= now),
-            _ => (self.heard + SILENCE_MAX <= now).then_some(Due::GiveUp("nothing was heard")),
+            _ => (self.heard + SILENCE_MAX <= now).then_some(Due::GiveUp("read timed out")),
         }
     }
 

@@ -39,7 +39,8 @@ impl Links {
         if role != Some(Role::Claimant) {
             return self.abandon(now, connection, reason);
         }
-        let text = format!("refused a caller: {}", self.keys.describe(Rejection::Stranger));
+        let text =
+            format!("refused a peer connection: {}", self.keys.describe(Rejection::Stranger));
         self.orders.push_back(Order::Complain("refused peers", text));
         self.refuse(now, connection, Rejection::Stranger);
     }

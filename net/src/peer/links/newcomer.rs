@@ -66,7 +66,10 @@ impl Links {
             return;
         }
         if !self.peers.contains_key(&hello.from) {
-            let text = format!("hearing member {}, which the log does not name yet", hello.from);
+            let text = format!(
+                "accepted a connection from member {}, which is not in the local member list yet",
+                hello.from
+            );
             self.orders.push_back(Order::Log(Level::Info, text));
         }
         let peer = self.peers.entry(hello.from).or_insert_with(|| Peer::new(now));

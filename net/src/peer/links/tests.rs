@@ -293,7 +293,10 @@ fn a_restarted_peer_is_found_at_once_although_its_old_connections_seem_open() {
     world.start(2, 1, &membership(&[1, 2]));
     world.run(Duration::from_secs(2));
     let seen = world.take_seen();
-    assert!(seen.iter().any(|line| line.contains("a later start of the member")), "{seen:?}");
+    assert!(
+        seen.iter().any(|line| line.contains("a newer process with the same member ID")),
+        "{seen:?}"
+    );
     assert!(!seen.iter().any(|line| line.starts_with("1 up")), "{seen:?}");
 }
 
@@ -362,7 +365,10 @@ fn a_newcomer_that_restarts_is_taken_in_at_once_and_its_earlier_start_no_more() 
     world.start(3, 2, &membership(&[1, 3]));
     world.run(Duration::from_secs(2));
     let seen = world.take_seen();
-    assert!(seen.iter().any(|line| line.contains("a later start of the member")), "{seen:?}");
+    assert!(
+        seen.iter().any(|line| line.contains("a newer process with the same member ID")),
+        "{seen:?}"
+    );
 }
 
 #[test]
@@ -385,7 +391,8 @@ fn newcomers_are_few_and_forgotten_when_they_go() {
     world.run(Duration::from_secs(2));
     let links = world.member(MemberId(1));
     assert_eq!(links.peers.len(), NEWCOMERS_MAX);
-    let refused = world.take_seen().iter().filter(|line| line.contains("is not known")).count();
+    let refused =
+        world.take_seen().iter().filter(|line| line.contains("is not in the member list")).count();
     assert!(refused >= 30 - NEWCOMERS_MAX);
     (10..40).for_each(|id| world.crash(id));
     world.run(Duration::from_secs(7));

@@ -231,7 +231,9 @@ impl Joining {
             }
             Err(Fault::Refused { text, .. }) => return Err(DiscoveryError::Refused(text)),
             Err(Fault::Garbage(reason)) => {
-                log::error!(url = self.place.as_str(); "no answer of a discovery service: {reason}");
+                log::error!(url = self.place.as_str(); "invalid response from the discovery \
+                                                        service: {reason}. Check the --discovery \
+                                                        URL");
                 return Err(DiscoveryError::BadEndpoint);
             }
             Err(Fault::Slow) => "timed out".to_string(),

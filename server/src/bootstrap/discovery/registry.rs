@@ -74,7 +74,7 @@ impl Registry {
         let query = "?quorum=false&recursive=false&sorted=false";
         let answer = self.get(&format!("/_config/size{query}"), self.request_timeout)?;
         let entry = answered(&answer)?;
-        entry.value.ok_or_else(|| Fault::Garbage("the size is no file".into()))
+        entry.value.ok_or_else(|| Fault::Garbage("the size key has no value".into()))
     }
 
     /// Who is registered, in no order, and the index as of which.
@@ -83,7 +83,8 @@ impl Registry {
         let answer = self.get(query, self.request_timeout)?;
         let body = read(&answer)?;
         let index = answer.header("x-etcd-index").and_then(|index| index.parse().ok());
-        let index = index.ok_or_else(|| Fault::Garbage("no X-Etcd-Index".into()))?;
+        let index =
+            index.ok_or_else(|| Fault::Garbage("the X-Etcd-Index header is missing".into()))?;
         let nodes = match body.pointer("/node/nodes") {
             None | Some(Value::Null) => Vec::new(),
             Some(Value::Array(nodes)) => nodes
@@ -91,7 +92,7 @@ impl Registry {
                 .map(entry)
                 .collect::<Option<Vec<_>>>()
                 .ok_or_else(|| Fault::Garbage("an entry is not a node".into()))?,
-            Some(_) => return Err(Fault::Garbage("the entries are no list".into())),
+            Some(_) => return Err(Fault::Garbage("the nodes are not a list".into())),
         };
         let members = nodes.into_iter().filter(|entry| !entry.id.starts_with('_')).collect();
         Ok((members, index))
@@ -147,7 +148,7 @@ impl Registry {
             let answer = client::exchange_through(proxy, &server, &request, timeout);
             let answer = answer.map_err(fault_of_client)?;
             if answer.body.len() > ANSWER_BYTES_MAX {
-                return Err(Fault::Garbage("the answer is too large".into()));
+                return Err(Fault::Garbage("the response is too large".into()));
             }
             if !(300..400).contains(&answer.status) {
                 return Ok(answer);
@@ -175,15 +176,15 @@ fn read(answer: &HttpResponse) -> Result<Value, Fault> {
     let garbage = |reason: &str| Fault::Garbage(format!("status {}, {reason}", answer.status));
     if answer.body.is_empty() && answer.status == 200 {
         // A long poll that ends without an event: the server stops.
-        return Err(Fault::Unreachable("the server ended the wait".into()));
+        return Err(Fault::Unreachable("the server closed the watch".into()));
     }
     let body: Value =
-        serde_json::from_slice(&answer.body).map_err(|_| garbage("the body is no JSON"))?;
+        serde_json::from_slice(&answer.body).map_err(|_| garbage("the body is not JSON"))?;
     if matches!(answer.status, 200 | 201) {
         return Ok(body);
     }
     let code = body.get("errorCode").and_then(Value::as_u64);
-    let code = code.ok_or_else(|| garbage("no error of the v2 API"))?;
+    let code = code.ok_or_else(|| garbage("the body is not a v2 API error"))?;
     let text = |name: &str| body.get(name).and_then(Value::as_str).unwrap_or_default();
     let index = body.get("index").and_then(Value::as_u64).unwrap_or_default();
     let text = format!("{code}: {} ({}) [{index}]", text("message"), text("cause"));
@@ -198,7 +199,7 @@ fn read(answer: &HttpResponse) -> Result<Value, Fault> {
 fn answered(answer: &HttpResponse) -> Result<Entry, Fault> {
     let body = read(answer)?;
     let node = body.get("node").and_then(entry);
-    node.ok_or_else(|| Fault::Garbage("the answer has no node".into()))
+    node.ok_or_else(|| Fault::Garbage("the response has no node".into()))
 }
 
 fn entry(node: &Value) -> Option<Entry> {

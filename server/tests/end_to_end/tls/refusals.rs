@@ -199,7 +199,7 @@ fn what_is_no_handshake_is_sent_away_and_told() {
         "client sent an HTTP request to an HTTPS server",
         "first record does not look like a TLS handshake",
         "tls: received corrupt message",
-        "it went before the handshake was over",
+        "the other side closed the connection during the TLS handshake",
     ] {
         wait_for(reason, || (member.log().matches(reason).count() >= 2).then_some(()));
     }
@@ -216,7 +216,7 @@ fn tls_on_a_listener_for_plain_text_is_told() {
         let secure = Url { scheme: Scheme::Https, ..plain.clone() };
         assert!(get(&client(&ca, None), &secure, "/health").is_err());
     }
-    let reason = "it speaks TLS where plain text is spoken";
+    let reason = "it sent a TLS handshake to a listener without TLS";
     wait_for(reason, || (member.log().matches(reason).count() >= 2).then_some(()));
 }
 

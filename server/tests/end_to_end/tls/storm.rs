@@ -30,7 +30,7 @@ fn those_who_say_nothing_keep_nobody_out_and_are_sent_away() {
         .collect();
     let answer = get(&fortress.tls, &member.client, "/health").expect("there is a place");
     assert_eq!(answer.status, 200);
-    let told = "gave its place to others: it has said too little";
+    let told = "too many TLS handshakes are in progress, and this connection was idle";
     wait_for(told, || member.log().contains(told).then_some(()));
     // The last ones had a place until their time was up.
     for stream in &mut silent {

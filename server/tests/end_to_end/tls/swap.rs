@@ -93,7 +93,7 @@ fn certificates_and_authorities_are_swapped_under_load_with_no_failed_request() 
             get(&old, &member.client, "/health").is_err().then_some(())
         });
         let log = member.log();
-        assert!(log.contains("read the changed TLS files"), "{log}");
+        assert!(log.contains("reloaded the TLS files"), "{log}");
     }
     load.go_on();
     assert_eq!(load.end(), Vec::<String>::new(), "no request has failed");
@@ -114,7 +114,7 @@ fn a_broken_new_file_leaves_the_old_certificate_in_use() {
     replace(&fortress.revoked, "");
     load.go_on();
     let member = &fortress.cluster.members[0];
-    let reason = "cannot use the changed TLS files: what was read before stays in use";
+    let reason = "cannot reload the TLS files, so the previous ones stay in use";
     wait_for(reason, || member.log().contains(reason).then_some(()));
     // What is mended counts, and so does what is revoked from now on.
     fortress.authority.issue(&Subject { serial: 500, ..LOCAL }, &pair);

@@ -256,7 +256,11 @@ impl ChangeExchange {
             ChangeError::NoRootUser => {
                 (409, "No root user available, please create one".to_owned())
             }
-            ChangeError::TooLarge => (507, "users and roles would take too much space".to_owned()),
+            ChangeError::TooLarge => (
+                507,
+                "users and roles would exceed their size limit; delete some of them first"
+                    .to_owned(),
+            ),
         };
         message(status, &format!("auth: {text}"))
     }

@@ -38,7 +38,7 @@ impl Catalog {
             Some(Reflected::Files(FileDescriptorResponse { file_descriptor_proto }))
         };
         let found = match inquiry {
-            None => return error(Code::InvalidArgument, "nothing is asked"),
+            None => return error(Code::InvalidArgument, "the request is empty"),
             Some(Inquiry::File(name)) => file(name),
             Some(Inquiry::Symbol(name)) => {
                 self.symbols.get(name).and_then(|package| file(&file_name(package)))

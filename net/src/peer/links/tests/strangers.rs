@@ -108,7 +108,7 @@ fn a_young_cluster_comes_to_its_key_unnoticed() {
         world.run(Duration::from_secs(12));
     }
     let seen = world.take_seen();
-    assert!(matches!(&seen[..], [line] if line.contains("is not known here")), "{seen:?}");
+    assert!(matches!(&seen[..], [line] if line.contains("is not in the member list")), "{seen:?}");
 }
 
 /// It knows none of those who are there now. Without a key it waits first whether somebody comes
@@ -149,5 +149,5 @@ fn a_key_of_the_operators_lets_nobody_in_who_lacks_it() {
     let seen = world.take_seen();
     let ups: Vec<_> = seen.iter().filter(|line| line.contains(" up ")).collect();
     assert_eq!(ups, ["1 up 2 1", "2 up 1 2"]);
-    assert!(seen.iter().any(|line| line.contains("is --peer-secret-file the same")), "{seen:?}");
+    assert!(seen.iter().any(|line| line.contains("have the same --peer-secret-file")), "{seen:?}");
 }
