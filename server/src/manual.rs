@@ -9,6 +9,9 @@ use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
+/// The width of a flag's help, without its indentation.
+const WIDTH: usize = 88;
+
 /// A page of section 1 in roff, as far as it is written.
 #[derive(Debug)]
 pub struct Manual(String);
@@ -51,6 +54,19 @@ impl Manual {
     pub fn see_also(self, program: &str) -> String {
         format!("{}.SH SEE ALSO\n.BR {program} (1)\n", self.0)
     }
+}
+
+/// A paragraph of help in lines that fit a terminal, each with this indentation.
+#[must_use]
+pub fn wrapped(text: &str, indent: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut().filter(|line| line.len() + word.len() < WIDTH) {
+            Some(line) => *line += &format!(" {word}"),
+            None => lines.push(format!("{indent}{word}")),
+        }
+    }
+    lines.join("\n")
 }
 
 /// One part of a page, without the preamble that `Man` repeats before each part.

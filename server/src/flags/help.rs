@@ -3,10 +3,7 @@
 use clap::Command;
 
 use super::table::{self, Flag, Support};
-use crate::manual::Manual;
-
-/// The width of a flag's help, without its indentation.
-const WIDTH: usize = 88;
+use crate::manual::{Manual, wrapped};
 
 pub(super) const ABOUT: &str =
     "Quorra is a drop-in etcd. It serves the v2 and v3 APIs on one port.";
@@ -65,15 +62,4 @@ pub(super) fn manual(command: &Command) -> String {
         .section("NOTES", &notes().replace("\n  ", "\n"))
         .section("EXIT STATUS", statuses)
         .see_also("quorractl")
-}
-
-fn wrapped(text: &str, indent: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        match lines.last_mut().filter(|line| line.len() + word.len() < WIDTH) {
-            Some(line) => *line += &format!(" {word}"),
-            None => lines.push(format!("{indent}{word}")),
-        }
-    }
-    lines.join("\n")
 }

@@ -436,10 +436,11 @@ fn a_newcomers_first_two_commands_meet_and_keys_of_the_other_api_are_pointed_at(
     assert_eq!(said(&["set", "/message", "Hello"]).0, "OK\n");
     assert_eq!(said(&["get", "/message"]), ("/message\nHello\n".into(), String::new(), 0));
     assert_eq!(said(&["--api", "2", "set", "/other", "there"]).0, "there\n");
-    let hint = "\"/other\" is a key of the v2 API: quorractl --api 2 get /other\n";
+    let hint = "\"/other\" exists in the v2 API. To read it, run: quorractl --api 2 get /other\n";
     assert_eq!(said(&["get", "/other"]), (String::new(), hint.into(), 0));
     let (_, error, code) = said(&["--api", "2", "get", "/message"]);
-    let hint = "\"/message\" is a key of the v3 API: quorractl --api 3 get /message\n";
+    let hint =
+        "\"/message\" exists in the v3 API. To read it, run: quorractl --api 3 get /message\n";
     assert!(error.starts_with(hint) && code == 4, "{code}: {error}");
     assert_eq!(said(&["get", "/nowhere"]), (String::new(), String::new(), 0));
 }

@@ -61,7 +61,7 @@ fn etcdutls_verbs_work_on_files() {
         ("hashkv s.db --rev 6", "is a future revision"),
         ("defrag --data-dir infra0", "in use by another process"),
         ("migrate --data-dir infra0 --target-version 3.6", "in use by another process"),
-        ("defrag --data-dir nowhere", "no member of Quorra's"),
+        ("defrag --data-dir nowhere", "not a Quorra data directory"),
     ];
     for (line, reason) in refusals {
         let said = run(&cluster, line.as_bytes());

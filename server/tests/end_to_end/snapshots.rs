@@ -195,7 +195,7 @@ fn v2_comes_along_but_not_for_those_whom_its_users_keep_out() {
         assert_eq!(String::from_utf8_lossy(&file).contains("classified"), has_v2, "{login}");
         let mut second = Cluster::new("snapshot-v2-to", 1);
         let said = restore(&snapshot, &second.members[0], &second).expect("it is whole");
-        assert_eq!(said.contains("v2's keys and users are not in"), !has_v2, "{login}: {said}");
+        assert_eq!(said.contains("has no v2 keys or users"), !has_v2, "{login}: {said}");
         if has_v2 {
             let member = &mut second.members[0];
             member.start();
@@ -301,7 +301,7 @@ fn data_goes_to_etcd_and_comes_back() {
     etcdctl("3", &member.client.address, &["snapshot", "save", &snapshot], "");
     let third = Cluster::new("snapshot-stale", 1);
     let said = self::restore(Path::new(&snapshot), &third.members[0], &third).expect("it is whole");
-    assert!(said.contains("v2's keys and users are not in"), "{said}");
+    assert!(said.contains("has no v2 keys or users"), "{said}");
     etcd.stop();
     let untouched = files(&member.data_dir.join("member"));
     member.start();

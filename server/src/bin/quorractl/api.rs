@@ -53,10 +53,14 @@ impl Api {
         let quoted = go::quote(key.as_bytes());
         match self {
             Self::V3 if holds_v2(key, endpoint, flags) == Some(true) => {
-                eprintln!("{quoted} is a key of the v2 API: quorractl --api 2 get {key}");
+                eprintln!(
+                    "{quoted} exists in the v2 API. To read it, run: quorractl --api 2 get {key}"
+                );
             }
             Self::V2 if holds_v3(key, endpoint, flags) == Some(true) => {
-                eprintln!("{quoted} is a key of the v3 API: quorractl --api 3 get {key}");
+                eprintln!(
+                    "{quoted} exists in the v3 API. To read it, run: quorractl --api 3 get {key}"
+                );
             }
             _ => {}
         }
@@ -71,7 +75,9 @@ pub(crate) fn hint_at_v2_directory(prefix: &str, endpoint: &Endpoint, flags: &Fl
     let found = glance("POST", "/v3/quorra/children", &request, endpoint, flags);
     if found.is_some_and(|found| found["rows"][0].is_object()) {
         let quoted = go::quote(path.as_bytes());
-        eprintln!("{quoted} has keys of the v2 API: quorractl --api 2 ls {path}");
+        eprintln!(
+            "{quoted} has keys in the v2 API. To list them, run: quorractl --api 2 ls {path}"
+        );
     }
 }
 

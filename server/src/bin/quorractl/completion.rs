@@ -10,10 +10,10 @@ use crate::flags::{Flags, verb};
 
 /// The verb.
 pub(crate) fn command() -> Command {
-    let about = "Print a script for completion by bash, zsh, fish or powershell.";
+    let about = "Print a completion script for bash, zsh, fish or powershell.";
     verb("completion", about, "SHELL").after_help(
-        "For bash: source <(quorractl completion bash)\n\
-         The script knows the verbs of the API that --api or ETCDCTL_API names.",
+        "The script completes the subcommands of the API that --api or ETCDCTL_API selects. \
+         To enable it in bash, run:\n\n  source <(quorractl completion bash)",
     )
 }
 
@@ -24,7 +24,11 @@ pub(crate) fn run(flags: &Flags<'_>, mut command: Command, out: &mut dyn Write) 
         ["zsh"] => Shell::Zsh,
         ["fish"] => Shell::Fish,
         ["powershell"] => Shell::PowerShell,
-        _ => return Err(Failure::usage("name one shell: bash, zsh, fish or powershell")),
+        _ => {
+            return Err(Failure::usage(
+                "completion needs one argument: bash, zsh, fish or powershell",
+            ));
+        }
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "quorractl", &mut script);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use crate::go;
+use crate::{go, help};
 
 /// Why a value is refused that is to be a number.
 pub(crate) const NOT_A_NUMBER: &str = "not a number";
@@ -64,41 +64,135 @@ pub(crate) fn byte_verb(path: &'static str, about: &'static str, usage: &'static
 pub(crate) fn global() -> Vec<Arg> {
     let text = valued;
     let arguments = vec![
-        text("api", "The API to speak, 2 or 3 [$ETCDCTL_API] [default: 3]."),
-        repeated("endpoints", "Client URLs, separated by commas [default: 127.0.0.1:2379]."),
-        text("endpoint", "The same (deprecated in etcdctl).").hide(true),
-        text("peers", "The same (deprecated in etcdctl).").short('C').hide(true),
-        text("discovery-srv", "Find the endpoints by the SRV records of this domain.")
-            .short('D')
-            .short_alias('d'),
-        text("discovery-srv-name", "The service's name to ask for, when it has one."),
-        boolean("insecure-discovery", "Take records that name endpoints without TLS."),
-        text("cacert", "The CA certificates that servers are checked by.").alias("ca-file"),
-        text("cert", "The client's certificate.").alias("cert-file"),
-        text("key", "The client's private key.").alias("key-file"),
-        boolean("insecure-skip-tls-verify", "Do not check servers' certificates (for tests)."),
-        boolean("insecure-transport", "No TLS where the endpoint does not say.").hide(true),
-        text("user", "USERNAME[:PASSWORD]; a missing password is asked for.")
-            .short('u')
-            .alias("username"),
-        text("password", "The password, when --user has none."),
-        boolean("debug", "Say what is asked of whom."),
-        text("output", "Format of the v2 verbs: simple, extended or json.").short('o'),
-        boolean("no-sync", "v2: stay with the given endpoints; do not ask for the others."),
-        duration("timeout", "v2: how long one request may take [default: 2s]."),
-        duration("total-timeout", "v2: how long all but watching may take [default: 5s]."),
-        text("write-out", "Format of the v3 verbs: simple, json, fields, table or protobuf.")
-            .short('w'),
-        boolean("hex", "v3: print keys and values in hexadecimal."),
-        duration("dial-timeout", "v3: how long connecting may take; 0 is no limit [default: 2s]."),
-        duration("command-timeout", "v3: how long the command may take [default: 5s]."),
-        duration("keepalive-time", "v3: how often a waiting connection is tried [default: 10s]."),
-        duration("keepalive-timeout", "v3: how long it may not answer then [default: 6s]."),
-        number("max-request-bytes", "v3: the longest request to send [default: 2 MiB]."),
-        number("max-recv-bytes", "v3: the longest answer to take [default: 2 GiB]."),
-        text("auth-jwt-token", "v3: a token to show instead of --user."),
+        text(
+            "api",
+            "Version of the API to use: 2 or 3. Each has its own keys, users and subcommands \
+             [default: 3].",
+        )
+        .value_name("VERSION"),
+        repeated(
+            "endpoints",
+            "Client URLs of the members, separated by commas. HOST:PORT is accepted too [default: \
+             127.0.0.1:2379].",
+        )
+        .value_name("URLS"),
+        text("endpoint", "Deprecated name of --endpoints.").value_name("URLS").hide(true),
+        text("peers", "Deprecated name of --endpoints.").value_name("URLS").short('C').hide(true),
+        text(
+            "discovery-srv",
+            "Find the endpoints in the SRV records _etcd-client-ssl._tcp and _etcd-client._tcp of \
+             this DNS domain.",
+        )
+        .value_name("DOMAIN")
+        .short('D')
+        .short_alias('d'),
+        text(
+            "discovery-srv-name",
+            "Suffix for the SRV records of --discovery-srv, as in _etcd-client-ssl-SUFFIX._tcp.",
+        )
+        .value_name("SUFFIX"),
+        boolean(
+            "insecure-discovery",
+            "Accept SRV records of endpoints without TLS. If it is false, server certificates \
+             must also be valid for the --discovery-srv domain [default: true in v3, false in v2].",
+        ),
+        text(
+            "cacert",
+            "PEM file with the CA certificates that verify the members [default: the system's \
+             CAs].",
+        )
+        .value_name("FILE")
+        .alias("ca-file"),
+        text("cert", "PEM file with the client certificate to present to the members.")
+            .value_name("FILE")
+            .alias("cert-file"),
+        text("key", "PEM file with the private key for --cert.")
+            .value_name("FILE")
+            .alias("key-file"),
+        boolean(
+            "insecure-skip-tls-verify",
+            "Do not verify the TLS certificates of the members. Use this only for testing.",
+        ),
+        boolean(
+            "insecure-transport",
+            "Connect without TLS to endpoints that have no scheme, unless a TLS flag is set \
+             [default: true].",
+        )
+        .hide(true),
+        text(
+            "user",
+            "User to authenticate as, in the form NAME or NAME:PASSWORD. If there is no password \
+             here or in --password, quorractl prompts for it.",
+        )
+        .value_name("USER")
+        .short('u')
+        .alias("username"),
+        text(
+            "password",
+            "Password for --user. If it is set, all of --user is the user name, including any \
+             colon.",
+        )
+        .value_name("PASSWORD"),
+        boolean("debug", "Print each request and its endpoint to stderr."),
+        text(
+            "output",
+            "Output format of v2 subcommands: simple, extended or json [default: simple].",
+        )
+        .value_name("FORMAT")
+        .short('o'),
+        boolean(
+            "no-sync",
+            "Use only the given endpoints for v2 requests, instead of the client URLs in the \
+             member list.",
+        ),
+        duration("timeout", "Timeout for one v2 request to one endpoint [default: 2s]."),
+        duration("total-timeout", "Timeout for a v2 subcommand, except for watches [default: 5s]."),
+        text(
+            "write-out",
+            "Output format of v3 subcommands: simple, json, fields, table or protobuf. Not every \
+             subcommand supports every format [default: simple].",
+        )
+        .value_name("FORMAT")
+        .short('w'),
+        boolean("hex", "Print v3 keys and values in hexadecimal."),
+        duration(
+            "dial-timeout",
+            "Timeout for connecting to a v3 endpoint. 0 means no timeout [default: 2s].",
+        ),
+        duration(
+            "command-timeout",
+            "Timeout for the requests of a v3 subcommand. It does not limit watches or the wait \
+             for a lock, and it limits snapshot save only if it is set [default: 5s].",
+        ),
+        duration(
+            "keepalive-time",
+            "Time after which an idle v3 connection is checked with a ping. The minimum is 10s \
+             [default: 10s].",
+        ),
+        duration(
+            "keepalive-timeout",
+            "Time to wait for the response to a keepalive ping before the v3 connection is closed \
+             [default: 6s].",
+        ),
+        number(
+            "max-request-bytes",
+            "Maximum size of a v3 request that quorractl sends, in bytes [default: 2097152, which \
+             is 2 MiB].",
+        )
+        .value_name("BYTES"),
+        number(
+            "max-recv-bytes",
+            "Maximum size of a v3 response that quorractl accepts, in bytes [default: 2147483647, \
+             which is about 2 GiB].",
+        )
+        .value_name("BYTES"),
+        text(
+            "auth-jwt-token",
+            "JWT with which to authenticate v3 requests. If it is set, --user is ignored.",
+        )
+        .value_name("TOKEN"),
     ];
-    let global = |argument: Arg| argument.global(true).help_heading("Global options");
+    let global = |argument: Arg| argument.global(true).help_heading(help::GLOBAL_HEADING);
     arguments.into_iter().map(global).collect()
 }
 

@@ -162,7 +162,7 @@ pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("neither true nor false".to_string()),
+        _ => Err("expected true or false".to_string()),
     }
 }
 
@@ -188,7 +188,7 @@ fn number_error(function: &str, text: &str, error: &ParseIntError) -> String {
 
 /// `time.ParseDuration`, without negative ones: `300ms`, `1.5s`, `2h45m`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let malformed = || "not a duration such as 5s, 300ms or 1m30s".to_string();
+    let malformed = || "expected a duration such as 5s, 300ms or 1m30s".to_string();
     if text == "0" {
         return Ok(Duration::ZERO);
     }

@@ -11,6 +11,7 @@ mod endpoints;
 mod failure;
 mod flags;
 mod go;
+mod help;
 mod insight;
 mod password;
 mod v2;
@@ -24,7 +25,6 @@ use std::process::ExitCode;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use quorra::manual::Manual;
 
 use api::Api;
 use failure::{Failure, Outcome};
@@ -32,31 +32,6 @@ use flags::Flags;
 
 /// etcdctl's exit code for a v2 verb that there is not.
 const NO_HELP: u8 = 3;
-
-/// Stands below the list of verbs.
-const ABOUT_APIS: &str = "\
-quorractl speaks etcd's v3 API, unless --api 2 or ETCDCTL_API=2 makes it speak v2. Each has keys, users \
-and verbs of its own:
-
-  quorractl put name value                v3; set is another name of put
-  quorractl get name
-  quorractl --api 2 set /message Hello    v2
-  quorractl --api 2 get /message
-
-Flags are etcdctl's under both names (--cacert, --ca-file). Each is also a variable, --endpoints \
-ETCDCTL_ENDPOINTS; the flag goes before it.";
-
-/// What `-h` prints: what most need.
-const SHORT_HELP: &str = "\
-Asks a Quorra or etcd cluster, with etcdctl's verbs and flags.
-
-  quorractl put /app/colour blue
-  quorractl get --prefix /app/
-  quorractl --endpoints 10.0.0.1:2379 doctor
-
-Keys: put, get, del, ls, watch, history, undo. The cluster: doctor, top, member, snapshot.
-All verbs and flags: quorractl --help. Those of one verb: quorractl get --help
-";
 
 fn main() -> ExitCode {
     let mut out = io::stdout().lock();
@@ -80,7 +55,7 @@ fn run(
     let given: Vec<_> = arguments.collect();
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     if arguments == ["-h"] {
-        return Ok(write!(out, "{SHORT_HELP}")?);
+        return Ok(write!(out, "{}", help::SHORT)?);
     }
     let known = |(name, value): (OsString, OsString)| {
         let name = name.into_string().ok().filter(|name| name.starts_with("ETCDCTL_"))?;
@@ -89,7 +64,7 @@ fn run(
     let environment: BTreeMap<_, _> = environment.filter_map(known).collect();
     let variable = environment.get("ETCDCTL_API").map(String::as_str);
     let api = Api::of(&arguments, variable).map_err(|reason| Failure::new(1, reason))?;
-    let command = command(api);
+    let command = help::arranged(command(api), api);
     let arguments = flags::normalise(arguments, &command);
     let is_group =
         |name: &&String| command.find_subcommand(name).is_some_and(Command::has_subcommands);
@@ -102,7 +77,7 @@ fn run(
     let arguments = arguments.into_iter().zip(given).map(exact);
     let arguments = std::iter::once("quorractl".into()).chain(arguments);
     let error = match command.clone().try_get_matches_from(arguments) {
-        Ok(matches) if matches.get_flag("man") => return Ok(write!(out, "{}", manual())?),
+        Ok(matches) if matches.get_flag("man") => return Ok(write!(out, "{}", help::manual())?),
         Ok(matches) => return perform(api, &matches, &environment, command, out),
         Err(error) if error.exit_code() == 0 => return Ok(write!(out, "{error}")?),
         Err(error) => error,
@@ -129,12 +104,12 @@ fn refusal(api: Api, error: &clap::Error) -> Failure {
     match api {
         Api::V2 if has(v3::commands()) || has(insight::commands(Api::V3)) => Failure::new(
             NO_HELP,
-            format!("{verb} is a verb of the v3 API: quorractl --api 3 {verb}"),
+            format!("{verb} is a subcommand of the v3 API. Run: quorractl --api 3 {verb}"),
         ),
         Api::V2 => Failure::new(NO_HELP, format!("No help topic for '{verb}'")),
-        Api::V3 if has(v2::commands()) => {
-            Failure::usage(format!("{verb} is a verb of the v2 API: quorractl --api 2 {verb}"))
-        }
+        Api::V3 if has(v2::commands()) => Failure::usage(format!(
+            "{verb} is a subcommand of the v2 API. Run: quorractl --api 2 {verb}"
+        )),
         Api::V3 => Failure::usage(format!(
             "unknown command \"{verb}\" for \"etcdctl\"\nRun 'quorractl --help' for usage."
         )),
@@ -187,17 +162,14 @@ fn perform(
         path.push(verb);
         matches = below;
     }
-    if let Some(help) = group_help(command.clone(), &path) {
+    if let Some(help) = group_help(command, &path) {
         return Ok(write!(out, "{help}")?);
     }
     let flags = Flags::new(matches, environment);
     let verb = *path.first().expect("without a verb there is help");
     match verb {
-        "completion" => completion::run(&flags, command, out),
-        "options" => {
-            let options = Command::new("options").args(flags::global()).disable_help_flag(true);
-            Ok(write!(out, "{}", options.help_template("{all-args}").render_help())?)
-        }
+        "completion" => completion::run(&flags, self::command(api), out),
+        "options" => Ok(write!(out, "{}", help::global_options())?),
         "cluster-health" => v2::run(&path, &flags, out),
         _ => insight::run(api, verb, &flags, out).unwrap_or_else(|| match api {
             Api::V2 => v2::run(&path, &flags, out),
@@ -216,23 +188,24 @@ fn command(api: Api) -> Command {
     verbs.sort_by_key(|verb| verb.get_name().to_string());
     Command::new("quorractl")
         .version(quorra_net::version::with_commit(quorra::COMMIT))
-        .about("Asks a Quorra or etcd cluster.")
-        .after_help(ABOUT_APIS)
+        .about("quorractl is a command-line client for Quorra and etcd clusters.")
         .args_override_self(true)
         // The beginning of a verb is enough, as in etcdctl, but only in its v3.
         .infer_subcommands(api == Api::V3)
-        .arg(Arg::new("man").long("man").action(ArgAction::SetTrue).help("Print the man page."))
+        .arg(
+            Arg::new("man")
+                .long("man")
+                .action(ArgAction::SetTrue)
+                .help("Print the man page and exit."),
+        )
         .args(flags::global())
         .subcommands(verbs.into_iter().map(|verb| verb.args_override_self(true)))
         .subcommand(completion::command())
-        .subcommand(flags::verb("options", "Print the options that all verbs take.", ""))
-}
-
-fn manual() -> String {
-    Manual::of(&command(Api::V3), ABOUT_APIS)
-        .verbs("COMMANDS", &command(Api::V3))
-        .verbs("COMMANDS OF THE V2 API", &command(Api::V2))
-        .see_also("quorra")
+        .subcommand(flags::verb(
+            "options",
+            "Print the global options, which every subcommand accepts.",
+            "",
+        ))
 }
 
 #[cfg(test)]
@@ -242,7 +215,7 @@ mod tests {
     #[test]
     fn the_command_lines_of_both_apis_are_sound() {
         for api in [Api::V2, Api::V3] {
-            command(api).debug_assert();
+            help::arranged(command(api), api).debug_assert();
         }
     }
 
@@ -264,6 +237,25 @@ mod tests {
     }
 
     #[test]
+    fn the_help_lists_own_subcommands_apart_and_global_options_once() {
+        let help = said(&["--help"]).expect("help is no failure");
+        let (etcdctls, own) = help.split_once("\nQuorra's own commands").expect("a heading");
+        for (name, is_own) in [("put", false), ("member", false), ("doctor", true), ("ls", true)] {
+            let line = format!("\n  {name} ");
+            assert_eq!(
+                (etcdctls.contains(&line), own.contains(&line)),
+                (!is_own, is_own),
+                "{name}"
+            );
+        }
+        for arguments in [&["--help"][..], &["options"], &["completion", "bash"]] {
+            assert!(said(arguments).expect("it is printed").contains("--dial-timeout"));
+        }
+        let help = said(&["get", "--help"]).expect("help is no failure");
+        assert!(help.contains("quorractl options") && !help.contains("--dial-timeout"), "{help}");
+    }
+
+    #[test]
     fn a_verb_that_stands_for_others_prints_help() {
         let groups: [&[&str]; 8] = [
             &["member"],
@@ -277,7 +269,7 @@ mod tests {
         ];
         for group in groups {
             let help = said(group).expect("help is no failure");
-            assert!(help.contains("\nCommands:\n"), "{group:?}: {help}");
+            assert!(help.contains("\nCommands"), "{group:?}: {help}");
             let verb = group.iter().find(|it| !it.starts_with('-'));
             let verb = verb.map(|verb| format!(" {verb}")).unwrap_or_default();
             assert!(help.contains(&format!("Usage: quorractl{verb} [")), "{group:?}: {help}");
@@ -297,10 +289,10 @@ mod tests {
     fn a_verb_of_the_other_api_says_how_to_reach_it() {
         let said = |arguments| said(arguments).expect_err("it has no such verb");
         let failure = said(&["mkdir", "/a"]);
-        let text = "Error: mkdir is a verb of the v2 API: quorractl --api 2 mkdir\n";
+        let text = "Error: mkdir is a subcommand of the v2 API. Run: quorractl --api 2 mkdir\n";
         assert_eq!((failure.code, failure.message.as_str()), (1, text));
         let failure = said(&["--api", "2", "put", "a", "b"]);
-        let text = "put is a verb of the v3 API: quorractl --api 3 put\n";
+        let text = "put is a subcommand of the v3 API. Run: quorractl --api 3 put\n";
         assert_eq!((failure.code, failure.message.as_str()), (3, text));
         assert!(said(&["--api", "2", "undo", "a"]).message.ends_with("quorractl --api 3 undo\n"));
     }

@@ -11,9 +11,9 @@ use crate::flags::{Flags, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    Command::new("auth").about("Turn authentication on and off.").subcommands([
-        verb("auth enable", "Ask everyone for a name and a password.", ""),
-        verb("auth disable", "Ask nobody.", ""),
+    Command::new("auth").about("Enable or disable v2 authentication.").subcommands([
+        verb("auth enable", "Enable v2 authentication. The v2 user root must exist.", ""),
+        verb("auth disable", "Disable v2 authentication.", ""),
     ])
 }
 

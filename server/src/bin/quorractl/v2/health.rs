@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// The verb.
 pub(crate) fn command() -> Command {
     verb("cluster-health", "Check the health of every member.", "")
-        .arg(boolean("forever", "Check every 10 seconds until Ctrl-C.").short('f'))
+        .arg(boolean("forever", "Repeat the check every 10 seconds until interrupted.").short('f'))
 }
 
 /// Performs it.
@@ -100,8 +100,8 @@ fn health_at(url: &str, client: &mut Client) -> Result<bool, String> {
     let answer =
         answer.map_err(|error| format!("Get \"{url}/health\": {}", connect::describe(&error)))?;
     let body: Value =
-        serde_json::from_slice(&answer.body).map_err(|_| "the answer is not JSON".to_string())?;
-    health_of(&body).ok_or_else(|| "the answer has no health".to_string())
+        serde_json::from_slice(&answer.body).map_err(|_| "the response is not JSON".to_string())?;
+    health_of(&body).ok_or_else(|| "the response has no health field".to_string())
 }
 
 /// etcd answers a text, and some of its releases a boolean.

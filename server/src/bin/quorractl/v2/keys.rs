@@ -17,36 +17,50 @@ const NOT_FOUND: &str = " 100: Key not found ";
 
 /// The verbs.
 pub(super) fn commands() -> Vec<Command> {
-    let ttl = || number("ttl", "Time to live in seconds [default: 0, for ever].");
-    let sort = || boolean("sort", "Sort the result.");
-    let quorum = || boolean("quorum", "Read what a quorum has agreed on.").short('q');
+    let ttl = || {
+        number(
+            "ttl",
+            "Time after which the key or directory expires, in seconds. 0 means never [default: \
+             0].",
+        )
+        .value_name("SECONDS")
+    };
+    let sort = || boolean("sort", "Sort the result by key.");
+    let quorum = || {
+        boolean("quorum", "Make the read linearizable by confirming it with a quorum.").short('q')
+    };
     let recursive = |help| boolean("recursive", help).short('r');
     vec![
         verb("get", "Print the value of a key.", "KEY").args([sort(), quorum()]),
-        verb("ls", "List a directory.", "KEY").args([
+        verb("ls", "List a directory.", "[KEY]").args([
             sort(),
-            recursive("List directories below it as well."),
-            boolean("p", "Put a slash behind directories.").short('p'),
+            recursive("List subdirectories recursively."),
+            boolean("p", "Append a slash to the names of directories.").short('p'),
             quorum(),
         ]),
         verb("set", "Set the value of a key.", "KEY VALUE").args([
             ttl(),
-            valued("swap-with-value", "Only if this is its value."),
-            number("swap-with-index", "Only if it was changed at this index."),
+            valued("swap-with-value", "Set the key only if it currently has this value."),
+            number("swap-with-index", "Set the key only if its modified index is this index.")
+                .value_name("INDEX"),
         ]),
-        verb("mk", "Make a new key.", "KEY VALUE").args([
-            boolean("in-order", "Make a key with a number below the directory KEY."),
+        verb("mk", "Create a key that does not exist yet.", "KEY VALUE").args([
+            boolean(
+                "in-order",
+                "Create a key with an increasing number as its name in the directory KEY.",
+            ),
             ttl(),
         ]),
-        verb("update", "Change the value of a key that exists.", "KEY VALUE").arg(ttl()),
-        verb("mkdir", "Make a new directory.", "KEY").arg(ttl()),
-        verb("setdir", "Make a directory, or change its time to live.", "KEY").arg(ttl()),
-        verb("updatedir", "Change the time to live of a directory.", "KEY").arg(ttl()),
+        verb("update", "Change the value of an existing key.", "KEY VALUE").arg(ttl()),
+        verb("mkdir", "Create a directory that does not exist yet.", "KEY").arg(ttl()),
+        verb("setdir", "Create a directory, or change its TTL.", "KEY").arg(ttl()),
+        verb("updatedir", "Change the TTL of an existing directory.", "KEY").arg(ttl()),
         verb("rm", "Remove a key or a directory.", "KEY").args([
-            boolean("dir", "Also if it is an empty directory."),
-            recursive("Also if it is a directory, with all below it."),
-            valued("with-value", "Only if this is its value."),
-            number("with-index", "Only if it was changed at this index."),
+            boolean("dir", "Also remove KEY if it is an empty directory."),
+            recursive("Also remove KEY if it is a directory, with everything in it."),
+            valued("with-value", "Remove the key only if it currently has this value."),
+            number("with-index", "Remove the key only if its modified index is this index.")
+                .value_name("INDEX"),
         ]),
         verb("rmdir", "Remove a key or an empty directory.", "KEY"),
     ]

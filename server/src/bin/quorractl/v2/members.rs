@@ -14,11 +14,11 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    Command::new("member").about("List and change the members.").subcommands([
+    Command::new("member").about("Manage the members of the cluster.").subcommands([
         verb("member list", "List the members.", ""),
         verb("member add", "Add a member.", "NAME PEER_URL"),
         verb("member remove", "Remove a member.", "ID"),
-        verb("member update", "Change a member's peer URLs.", "ID PEER_URLS"),
+        verb("member update", "Change the peer URLs of a member.", "ID PEER_URLS"),
     ])
 }
 

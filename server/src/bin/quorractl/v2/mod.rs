@@ -27,6 +27,15 @@ const BAD_CONNECTION: u8 = 2;
 const SERVER_ERROR: u8 = 4;
 const NOT_HEALTHY: u8 = 5;
 
+/// What they mean, for the man page and the reference.
+pub(crate) const EXIT_CODES: [(u8, &str); 5] = [
+    (BAD_ARGUMENTS, "The arguments are invalid, or a member, user, role or auth request failed."),
+    (BAD_CONNECTION, "The cluster is not reachable."),
+    (crate::NO_HELP, "The subcommand is unknown."),
+    (SERVER_ERROR, "The request failed, for example because the key does not exist."),
+    (NOT_HEALTHY, "cluster-health found that the cluster is degraded or unavailable."),
+];
+
 /// The verbs.
 pub(crate) fn commands() -> Vec<Command> {
     let mut commands = keys::commands();
@@ -82,7 +91,7 @@ struct Refused {
 /// An answer's document, or what its status says of a failure.
 fn document<T: DeserializeOwned>(answer: &HttpResponse) -> Result<T, CallError> {
     serde_json::from_slice(&answer.body)
-        .map_err(|error| CallError::Server(format!("the answer is not understood: {error}")))
+        .map_err(|error| CallError::Server(format!("cannot parse the response: {error}")))
 }
 
 /// Fails unless the answer has one of these statuses; with the server's reason if it gives one.

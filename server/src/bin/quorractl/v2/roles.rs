@@ -16,19 +16,24 @@ use crate::go;
 pub(super) fn command() -> Command {
     let change = |name, about| {
         verb(name, about, "NAME").args([
-            valued("path", "The keys: a path, or with a * at its end all that begin so."),
-            boolean("read", "Reading."),
-            boolean("write", "Writing."),
-            boolean("readwrite", "Both.").alias("rw"),
+            valued(
+                "path",
+                "Key to which the permission applies. A trailing * matches all keys with that \
+                 prefix.",
+            )
+            .value_name("PATH"),
+            boolean("read", "Grant or revoke permission to read."),
+            boolean("write", "Grant or revoke permission to write."),
+            boolean("readwrite", "Grant or revoke permission to read and write.").alias("rw"),
         ])
     };
-    Command::new("role").about("List and change roles.").subcommands([
+    Command::new("role").about("Manage v2 roles and their permissions.").subcommands([
         verb("role list", "List the roles.", ""),
         verb("role add", "Add a role.", "NAME"),
-        verb("role get", "Show what a role allows.", "NAME"),
+        verb("role get", "Print the permissions of a role.", "NAME"),
         verb("role remove", "Remove a role.", "NAME"),
-        change("role grant", "Allow a role to use keys."),
-        change("role revoke", "Forbid a role to use keys."),
+        change("role grant", "Grant a permission to a role."),
+        change("role revoke", "Revoke a permission from a role."),
     ])
 }
 

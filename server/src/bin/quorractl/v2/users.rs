@@ -14,15 +14,18 @@ use crate::{go, password};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let roles = || repeated("roles", "A role; may stand more than once.");
-    Command::new("user").about("List and change users.").subcommands([
+    let roles = || {
+        repeated("roles", "Role to grant or revoke. Repeat the flag for several roles.")
+            .value_name("ROLE")
+    };
+    Command::new("user").about("Manage v2 users and their roles.").subcommands([
         verb("user list", "List the users.", ""),
         verb("user add", "Add a user.", "NAME[:PASSWORD]"),
-        verb("user get", "Show a user's roles.", "NAME"),
+        verb("user get", "Print the roles of a user.", "NAME"),
         verb("user remove", "Remove a user.", "NAME"),
         verb("user grant", "Grant roles to a user.", "NAME").arg(roles()),
         verb("user revoke", "Revoke roles from a user.", "NAME").arg(roles()),
-        verb("user passwd", "Change a user's password.", "NAME"),
+        verb("user passwd", "Change the password of a user.", "NAME"),
     ])
 }
 

@@ -18,19 +18,27 @@ use crate::flags::{Flags, boolean, number, verb};
 
 /// The verbs.
 pub(super) fn commands() -> Vec<Command> {
-    let after = || number("after-index", "Wait for changes after this index.");
-    let recursive = || boolean("recursive", "Wait for changes below the key as well.").short('r');
+    let after = || {
+        number("after-index", "Report changes after this index [default: only new changes].")
+            .value_name("INDEX")
+    };
+    let recursive = || {
+        boolean("recursive", "Also watch all keys in the directory KEY and its subdirectories.")
+            .short('r')
+    };
     vec![
-        verb("watch", "Wait for a change of a key.", "KEY").args([
-            boolean("forever", "Go on until Ctrl-C.").short('f'),
+        verb("watch", "Wait for the next change of a key, and print it.", "KEY").args([
+            boolean("forever", "Keep watching until interrupted.").short('f'),
             after(),
             recursive(),
         ]),
-        verb("exec-watch", "Run a command at each change of a key.", "KEY [--] COMMAND [ARG]..")
-            .args([after(), recursive()])
-            .mut_arg("arguments", |argument| {
-                argument.trailing_var_arg(true).allow_hyphen_values(true)
-            }),
+        verb(
+            "exec-watch",
+            "Run a command whenever a key changes.",
+            "KEY [--] COMMAND [ARGUMENT]...",
+        )
+        .args([after(), recursive()])
+        .mut_arg("arguments", |argument| argument.trailing_var_arg(true).allow_hyphen_values(true)),
     ]
 }
 

@@ -15,9 +15,9 @@ use crate::flags::{Flags, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    Command::new("alarm").about("List and disarm alarms.").subcommands([
-        verb("alarm list", "List all alarms.", ""),
-        verb("alarm disarm", "Disarm all alarms.", ""),
+    Command::new("alarm").about("List or disarm alarms, such as NOSPACE.").subcommands([
+        verb("alarm list", "List all active alarms.", ""),
+        verb("alarm disarm", "Disarm all active alarms.", ""),
     ])
 }
 

@@ -21,10 +21,14 @@ const ROOT: &str = "root";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    Command::new("auth").about("Switch authentication on and off.").subcommands([
-        verb("auth enable", "Ask everybody for a user from now on.", ""),
-        verb("auth disable", "Let everybody do everything.", ""),
-        verb("auth status", "Whether users are asked for.", ""),
+    Command::new("auth").about("Enable or disable v3 authentication.").subcommands([
+        verb("auth enable", "Enable v3 authentication. The user root must exist.", ""),
+        verb(
+            "auth disable",
+            "Disable v3 authentication, which gives every client full access.",
+            "",
+        ),
+        verb("auth status", "Print whether v3 authentication is enabled.", ""),
     ])
 }
 

@@ -35,17 +35,27 @@ const SCALES: [(u64, usize); 4] =
 pub(super) fn command() -> Command {
     let flags = |prefix| {
         [
-            valued("load", "s(mall), m(edium), l(arge) or xl(arge) [default: s]."),
-            valued("prefix", prefix),
-            boolean("auto-compact", "Compact afterwards."),
-            boolean("auto-defrag", "Defragment afterwards."),
+            valued(
+                "load",
+                "Size of the workload: s, m, l or xl. For perf, these are 150, 1000, 8000 and \
+                 15000 writes/s. For datascale, they are 10 thousand, 100 thousand, 1 million and \
+                 3 million keys [default: s].",
+            )
+            .value_name("SIZE"),
+            valued("prefix", prefix).value_name("PREFIX"),
+            boolean("auto-compact", "Compact the history of all keys after the test."),
+            boolean("auto-defrag", "Defragment the endpoints after the test."),
         ]
     };
-    let perf = "What its keys begin with [default: /etcdctl-check-perf/].";
-    let datascale = "What its keys begin with [default: /etcdctl-check-datascale/].";
-    Command::new("check").about("Check how the cluster performs.").subcommands([
-        verb("check perf", "Whether writes are fast and even, for a minute.", "").args(flags(perf)),
-        verb("check datascale", "The memory that data takes.", "").args(flags(datascale)),
+    let perf = "Prefix of the keys that the test writes and deletes. It must have no keys yet \
+                [default: /etcdctl-check-perf/].";
+    let datascale = "Prefix of the keys that the test writes and deletes. It must have no keys \
+                     yet [default: /etcdctl-check-datascale/].";
+    Command::new("check").about("Run a load test against the cluster.").subcommands([
+        verb("check perf", "Check write throughput and latency for 60 seconds.", "")
+            .args(flags(perf)),
+        verb("check datascale", "Measure how much memory a member needs for a number of keys.", "")
+            .args(flags(datascale)),
     ])
 }
 

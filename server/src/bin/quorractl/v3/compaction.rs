@@ -13,8 +13,8 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("compaction", "Forget all history before a revision.", "REVISION")
-        .arg(boolean("physical", "Wait until its space is free."))
+    verb("compaction", "Discard the history of all keys before a revision.", "REVISION")
+        .arg(boolean("physical", "Wait until the compacted revisions have been removed."))
 }
 
 /// Performs it.

@@ -16,9 +16,15 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let all = boolean("cluster", "All endpoints of the cluster, by its list of members.");
-    let stopped = valued("data-dir", "A stopped member's directory instead, as in etcdutl.");
-    verb("defrag", "Give unused space back, endpoint by endpoint.", "").args([all, stopped])
+    let all = boolean("cluster", "Use the endpoints of all members in the member list.");
+    let stopped = valued(
+        "data-dir",
+        "Instead of contacting endpoints, remove unfinished files from this data directory of a \
+         stopped member.",
+    )
+    .value_name("DIR");
+    verb("defrag", "Defragment etcd members. Quorra members do not need it.", "")
+        .args([all, stopped])
 }
 
 /// Performs it.
@@ -52,7 +58,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 /// it left unfinished, which opening its directory removes.
 pub(super) fn tidy(root: &Path) -> Result<(), String> {
     if !is_taken_over(root) {
-        return Err("no member of Quorra's has its data there; etcd's is for etcdutl".into());
+        return Err("this is not a Quorra data directory; for etcd's data, use etcdutl".into());
     }
     DataDir::open(root).map(drop).map_err(|error| error.to_string())
 }

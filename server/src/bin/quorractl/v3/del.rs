@@ -21,10 +21,17 @@ pub(super) fn command() -> Command {
     byte_verb("del", "Delete a key or a range of keys.", "KEY [RANGE_END]")
         .visible_alias("rm")
         .args([
-            boolean("prefix", "All keys that begin with KEY."),
-            boolean("prev-kv", "Print what is deleted."),
-            boolean("from-key", "All keys that are not before KEY."),
-            boolean("range", "RANGE_END is meant: do not wait for second thoughts."),
+            boolean("prefix", "Delete all keys that have the prefix KEY."),
+            boolean("prev-kv", "Print the deleted keys and their values."),
+            boolean(
+                "from-key",
+                "Delete all keys that are greater than or equal to KEY in byte order.",
+            ),
+            boolean(
+                "range",
+                "Delete the range from KEY to RANGE_END without the warning and its 2-second \
+                 delay.",
+            ),
         ])
 }
 

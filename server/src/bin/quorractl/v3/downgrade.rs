@@ -13,11 +13,17 @@ use crate::flags::{Flags, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    Command::new("downgrade").about("Go back to an earlier release.").subcommands([
-        verb("downgrade validate", "Whether the cluster could go back.", "VERSION"),
-        verb("downgrade enable", "Begin to go back.", "VERSION"),
-        verb("downgrade cancel", "Stay with this release.", ""),
-    ])
+    Command::new("downgrade")
+        .about("Downgrade the cluster version to the previous etcd minor version.")
+        .subcommands([
+            verb(
+                "downgrade validate",
+                "Check whether the cluster can be downgraded to VERSION.",
+                "VERSION",
+            ),
+            verb("downgrade enable", "Start a downgrade to VERSION.", "VERSION"),
+            verb("downgrade cancel", "Cancel the downgrade that is in progress.", ""),
+        ])
 }
 
 /// Performs a verb below it.

@@ -21,8 +21,14 @@ const TIME: Duration = Duration::from_secs(60);
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("elect", "Stand for election, or tell who leads, until Ctrl-C.", "NAME [PROPOSAL]")
-        .arg(boolean("listen", "Tell who leads, and every change.").short('l'))
+    verb("elect", "Campaign in an election, or observe it, until interrupted.", "NAME [PROPOSAL]")
+        .arg(
+            boolean(
+                "listen",
+                "Print the leader of the election and every change of it, instead of campaigning.",
+            )
+            .short('l'),
+        )
 }
 
 /// Performs it.

@@ -19,15 +19,24 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let all = boolean("cluster", "All endpoints of the cluster, by its list of members.");
+    let all = boolean("cluster", "Use the endpoints of all members in the member list.");
     Command::new("endpoint")
-        .about("Ask each endpoint by itself.")
+        .about("Query the health, status or hash of each endpoint.")
         .arg(all.global(true))
         .subcommands([
-            verb("endpoint health", "Whether it can serve.", ""),
-            verb("endpoint status", "Its version, size and place in the cluster.", ""),
-            verb("endpoint hashkv", "The hash of its keys' history.", "")
-                .arg(number("rev", "Up to this revision [default: 0, the present].")),
+            verb("endpoint health", "Check whether each endpoint can serve requests.", ""),
+            verb(
+                "endpoint status",
+                "Print the version, data size and Raft status of each endpoint.",
+                "",
+            ),
+            verb("endpoint hashkv", "Print the hash of the key history of each endpoint.", "").arg(
+                number(
+                    "rev",
+                    "Hash the history up to this revision. 0 means the latest [default: 0].",
+                )
+                .value_name("REVISION"),
+            ),
         ])
 }
 

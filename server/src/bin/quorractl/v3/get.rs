@@ -23,21 +23,38 @@ const PAGE: i64 = 1000;
 /// The verb.
 pub(super) fn command() -> Command {
     byte_verb("get", "Print a key or a range of keys.", "KEY [RANGE_END]").args([
-        valued("consistency", "l: linearizable, s: serializable [default: l]."),
-        valued("order", "ASCEND or DESCEND."),
-        valued("sort-by", "CREATE, KEY, MODIFY, VALUE or VERSION."),
-        number("limit", "How many at most [default: 0, all]."),
-        boolean("prefix", "All keys that begin with KEY."),
-        boolean("from-key", "All keys that are not before KEY."),
-        number("rev", "As they were at this revision."),
-        boolean("keys-only", "Without values."),
-        boolean("count-only", "Only how many there are (-w fields)."),
-        boolean("print-value-only", "Without keys (-w simple)."),
-        number("min-create-rev", "Only keys that were not created before this revision."),
-        number("max-create-rev", "Only keys that were not created after this revision."),
-        number("min-mod-rev", "Only keys that were changed at this revision or later."),
-        number("max-mod-rev", "Only keys that were not changed after this revision."),
-        boolean("stream", "Let the server send the range in parts."),
+        valued(
+            "consistency",
+            "Consistency of the read: l for linearizable, or s for serializable, which needs no \
+             quorum but may be stale [default: l].",
+        )
+        .value_name("LEVEL"),
+        valued("order", "Sort order of the results: ASCEND or DESCEND [default: ASCEND].")
+            .value_name("ORDER"),
+        valued(
+            "sort-by",
+            "Field by which to sort the results: CREATE, KEY, MODIFY, VALUE or VERSION [default: \
+             KEY].",
+        )
+        .value_name("FIELD"),
+        number("limit", "Maximum number of keys to return. 0 means no limit [default: 0].")
+            .value_name("COUNT"),
+        boolean("prefix", "Get all keys that have the prefix KEY."),
+        boolean("from-key", "Get all keys that are greater than or equal to KEY in byte order."),
+        number("rev", "Read the keys as of this revision. 0 means the latest [default: 0].")
+            .value_name("REVISION"),
+        boolean("keys-only", "Get only the keys, without their values."),
+        boolean("count-only", "Get only the number of keys. It requires --write-out=fields."),
+        boolean("print-value-only", "Print only the values. It requires --write-out=simple."),
+        number("min-create-rev", "Get only keys that were created at or after this revision.")
+            .value_name("REVISION"),
+        number("max-create-rev", "Get only keys that were created at or before this revision.")
+            .value_name("REVISION"),
+        number("min-mod-rev", "Get only keys that were last modified at or after this revision.")
+            .value_name("REVISION"),
+        number("max-mod-rev", "Get only keys that were last modified at or before this revision.")
+            .value_name("REVISION"),
+        boolean("stream", "Receive the range in several messages, with the RangeStream RPC."),
     ])
 }
 

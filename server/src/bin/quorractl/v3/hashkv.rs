@@ -14,8 +14,10 @@ use crate::flags::{Flags, number, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("hashkv", "Print the hash of the keys' history in a snapshot.", "FILE")
-        .arg(number("rev", "Up to this revision [default: 0, the newest]."))
+    verb("hashkv", "Print the hash of the key history in a snapshot file.", "FILE").arg(
+        number("rev", "Hash the history up to this revision. 0 means the latest [default: 0].")
+            .value_name("REVISION"),
+    )
 }
 
 /// Performs it.

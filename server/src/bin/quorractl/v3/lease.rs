@@ -19,14 +19,14 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let keys = boolean("keys", "Print its keys as well.");
-    let once = boolean("once", "Renew it once.");
-    Command::new("lease").about("Grant, keep and revoke leases.").subcommands([
-        verb("lease grant", "Grant a lease.", "SECONDS"),
-        verb("lease revoke", "Revoke a lease, and remove its keys.", "ID"),
-        verb("lease timetolive", "How much time a lease has left.", "ID").arg(keys),
+    let keys = boolean("keys", "Also print the keys that are attached to the lease.");
+    let once = boolean("once", "Renew the lease once and exit.");
+    Command::new("lease").about("Manage leases.").subcommands([
+        verb("lease grant", "Grant a lease with a TTL of SECONDS, and print its ID.", "SECONDS"),
+        verb("lease revoke", "Revoke a lease, and delete the keys that are attached to it.", "ID"),
+        verb("lease timetolive", "Print the remaining TTL of a lease.", "ID").arg(keys),
         verb("lease list", "List all leases.", ""),
-        verb("lease keep-alive", "Renew a lease until Ctrl-C.", "ID").arg(once),
+        verb("lease keep-alive", "Keep renewing a lease until interrupted.", "ID").arg(once),
     ])
 }
 

@@ -22,11 +22,20 @@ const TTL: i64 = 10;
 pub(super) fn command() -> Command {
     verb(
         "lock",
-        "Hold a lock until Ctrl-C, or while a command runs.",
-        "NAME [COMMAND [ARGUMENT]..]",
+        "Hold a lock while a command runs, or until interrupted.",
+        "NAME [COMMAND [ARGUMENT]...]",
     )
-    .arg(number("ttl", "How long it outlives a holder that vanishes [default: 10s]."))
-    .after_help("COMMAND has the lock's key and revision in $ETCD_LOCK_KEY and $ETCD_LOCK_REV.")
+    .arg(
+        number(
+            "ttl",
+            "TTL of the lock's lease, in seconds. If quorractl dies, the lock is released after \
+             this time [default: 10].",
+        )
+        .value_name("SECONDS"),
+    )
+    .after_help(
+        "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV.",
+    )
 }
 
 /// Performs it.

@@ -31,21 +31,54 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("make-mirror", "Copy keys to another cluster, and keep the copy up to date.", "ENDPOINT")
-        .args([
-            valued("prefix", "Only keys that begin so."),
-            number("rev", "Copy changes from this revision on, and not what was there before."),
-            number("max-txn-ops", "The most operations in one transaction [default: 128]."),
-            valued("dest-prefix", "What keys begin with there [default: as here]."),
-            boolean("no-dest-prefix", "Leave the prefix out there."),
-            valued("dest-cert", "The client's certificate for the other cluster."),
-            valued("dest-key", "Its key."),
-            valued("dest-cacert", "The CA certificates that its servers are checked by."),
-            boolean("dest-insecure-transport", "=false: TLS there, also without certificates."),
-            valued("dest-user", "USERNAME[:PASSWORD] there."),
-            valued("dest-password", "The password, when --dest-user has none."),
-        ])
-        .after_help("Tells every 30 seconds how many changes were copied.")
+    verb(
+        "make-mirror",
+        "Copy keys to another cluster, and keep mirroring their changes.",
+        "ENDPOINT",
+    )
+    .args([
+        valued("prefix", "Mirror only the keys that have this prefix [default: all keys].")
+            .value_name("PREFIX"),
+        number(
+            "rev",
+            "Skip the initial copy, and mirror the changes from this revision on. 0 or 1 copies \
+             all keys first [default: 0].",
+        )
+        .value_name("REVISION"),
+        number(
+            "max-txn-ops",
+            "Maximum number of operations in one transaction at the destination [default: 128].",
+        )
+        .value_name("COUNT"),
+        valued(
+            "dest-prefix",
+            "Prefix that replaces --prefix in the keys at the destination [default: keys are not \
+             renamed].",
+        )
+        .value_name("PREFIX"),
+        boolean("no-dest-prefix", "Remove --prefix from the keys at the destination."),
+        valued("dest-cert", "PEM file with the client certificate to present to the destination.")
+            .value_name("FILE"),
+        valued("dest-key", "PEM file with the private key for --dest-cert.").value_name("FILE"),
+        valued(
+            "dest-cacert",
+            "PEM file with the CA certificates that verify the destination [default: the system's \
+             CAs].",
+        )
+        .value_name("FILE"),
+        boolean(
+            "dest-insecure-transport",
+            "Connect to the destination without TLS, unless --dest-cacert, --dest-cert or \
+             --dest-key is set [default: true].",
+        ),
+        valued(
+            "dest-user",
+            "User to authenticate as at the destination, in the form NAME or NAME:PASSWORD.",
+        )
+        .value_name("USER"),
+        valued("dest-password", "Password for --dest-user.").value_name("PASSWORD"),
+    ])
+    .after_help("The number of mirrored changes is printed every 30 seconds.")
 }
 
 /// Performs it.

@@ -20,15 +20,33 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let peer_urls = || valued("peer-urls", "Where other members reach it, separated by commas.");
-    let consistency = valued("consistency", "l: linearizable, s: serializable [default: l].");
-    Command::new("member").about("List and change the members.").subcommands([
+    let peer_urls = || {
+        valued(
+            "peer-urls",
+            "URLs at which the other members reach this member, separated by commas. This flag is \
+             required.",
+        )
+        .value_name("URLS")
+    };
+    let consistency = valued(
+        "consistency",
+        "Consistency of the read: l for linearizable, or s for serializable, which needs no \
+         quorum but may be stale [default: l].",
+    )
+    .value_name("LEVEL");
+    Command::new("member").about("Manage the members of the cluster.").subcommands([
         verb("member list", "List the members.", "").arg(consistency),
-        verb("member add", "Add a member.", "NAME")
-            .args([peer_urls(), boolean("learner", "As one without a vote.")]),
+        verb("member add", "Add a member, and print the settings with which to start it.", "NAME")
+            .args([
+                peer_urls(),
+                boolean(
+                    "learner",
+                    "Add the member as a learner, which does not vote until it is promoted.",
+                ),
+            ]),
         verb("member remove", "Remove a member.", "ID"),
-        verb("member update", "Change a member's peer URLs.", "ID").arg(peer_urls()),
-        verb("member promote", "Give a learner its vote.", "ID"),
+        verb("member update", "Change the peer URLs of a member.", "ID").arg(peer_urls()),
+        verb("member promote", "Promote a learner to a voting member.", "ID"),
     ])
 }
 

@@ -16,10 +16,15 @@ const OLDEST: (u64, u64) = (3, 5);
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("migrate", "Check a stopped member's directory for another cluster version.", "").args([
-        valued("data-dir", "The directory."),
-        valued("target-version", "The version, as X.Y: 3.5 or later."),
-        boolean("force", "Taken as etcdutl takes it; there is nothing to override."),
+    verb("migrate", "Check a stopped member's data for another etcd version.", "").args([
+        valued("data-dir", "Data directory of the stopped member. This flag is required.")
+            .value_name("DIR"),
+        valued(
+            "target-version",
+            "Target etcd version in the form X.Y, 3.5 or later. This flag is required.",
+        )
+        .value_name("VERSION"),
+        boolean("force", "This flag of etcdutl is accepted, but has no effect."),
     ])
 }
 
@@ -32,8 +37,8 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, _: &mut dyn Write) -> Outcome {
     check_version(target).map_err(|reason| failed(BAD_ARGUMENTS, reason))?;
     defrag::tidy(Path::new(root)).map_err(|reason| failed(ERROR, format!("{root}: {reason}")))?;
     eprintln!(
-        "Nothing to rewrite: Quorra's files are the same for {target}. \
-         etcd itself cannot read them: give it what `quorractl snapshot save` makes."
+        "Nothing to migrate: Quorra's files are the same for version {target}. etcd cannot read \
+         them. To move to etcd, run `quorractl snapshot save` and restore the file with etcdutl."
     );
     Ok(())
 }

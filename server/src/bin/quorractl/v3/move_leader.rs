@@ -16,8 +16,9 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("move-leader", "Let another member lead.", "MEMBER_ID")
-        .after_help("The leader must be among the endpoints.")
+    verb("move-leader", "Transfer leadership to another member.", "MEMBER_ID").after_help(
+        "The current leader must be among the --endpoints. MEMBER_ID is in hexadecimal.",
+    )
 }
 
 /// Performs it.

@@ -14,15 +14,22 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    byte_verb("put", "Set the value of a key.", "KEY VALUE")
+    byte_verb("put", "Set the value of a key.", "KEY [VALUE]")
         .visible_alias("set")
         .args([
-            valued("lease", "The lease to bind it to, in hexadecimal."),
-            boolean("prev-kv", "Print what it replaces."),
-            boolean("ignore-value", "Keep the value."),
-            boolean("ignore-lease", "Keep the lease."),
+            valued(
+                "lease",
+                "Attach the key to the lease with this hexadecimal ID [default: no lease].",
+            )
+            .value_name("ID"),
+            boolean("prev-kv", "Print the previous key and value."),
+            boolean("ignore-value", "Keep the current value of the key. VALUE must be omitted."),
+            boolean("ignore-lease", "Keep the current lease of the key."),
         ])
-        .after_help("Without VALUE it is read from stdin; before one that begins with - stands --.")
+        .after_help(
+            "If VALUE is omitted, it is read from stdin. If KEY or VALUE starts with a dash, put \
+             -- before it.",
+        )
 }
 
 /// Performs it.

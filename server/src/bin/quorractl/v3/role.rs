@@ -20,20 +20,25 @@ use crate::flags::{Flags, boolean, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let prefix = || boolean("prefix", "All keys that begin with KEY.");
-    let from_key = || boolean("from-key", "All keys that are not before KEY.");
-    Command::new("role").about("List and change roles.").subcommands([
+    let prefix = || boolean("prefix", "Apply to all keys that have the prefix KEY.");
+    let from_key = || {
+        boolean(
+            "from-key",
+            "Apply to all keys that are greater than or equal to KEY in byte order.",
+        )
+    };
+    Command::new("role").about("Manage v3 roles and their permissions.").subcommands([
         verb("role add", "Add a role.", "NAME"),
         verb("role delete", "Delete a role.", "NAME"),
-        verb("role get", "Print what a role allows.", "NAME"),
+        verb("role get", "Print the permissions of a role.", "NAME"),
         verb("role list", "List the roles.", ""),
         verb(
             "role grant-permission",
-            "Let a role read, write or readwrite keys.",
+            "Grant a role permission to read or write a key or a range.",
             "NAME read|write|readwrite KEY [RANGE_END]",
         )
         .args([prefix(), from_key()]),
-        verb("role revoke-permission", "Take keys away from a role.", "NAME KEY [RANGE_END]")
+        verb("role revoke-permission", "Revoke a permission from a role.", "NAME KEY [RANGE_END]")
             .args([prefix(), from_key()]),
     ])
 }

@@ -24,24 +24,86 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let restore = verb("snapshot restore", "Make a member's data directory of a snapshot.", "FILE");
-    Command::new("snapshot").about("Save, look at and restore snapshots.").subcommands([
-        verb("snapshot save", "Save all that a member holds in a file.", "FILE").args([
-            valued("data-dir", "Read this data directory of a stopped member, not an endpoint."),
-            valued("wal-dir", "With --data-dir: where the WAL is, if it was moved."),
+    let restore = verb(
+        "snapshot restore",
+        "Create the data directory of one member from a snapshot file.",
+        "FILE",
+    );
+    Command::new("snapshot").about("Save, inspect or restore a snapshot (backup).").subcommands([
+        verb("snapshot save", "Save a snapshot of one member to a file.", "FILE").args([
+            valued(
+                "data-dir",
+                "Read this data directory of a stopped member, instead of contacting an endpoint.",
+            )
+            .value_name("DIR"),
+            valued(
+                "wal-dir",
+                "WAL directory of the stopped member in --data-dir, if it ran with --wal-dir.",
+            )
+            .value_name("DIR"),
         ]),
-        verb("snapshot status", "Print hash, revision, keys, size and release.", "FILE"),
+        verb(
+            "snapshot status",
+            "Print the hash, revision, key count, size and version of a snapshot file.",
+            "FILE",
+        ),
         restore.args([
-            valued("name", "The member's name [default: default]."),
-            valued("data-dir", "The directory that is made [default: NAME.quorra]."),
-            valued("initial-cluster", "All members of the new cluster: NAME=URL,.."),
-            valued("initial-cluster-token", "Makes their ids [default: etcd-cluster]."),
-            valued("initial-advertise-peer-urls", "The member's own [default: localhost:2380]."),
-            boolean("skip-hash-check", "Take a file without a checksum: a member's own."),
-            number("bump-revision", "How many revisions to leave out behind the newest."),
-            boolean("mark-compacted", "Compact them; goes with --bump-revision."),
-            valued("wal-dir", "Directory for the WAL [default: DATA-DIR/member/wal]."),
-            number("initial-memory-map-size", "Nothing is mapped; accepted.").hide(true),
+            valued(
+                "name",
+                "Name of the restored member. It must be in --initial-cluster [default: default].",
+            )
+            .value_name("NAME"),
+            valued(
+                "data-dir",
+                "Data directory to create. It must be empty or absent [default: NAME.quorra].",
+            )
+            .value_name("DIR"),
+            valued(
+                "initial-cluster",
+                "All members of the restored cluster, as a list of NAME=PEER-URL. Use the same \
+                 list for every member [default: default=http://localhost:2380].",
+            )
+            .value_name("MEMBERS"),
+            valued(
+                "initial-cluster-token",
+                "Token from which the cluster ID and member IDs are derived. Use the same token \
+                 for every member [default: etcd-cluster].",
+            )
+            .value_name("TOKEN"),
+            valued(
+                "initial-advertise-peer-urls",
+                "Peer URLs of the restored member. They must match its entries in \
+                 --initial-cluster [default: http://localhost:2380].",
+            )
+            .value_name("URLS"),
+            boolean(
+                "skip-hash-check",
+                "Do not verify the snapshot's checksum. This is needed for a db file that was \
+                 copied from an etcd data directory.",
+            ),
+            number(
+                "bump-revision",
+                "Number to add to the latest revision, so that clients never see the revision \
+                 decrease. It requires --mark-compacted [default: 0].",
+            )
+            .value_name("COUNT"),
+            boolean(
+                "mark-compacted",
+                "Mark the bumped revision as compacted, so that watchers must read the keys \
+                 again. It requires --bump-revision.",
+            ),
+            valued(
+                "wal-dir",
+                "Directory in which to create the WAL. Start the member with the same --wal-dir \
+                 [default: DATA-DIR/member/wal].",
+            )
+            .value_name("DIR"),
+            number(
+                "initial-memory-map-size",
+                "This flag of etcdutl is accepted, but has no effect.",
+            )
+            .value_name("BYTES")
+            .hide(true),
         ]),
     ])
 }
@@ -227,7 +289,7 @@ impl Found {
 
 fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     let bump_revision = u64::try_from(flags.number("bump-revision"))
-        .map_err(|_| failed(BAD_ARGUMENTS, "--bump-revision is below zero"))?;
+        .map_err(|_| failed(BAD_ARGUMENTS, "--bump-revision must not be negative"))?;
     if (bump_revision > 0) != flags.is_set("mark-compacted") {
         // Its name is wrong in etcdutl, too.
         return Err(failed(BAD_ARGUMENTS, "--mark-compacted required if --revision-bump > 0"));
@@ -248,10 +310,16 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
         restore_with_wal_dir(&asked, wal_dir(flags)).map_err(|reason| failed(ERROR, reason))?;
     eprintln!("restored {path} to {}", asked.data_dir.display());
     if !has_v2 {
-        eprintln!("v2's keys and users are not in this snapshot: v2 begins empty, and open to all");
+        eprintln!(
+            "Warning: this snapshot has no v2 keys or users. If the v2 API is enabled, it starts \
+             empty and without authentication."
+        );
     }
     if orphans > 0 {
-        eprintln!("{orphans} keys had a lease that is no more: they stay without one");
+        eprintln!(
+            "Warning: {orphans} keys were attached to leases that no longer exist. They were \
+             restored without a lease."
+        );
     }
     Ok(())
 }

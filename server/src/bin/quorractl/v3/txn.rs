@@ -18,14 +18,18 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("txn", "Do everything or nothing: a transaction, read from stdin.", "")
-        .arg(boolean("interactive", "Prompt for each part.").short('i'))
+    verb("txn", "Read a transaction from stdin, and apply it atomically.", "")
+        .arg(boolean("interactive", "Prompt for each part of the transaction.").short('i'))
         .after_help(
-            "Three parts, each ended by an empty line: comparisons, what to do if all of them \
-             hold, what to do if not:\n\n  \
-             mod(\"key\") > \"0\"\n\n  put key \"overwritten\"\n\n  put key \"created\"\n  \
-             put other \"as well\"\n\n\
-             Compared are c/create, m/mod, ver/version, val/value and lease, by =, !=, < or >.",
+            "The input has three parts, and each ends with an empty line: the comparisons, the \
+             requests to apply if all comparisons are true, and the requests to apply otherwise. \
+             For example:\n\n  \
+             mod(\"key\") > \"0\"\n\n  \
+             put key \"overwritten\"\n\n  \
+             put key \"created\"\n  \
+             put other \"created too\"\n\n\
+             A comparison tests create (c), mod (m), version (ver), value (val) or lease with =, \
+             !=, < or >. A request is get, put or del.",
         )
 }
 
@@ -122,7 +126,7 @@ fn comparison(line: &str) -> Result<Compare, Failure> {
 
 /// A `get`, `put` or `del` as on the command line.
 fn operation(line: &str) -> Result<RequestOp, Failure> {
-    let words = words(line).ok_or_else(|| failed(INVALID_INPUT, "bad quotes"))?;
+    let words = words(line).ok_or_else(|| failed(INVALID_INPUT, "unbalanced or invalid quotes"))?;
     if words.len() < 2 {
         return Err(failed(INVALID_INPUT, format!("invalid txn compare request: {line}")));
     }

@@ -19,20 +19,35 @@ use crate::password;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let interactive = || boolean("interactive", "=false: read the password from stdin, unasked.");
-    Command::new("user").about("List and change users.").subcommands([
+    let interactive = || {
+        boolean(
+            "interactive",
+            "Prompt for the password twice. If it is false, the password is read from stdin \
+             without a prompt [default: true].",
+        )
+    };
+    Command::new("user").about("Manage v3 users and their roles.").subcommands([
         verb("user add", "Add a user.", "NAME[:PASSWORD]").args([
             interactive(),
-            valued("new-user-password", "The password."),
-            boolean("no-password", "One that only a certificate can name."),
+            valued(
+                "new-user-password",
+                "Password of the new user. If it is set, all of the argument is the user name, \
+                 including any colon.",
+            )
+            .value_name("PASSWORD"),
+            boolean(
+                "no-password",
+                "Create a user without a password, who can authenticate only with a client \
+                 certificate.",
+            ),
         ]),
         verb("user delete", "Delete a user.", "NAME"),
-        verb("user get", "Print a user's roles.", "NAME")
-            .arg(boolean("detail", "And what each of them allows.")),
+        verb("user get", "Print the roles of a user.", "NAME")
+            .arg(boolean("detail", "Also print the permissions of each role.")),
         verb("user list", "List the users.", ""),
-        verb("user passwd", "Change a user's password.", "NAME").arg(interactive()),
-        verb("user grant-role", "Give a user a role.", "NAME ROLE"),
-        verb("user revoke-role", "Take a role away from a user.", "NAME ROLE"),
+        verb("user passwd", "Change the password of a user.", "NAME").arg(interactive()),
+        verb("user grant-role", "Grant a role to a user.", "NAME ROLE"),
+        verb("user revoke-role", "Revoke a role from a user.", "NAME ROLE"),
     ])
 }
 

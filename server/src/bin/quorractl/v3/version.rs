@@ -13,7 +13,7 @@ const API_VERSION: &str = "3.7";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("version", "Print the version.", "")
+    verb("version", "Print the version of quorractl.", "")
 }
 
 /// Performs it.

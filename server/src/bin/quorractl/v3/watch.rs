@@ -21,21 +21,26 @@ use crate::go;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    let usage = "[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]..]";
-    byte_verb("watch", "Print changes of a key or a range of keys until Ctrl-C.", usage)
+    let usage = "[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]...]";
+    byte_verb("watch", "Print the changes of a key or a range of keys until interrupted.", usage)
         .args([
-            boolean("interactive", "Read watches from stdin, a line each.").short('i'),
-            boolean("prefix", "All keys that begin with KEY."),
-            number("rev", "From this revision on [default: 0, from now on]."),
-            boolean("prev-kv", "Print what was there before as well."),
-            boolean("progress-notify", "Let the server tell now and then how far it is."),
+            boolean(
+                "interactive",
+                "Read commands from stdin, one per line: \"watch [OPTIONS] KEY [RANGE_END]\" \
+                 starts a watch, and \"progress\" requests a progress notification.",
+            )
+            .short('i'),
+            boolean("prefix", "Watch all keys that have the prefix KEY."),
+            number("rev", "Start at this revision. 0 means only new changes [default: 0].")
+                .value_name("REVISION"),
+            boolean("prev-kv", "Also print the previous key and value of each event."),
+            boolean("progress-notify", "Request periodic progress notifications from the member."),
             Arg::new("command").num_args(0..).last(true).hide(true),
         ])
         .after_help(
-            "COMMAND is run at each change, with $ETCD_WATCH_REVISION, $ETCD_WATCH_EVENT_TYPE, \
-             $ETCD_WATCH_KEY and $ETCD_WATCH_VALUE.\nLines of -i are \"watch [OPTIONS] KEY ..\", \
-             and \"progress\", which asks how far the watches are.\nWithout KEY it is that of \
-             $ETCDCTL_WATCH_KEY, and RANGE_END $ETCDCTL_WATCH_RANGE_END.",
+            "COMMAND runs for each event, with $ETCD_WATCH_REVISION, $ETCD_WATCH_EVENT_TYPE, \
+             $ETCD_WATCH_KEY and $ETCD_WATCH_VALUE set.\n\
+             KEY and RANGE_END can also be set in $ETCDCTL_WATCH_KEY and $ETCDCTL_WATCH_RANGE_END.",
         )
 }
 
@@ -154,7 +159,7 @@ fn converse(client: &Client, flags: &Flags<'_>, style: Style, out: &mut dyn Writ
 /// What a line of the input asks for, if it is a watch; what cannot be understood is said.
 fn heard(line: &str, flags: &Flags<'_>, watches: &mut Watches) -> Result<Option<Wanted>, Failure> {
     let invalid = |reason: &str| eprintln!("Invalid command {line} ({reason})");
-    let words = words(line).ok_or_else(|| failed(INVALID_INPUT, "bad quotes"))?;
+    let words = words(line).ok_or_else(|| failed(INVALID_INPUT, "unbalanced or invalid quotes"))?;
     match words.first().map(String::as_str) {
         None => eprintln!("Invalid command: {line} (watch and progress supported)"),
         Some("progress") => watches.ask_progress(),
