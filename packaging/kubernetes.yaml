@@ -1,5 +1,6 @@
-# Three members of Quorra in Kubernetes: kubectl apply -f packaging/kubernetes.yaml
-# Clients reach them at http://quorra:2379. Set the image to where you pushed yours (packaging/image).
+# A three-member Quorra cluster. To deploy it, run: kubectl apply -f packaging/kubernetes.yaml
+# First build the image with packaging/image, push it to your registry, and set `image` below.
+# Clients connect to http://quorra:2379.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +10,7 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
-# Members find each other by names that stay, also before they are ready.
+# This headless Service gives each member a stable DNS name, which resolves before the member is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +23,7 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
 ---
-# One member at a time may be taken away: two are a majority.
+# Only one member may be evicted at a time, because quorum needs two of the three.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
