@@ -21,6 +21,8 @@ pub mod dns;
 pub mod entropy;
 pub mod etcd;
 pub mod flags;
+#[cfg(test)]
+mod generated_page;
 pub mod grpc;
 pub mod inspection;
 pub mod logging;

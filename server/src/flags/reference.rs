@@ -1,12 +1,8 @@
 //! Generates `docs/reference/configuration.md` from the flag table, and checks that it is current.
 
-use std::fs;
-use std::path::Path;
-
 use super::table::{self, Flag, Support};
 use super::{Config, Source, file};
-
-const REGENERATE: &str = "QUORRA_UPDATE_DOCS=1 cargo test -p quorra --lib flags::reference";
+use crate::generated_page;
 
 const INTRODUCTION: &str = "\
 Quorra takes the flags, environment variables and config file of etcd 3.4 to 3.7. At startup it logs the settings
@@ -58,12 +54,8 @@ peer-transport-security:
   client-cert-auth: true
 ";
 
-fn page() -> String {
-    let mut page = format!(
-        "# Configuration reference\n\n\
-         <!-- Generated from server/src/flags. To update it, run: {REGENERATE} -->\n\n\
-         {INTRODUCTION}\n```yaml\n{EXAMPLE}```\n"
-    );
+fn body() -> String {
+    let mut page = format!("{INTRODUCTION}\n```yaml\n{EXAMPLE}```\n");
     let mut section = None;
     for flag in table::all() {
         if section.replace(flag.support) != Some(flag.support) {
@@ -97,12 +89,8 @@ fn row(flag: Flag) -> String {
 
 #[test]
 fn the_reference_page_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
-    if std::env::var_os("QUORRA_UPDATE_DOCS").is_some() {
-        fs::write(&path, page()).expect("the page can be written");
-    }
-    let is_current = fs::read_to_string(&path).is_ok_and(|written| written == page());
-    assert!(is_current, "docs/reference/configuration.md is stale. Run: {REGENERATE}");
+    let title = "Configuration reference";
+    generated_page::assert_current("configuration.md", title, "server/src/flags", &body());
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod protobuf;
 mod proxy;
 mod quorractl;
 mod quorractl_edges;
+mod reference;
 mod released_data;
 mod snapshots;
 mod start_up;

@@ -14,6 +14,8 @@ mod go;
 mod help;
 mod insight;
 mod password;
+#[cfg(test)]
+mod reference;
 mod v2;
 mod v3;
 

@@ -1,0 +1,15 @@
+//! The generated pages on limits and metrics are current, and the alert rules match the metrics.
+
+#[path = "../../../src/generated_page.rs"]
+mod generated_page;
+mod limits;
+mod metrics;
+mod scrape;
+mod values;
+
+use std::path::{Path, PathBuf};
+
+/// The path of a file, given relative to the root of the repository.
+fn in_repository(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
+}
