@@ -1,5 +1,6 @@
 //! The generated pages on limits and metrics are current, and the alert rules match the metrics.
 
+mod alerts;
 #[path = "../../../src/generated_page.rs"]
 mod generated_page;
 mod limits;
