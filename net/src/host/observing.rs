@@ -214,6 +214,7 @@ impl Host {
             Figure::Received => counted.client_received as f64 / 1e3,
             Figure::Keys => state.v3().live_keys() as f64,
             Figure::Leases => state.v3().leases_len() as f64,
+            Figure::Memory => counted.vitals.memory.map_or(0, |it| it.resident_bytes) as f64 / 1e6,
         }
     }
 

@@ -11,54 +11,55 @@ use super::declare::messages;
 messages! {
     package "quorra";
 
-    /// Which revisions can be read.
+    /// The range of revisions that can be read.
     Revisions {
-        /// The present one; of v2, its index.
+        /// The current revision. For v2, the current index.
         1 revision: i64,
         2 compact_revision: i64,
     }
 
-    /// A version of a key, or a folder.
+    /// A version of a key, a prefix, or a v2 directory.
     Row {
-        /// Of Children: what follows the prefix. A folder's ends with the delimiter.
+        /// In Children: the name after the requested prefix. A prefix ends with the delimiter.
         1 name: Bytes,
-        /// Of Find: the whole key.
+        /// In Find: the full key.
         2 key: Bytes,
+        /// The row is a prefix or a v2 directory, not a key.
         3 folder: bool,
-        /// Of v2, the modified index.
+        /// For v2, the modified index.
         4 mod_revision: i64,
         5 version: i64,
         6 lease: i64,
-        /// Of the value, in bytes.
+        /// The size of the value, in bytes.
         7 size: i64,
-        /// When it was made, by the leader's clock.
+        /// When this version was written, by the leader's clock.
         8 time: i64,
-        /// A user, or the name in a client's certificate.
+        /// The author: a user name, or the common name of a client certificate.
         9 by: String,
-        /// It has ended with its lease.
+        /// The key was deleted because its lease expired.
         10 by_cluster: bool,
-        /// Of Children in the past: "changed" or "deleted", if that has happened since.
+        /// In Children at an older revision: "changed" or "deleted", if that has happened since.
         11 since: String,
-        /// Of History: this revision deleted the key.
+        /// In History: this revision deleted the key.
         12 deleted: bool,
-        /// Of History, if values were asked for.
+        /// In History: the value, if `values` was set.
         13 value: Bytes,
-        /// Of v2: when its time to live ends.
+        /// For v2: when the TTL expires.
         14 expiration: i64,
     }
 
     ChildrenRequest {
         /// "v3" (the default) or "v2".
         1 tree: String,
-        /// Of v2, a directory.
+        /// For v2, a directory.
         2 prefix: Bytes,
-        /// What ends a folder's name: up to 1,024 bytes, "/" by default. v2 has no other.
+        /// Separates the levels of a key: "/" by default, at most 1,024 bytes. For v2, only "/".
         3 delimiter: Bytes,
-        /// From the response before.
+        /// The `after` of the previous response.
         4 after: Bytes,
-        /// 200 by default, at most 1,000.
+        /// The maximum number of rows: 200 by default, at most 1,000.
         5 limit: i64,
-        /// Zero is the present. v2 has no other.
+        /// The revision to read. Zero means the current one, and is the only value for v2.
         6 revision: i64,
     }
 
@@ -67,21 +68,21 @@ messages! {
         2 header: Option<Revisions>,
         3 rows: Vec<Row>,
         4 more: bool,
-        /// Where to go on, if there may be more.
+        /// The `after` of the next request, if there may be more rows.
         5 after: Bytes,
     }
 
     FindRequest {
         1 prefix: Bytes,
-        /// Up to 1,024 bytes; no pattern.
+        /// The literal text to search for, at most 1,024 bytes.
         2 text: Bytes,
-        /// Look in values instead of names.
+        /// Search the values instead of the keys.
         3 in_values: bool,
-        /// From the response before.
+        /// The `after` of the previous response.
         4 after: Bytes,
-        /// 200 by default, at most 1,000.
+        /// The maximum number of rows: 200 by default, at most 1,000.
         5 limit: i64,
-        /// Keys to look at: 10,000 by default, and at most.
+        /// The maximum number of keys to scan: 10,000 by default, which is also the limit.
         6 max_visited: i64,
     }
 
@@ -89,15 +90,15 @@ messages! {
         1 member: String,
         2 header: Option<Revisions>,
         3 rows: Vec<Row>,
-        /// Where to go on; empty at the end.
+        /// The `after` of the next request. Empty when the search is complete.
         4 after: Bytes,
     }
 
     HistoryRequest {
         1 key: Bytes,
-        /// Only versions before this revision; zero is all.
+        /// Return only versions older than this revision. Zero means all versions.
         2 before: i64,
-        /// 200 by default, at most 1,000.
+        /// The maximum number of rows: 200 by default, at most 1,000.
         3 limit: i64,
         4 values: bool,
     }
@@ -105,20 +106,20 @@ messages! {
     HistoryResponse {
         1 member: String,
         2 header: Option<Revisions>,
-        /// The newest first.
+        /// Newest first.
         3 versions: Vec<Row>,
         4 more: bool,
     }
 
     ChangesRequest {
         1 prefix: Bytes,
-        /// The first revision.
+        /// The first revision to return.
         2 from: i64,
-        /// How many of its changes to pass over.
+        /// How many changes of that revision to skip, because they were already returned.
         3 told: i64,
-        /// The last revision; zero is the present.
+        /// The last revision to return. Zero means the current one.
         4 to: i64,
-        /// 200 by default, at most 1,000.
+        /// The maximum number of rows: 200 by default, at most 1,000.
         5 limit: i64,
     }
 
@@ -126,13 +127,13 @@ messages! {
         1 member: String,
         2 header: Option<Revisions>,
         3 changes: Vec<Change>,
-        /// The next request's `from`; zero at the end.
+        /// The `from` of the next request. Zero when there are no more changes.
         4 next: i64,
-        /// And its `told`.
+        /// The `told` of the next request.
         5 told: i64,
     }
 
-    /// What a revision did to a key; other fields as in a Row.
+    /// A change to one key. Fields without a comment are the same as in Row.
     Change {
         1 revision: i64,
         2 key: Bytes,
@@ -146,48 +147,49 @@ messages! {
     }
 
     TimesRequest {
-        /// So many points, evenly from the oldest revision to now: 60 by default, 2 to 500.
+        /// Return this many evenly spaced points, from the oldest revision to now.
+        /// 2 to 500, and 60 by default.
         1 count: i64,
-        /// Or the point so many milliseconds ago.
+        /// If set, return only the point this many milliseconds ago.
         2 ago: i64,
-        /// Or the point at this time.
+        /// If set, return only the point at this time.
         3 at: i64,
     }
 
     TimesResponse {
         1 member: String,
         2 header: Option<Revisions>,
-        /// Without those that were compacted.
+        /// Points whose revision was compacted are omitted.
         3 points: Vec<Point>,
     }
 
-    /// The newest revision at a time.
+    /// The revision that was current at a given time.
     Point {
         1 time: i64,
         2 revision: i64,
-        /// The revision came from a snapshot, which has no times: it may have been made later.
+        /// The revision came from a snapshot without timestamps, so it may be newer than `time`.
         3 undated: bool,
     }
 
     OverviewRequest {
-        /// A response each second, instead of one.
+        /// Send a response every second, instead of a single one.
         1 stream: bool,
     }
 
     OverviewResponse {
         1 member: String,
-        /// That member's name.
+        /// The name of the member that served the request.
         2 answers: String,
-        /// What its page may do: "read" or "edit".
+        /// What its dashboard allows: "read" or "edit".
         3 ui: String,
-        /// "good", "warn" or "bad".
+        /// The health of the cluster: "good", "warn" or "bad".
         4 level: String,
-        /// How the cluster is, in a sentence.
+        /// A one-line summary of the health, for display.
         5 verdict: String,
-        /// What that means.
+        /// A second line with details, for display.
         6 then: String,
         7 term: u64,
-        /// A name.
+        /// The name of the leader, if there is one.
         8 leader: Option<String>,
         9 revision: i64,
         10 members: Vec<Member>,
@@ -196,39 +198,46 @@ messages! {
         12 cluster: String,
     }
 
-    /// The figures of a silent member are its last; one that was never heard has none.
+    /// An unreachable member has its last reported statistics, or none if it never reported any.
     Member {
         1 id: String,
         2 name: String,
-        /// "leads", "follows", "learns", "asks" or "silent".
+        /// "leads" (leader), "follows" (follower), "learns" (learner), "silent" (unreachable),
+        /// or "asks" (a candidate, or a voter that is waiting for a leader).
         3 role: String,
-        /// For clients.
+        /// Its client URLs.
         4 urls: Vec<String>,
-        /// When it fell silent.
+        /// When it became unreachable.
         5 since: Option<i64>,
-        /// Entries that it has yet to apply. Of a silent member: those committed since, if any.
+        /// Replication lag: the committed entries that it has not applied yet. For an unreachable
+        /// member, the entries committed since its last report, if there are any.
         6 behind: Option<u64>,
-        /// The same in seconds.
+        /// Replication lag, in seconds at the current write rate.
         7 late: Option<f64>,
-        /// 99 of 100 syncs of its log take fewer milliseconds.
+        /// WAL fsync latency, p99, in milliseconds.
         8 sync: Option<f64>,
-        /// Of its data, in bytes.
+        /// The size of its data, in bytes.
         9 size: Option<u64>,
-        /// The same in percent of its quota.
+        /// The size of its data, as a percentage of its storage quota.
         10 disk: Option<f64>,
         11 clients: Option<u64>,
         12 watchers: Option<u64>,
         13 version: Option<String>,
-        /// A learner's share of the log, 0 to 1.
+        /// For a learner: the fraction of the log that it has applied, from 0 to 1.
         14 has: Option<f64>,
+        /// Its resident memory, in bytes. Absent if it has no memory limit.
+        15 memory: Option<u64>,
+        /// Its memory limit, in bytes.
+        16 memory_limit: Option<u64>,
+        17 peer_urls: Vec<String>,
     }
 
     Link {
         /// The names of two members.
         1 between: Vec<String>,
-        /// The round trip.
+        /// The round-trip time, in milliseconds.
         2 ms: Option<f64>,
-        /// Or when it broke.
+        /// When the connection was lost, if it is down.
         3 lost: Option<i64>,
     }
 
@@ -236,137 +245,142 @@ messages! {
 
     FindingsResponse {
         1 member: String,
-        /// This and the verdict as in Overview.
+        /// `level` and `verdict` are the same as in OverviewResponse.
         2 level: String,
         3 verdict: String,
-        /// The worst first.
+        /// Most severe first.
         4 findings: Vec<Finding>,
     }
 
     Finding {
-        /// See `quorractl doctor explain`.
+        /// A stable identifier: see reference/findings.md.
         1 id: String,
-        /// "bad", "warn" or "note".
+        /// The severity: "bad" (critical), "warn" (warning) or "note" (info).
         2 level: String,
-        /// A member's name, unless it is about the cluster.
+        /// The name of the affected member. Absent if the finding concerns the whole cluster.
         3 about: Option<String>,
+        /// The title.
         4 what: String,
+        /// What was observed.
         5 evidence: String,
+        /// The consequence, and what to do.
         6 follows: String,
-        /// A command that fixes it; empty if there is none.
+        /// A command that fixes the problem. Empty if there is none.
         7 mend: String,
     }
 
     TimelineRequest {
-        /// Nothing that was over before this time.
+        /// Omit terms and events that ended before this time.
         1 since: i64,
-        /// Go on with a response each second: what has happened or ended since the one before.
+        /// Send a response every second, with what has happened or ended since the previous one.
         2 stream: bool,
-        /// From a response that left older events out.
+        /// The `before` of the previous response, to get older events.
         3 before: u64,
     }
 
     TimelineResponse {
         1 member: String,
-        /// How far this member remembers.
+        /// The time of the oldest term or event that this member keeps.
         2 from: i64,
-        /// Now.
+        /// The current time.
         3 to: i64,
-        /// Names.
+        /// The names of the members.
         4 members: Vec<String>,
         5 terms: Vec<Reign>,
-        /// The latest last.
+        /// Oldest first.
         6 events: Vec<Event>,
-        /// What to ask for the older events that did not fit; zero if all did.
+        /// The `before` of the next request. Zero if there are no older events.
         7 before: u64,
     }
 
-    /// A term with a leader.
+    /// A Raft term that had a leader.
     Reign {
         1 term: u64,
         2 leader: String,
         3 from: i64,
-        /// Now, if it is not over.
+        /// When the term ended, or the current time if it has not.
         4 to: i64,
-        /// Why the one before ended, if that is known.
+        /// Why the previous term ended, if that is known.
         5 why: String,
     }
 
     Event {
         1 time: i64,
-        /// The end of one that lasts; now, if it is not over.
+        /// For an event with a duration: when it ended, or the current time if it has not.
         2 to: Option<i64>,
-        /// A name.
+        /// The name of the member that the event concerns.
         3 member: String,
-        /// As "vote", "slow" or "away".
+        /// "vote" (election), "slow" (slow WAL fsync), "away" (unreachable member),
+        /// "checkpoint" (Raft snapshot) or "members" (membership change).
         4 kind: String,
         5 text: String,
     }
 
     SeriesRequest {
-        /// From so many milliseconds ago on: 15 minutes by default, at most a day.
+        /// The start of the range, in milliseconds before now: 15 minutes by default, at most 24 hours.
         1 ago: i64,
-        /// Without the last so many milliseconds.
+        /// The end of the range, in milliseconds before now.
         2 before: i64,
     }
 
     SeriesResponse {
         1 member: String,
-        /// Between two values, in seconds.
+        /// The time between two values, in seconds.
         2 interval: u32,
         3 series: Vec<Plot>,
     }
 
     Plot {
+        /// The title of the chart, for display.
         1 name: String,
         2 unit: String,
-        /// To show behind the point.
+        /// The number of decimal places to display.
         3 digits: u32,
-        /// Where the axis ends, if that is known.
+        /// The limit of the first line, in its unit: the storage quota or the memory limit.
         4 top: Option<f64>,
         5 lines: Vec<Line>,
     }
 
     Line {
         1 label: String,
-        /// The latest last.
+        /// Oldest first.
         2 values: Vec<f64>,
     }
 
     TopRequest {
-        /// Requests by "prefix" (the default), "key" or "client"; or prefixes by "size".
+        /// Rank requests by "prefix" (the default), "key" or "client", or rank prefixes by "size".
         1 by: String,
-        /// Folders of a prefix: 2 by default, at most 32.
+        /// The number of path segments in a prefix: 2 by default, at most 32.
         2 depth: i64,
-        /// How long requests are counted: 1 to 60.
+        /// How long to count requests, in seconds: 1 (the default) to 60.
         3 seconds: i64,
-        /// 200 by default; there are at most 256.
+        /// The maximum number of rows: 200 by default. A member has at most 256.
         4 limit: i64,
     }
 
     TopResponse {
         1 member: String,
-        /// Operations a second; by size, bytes.
+        /// Operations per second. By size, the total number of bytes.
         2 total: f64,
-        /// The most operations a second that a name without a counter had.
+        /// An upper bound on the operations per second of any name that has no counter.
         3 error: Option<f64>,
-        /// The heaviest first.
+        /// Highest load first.
         4 rows: Vec<Load>,
     }
 
-    /// Of requests, what is counted is told per second.
+    /// The load on a prefix, key or client. Except by size, bytes, writes and reads are per second.
     Load {
-        /// Cut at 512 bytes.
+        /// Truncated to 512 bytes.
         1 name: Bytes,
-        /// Of the total, 0 to 1.
+        /// The fraction of the total, from 0 to 1.
         2 share: f64,
         3 bytes: f64,
         4 writes: Option<f64>,
         5 reads: Option<f64>,
-        /// How far writes and reads together may be off.
+        /// The margin of error of `writes` + `reads`.
         6 error: Option<f64>,
         7 watchers: Option<u64>,
-        /// By size.
+        /// The number of keys. Only by size.
         8 keys: Option<u64>,
     }
 }

@@ -1,7 +1,7 @@
-//! Twenty figures over time, so that a member can be plotted without a Prometheus.
+//! Figures over time, so that a member can be plotted without a Prometheus.
 //!
 //! They are read once a second off what is counted anyway: a request pays nothing for them. Two rings
-//! hold them, 15 minutes by the second and 24 hours by 30 seconds, in 302,400 bytes when both are full.
+//! hold them, 15 minutes by the second and 24 hours by 30 seconds, in 317,520 bytes when both are full.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,7 +14,7 @@ const SECONDS_MAX: usize = 900;
 /// Seconds that make one sample of the day.
 const DAY_INTERVAL: usize = 30;
 const DAY_MAX: usize = 2_880;
-/// The most values of a line, and the largest: all twenty fit an answer of 256 KiB, also as text.
+/// The most values of a line, and the largest: all lines fit an answer of 256 KiB, also as text.
 const POINTS_MAX: usize = 960;
 const VALUE_MAX: f64 = 999_999_999.0;
 const FIGURES: usize = Figure::ALL.len();
@@ -43,11 +43,12 @@ pub enum Figure {
     Received,
     Keys,
     Leases,
+    Memory,
 }
 
 impl Figure {
     /// In the order of their places in a sample.
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Changes,
         Self::ChangesFailed,
         Self::Reads,
@@ -68,6 +69,7 @@ impl Figure {
         Self::Received,
         Self::Keys,
         Self::Leases,
+        Self::Memory,
     ];
 
     /// Whether it is read off a counter, and told by the second.
@@ -107,34 +109,30 @@ const fn plot(
 }
 
 /// Every figure once, the most telling first.
-pub const PLOTS: [Plot; 12] = [
+pub const PLOTS: [Plot; 13] = [
     plot(
-        "Changes a second",
-        "",
+        "Writes",
+        "writes/s",
         0,
-        &[("", Figure::Changes), ("failed here", Figure::ChangesFailed)],
+        &[("cluster", Figure::Changes), ("failed on this member", Figure::ChangesFailed)],
     ),
-    plot("Reads a second, here", "", 0, &[("", Figure::Reads), ("failed", Figure::ReadsFailed)]),
+    plot("Reads", "reads/s", 0, &[("all", Figure::Reads), ("failed", Figure::ReadsFailed)]),
     plot(
-        "Answer to a change, 99 of 100",
+        "Write latency, p99",
         "ms",
         1,
-        &[("", Figure::Answer), ("median", Figure::AnswerMedian)],
+        &[("p99", Figure::Answer), ("median", Figure::AnswerMedian)],
     ),
-    plot(
-        "Sync of the log, 99 of 100",
-        "ms",
-        1,
-        &[("", Figure::Sync), ("median", Figure::SyncMedian)],
-    ),
-    plot("Watch events a second, here", "", 0, &[("", Figure::Events)]),
-    plot("Size of the data", "MB", 1, &[("", Figure::Size), ("files", Figure::DiskSize)]),
-    plot("Changes that wait, here", "", 0, &[("", Figure::Waiting)]),
-    plot("Lag of the last member", "entries", 0, &[("", Figure::Lag)]),
-    plot("Longest round trip to a member", "ms", 1, &[("", Figure::RoundTrip)]),
-    plot("Clients, here", "", 0, &[("", Figure::Clients), ("watchers", Figure::Watchers)]),
-    plot("Sent to clients", "kB/s", 1, &[("", Figure::Sent), ("received", Figure::Received)]),
-    plot("Keys of v3", "", 0, &[("", Figure::Keys), ("leases", Figure::Leases)]),
+    plot("WAL fsync, p99", "ms", 1, &[("p99", Figure::Sync), ("median", Figure::SyncMedian)]),
+    plot("Watch events", "events/s", 0, &[("", Figure::Events)]),
+    plot("Data size", "MB", 1, &[("data", Figure::Size), ("on disk", Figure::DiskSize)]),
+    plot("Pending writes", "writes", 0, &[("", Figure::Waiting)]),
+    plot("Replication lag, highest", "entries", 0, &[("", Figure::Lag)]),
+    plot("Peer round trip, highest", "ms", 1, &[("", Figure::RoundTrip)]),
+    plot("Clients", "", 0, &[("connections", Figure::Clients), ("watchers", Figure::Watchers)]),
+    plot("Client traffic", "kB/s", 1, &[("sent", Figure::Sent), ("received", Figure::Received)]),
+    plot("v3 keys", "", 0, &[("keys", Figure::Keys), ("leases", Figure::Leases)]),
+    plot("Memory", "MB", 1, &[("resident", Figure::Memory)]),
 ];
 
 type Sample = [f32; FIGURES];
@@ -239,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_keeps_mean_rates_and_peaks_in_300_kilobytes() {
+    fn a_day_keeps_mean_rates_and_peaks_in_320_kilobytes() {
         let mut series = Series::default();
         for second in 0..=90_000 {
             let mut reading = [0.0; FIGURES];
@@ -249,7 +247,7 @@ mod tests {
             series.record(at(second), reading);
         }
         let room = series.seconds.capacity() + series.day.capacity();
-        assert_eq!(room * size_of::<Sample>(), 302_400);
+        assert_eq!(room * size_of::<Sample>(), 317_520);
         assert_eq!(
             line(&series, Figure::Keys, 0, 0),
             (1, (89_101..=90_000).map(f64::from).collect())

@@ -24,7 +24,7 @@ const EXCERPT_BYTES: usize = 240 << 10;
 const ROW_BYTES: usize = 192;
 /// A sync of the log that took longer is told.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
-const HANDED_OVER: &str = "the leader before handed over";
+const HANDED_OVER: &str = "the previous leader transferred leadership";
 
 /// A term with a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,15 +83,17 @@ impl Event {
     pub fn words(&self, name: &str) -> (&'static str, String) {
         let number = self.number;
         match self.kind {
-            Happening::Vote => ("vote", format!("Term {number}: {name} asked for votes")),
-            Happening::Slow => ("slow", format!("One sync took {number} ms")),
-            Happening::Checkpoint => ("checkpoint", format!("A checkpoint up to entry {number}")),
+            Happening::Vote => ("vote", format!("Term {number}: {name} started an election")),
+            Happening::Slow => ("slow", format!("A WAL fsync took {number} ms")),
+            Happening::Checkpoint => {
+                ("checkpoint", format!("A Raft snapshot was saved at index {number}"))
+            }
             Happening::Members(_) if number == 1 => ("members", "The cluster has 1 member".into()),
             Happening::Members(voters) => {
                 ("members", format!("The cluster has {number} members, {voters} of them voting"))
             }
-            Happening::Away if self.to.is_none() => ("away", format!("{name} is not connected")),
-            Happening::Away => ("away", format!("{name} was not connected")),
+            Happening::Away if self.to.is_none() => ("away", format!("{name} is unreachable")),
+            Happening::Away => ("away", format!("{name} was unreachable")),
         }
     }
 }
@@ -282,7 +284,7 @@ impl Story {
     fn end_of_last(&self, now: WallTime, term: Term) -> &'static str {
         const LATELY: i64 = 10_000_000_000;
         let Some(last) = self.reigns.back() else {
-            return "the first leader since this member's start";
+            return "it is the first leader since this member started";
         };
         let is_loss = |event: &Event| {
             event.kind == Happening::Away
@@ -290,11 +292,11 @@ impl Story {
                 && now.0.saturating_sub(event.time.0) < LATELY
         };
         if self.election != Some(term) {
-            "this member has missed the election"
+            "this member missed the election"
         } else if self.events.iter().rev().any(is_loss) {
-            "the leader before was not connected any more"
+            "the previous leader was unreachable"
         } else {
-            "the leader before was not heard in time"
+            "the previous leader sent no heartbeat in time"
         }
     }
 
@@ -338,9 +340,9 @@ mod tests {
         );
         story.led(WallTime(10), Term(4), Some(ann));
         let told: Vec<_> = story.reigns.iter().map(|one| (one.from.0, one.to, one.why)).collect();
-        let lost = "the leader before was not connected any more";
+        let lost = "the previous leader was unreachable";
         let expected = [
-            (1, Some(WallTime(6)), "the first leader since this member's start"),
+            (1, Some(WallTime(6)), "it is the first leader since this member started"),
             (8, Some(WallTime(10)), lost),
             (10, None, "it was asked to"),
         ];

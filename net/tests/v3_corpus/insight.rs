@@ -1,4 +1,5 @@
-//! What people ask who look into a cluster (`docs/insight.md`), and the page that asks it.
+//! What people ask who look into a cluster (`docs/reference/diagnostics-api.md`), and the page
+//! that asks it.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -92,7 +93,10 @@ fn a_member_says_how_it_is() {
     put(&mut member, "/a", "1");
     member.pass_for(12_000);
     let overview = ask(&mut member, "quorra/overview", &json!({}));
-    assert_eq!(overview["verdict"], "Healthy: 1 of 1 member, survives the loss of none.");
+    assert_eq!(
+        overview["verdict"],
+        "Healthy: 1 of 1 member is reachable. The cluster tolerates 0 failures."
+    );
     assert_eq!((&overview["level"], &overview["leader"]), (&json!("good"), &json!("default")));
     assert_eq!(overview["members"][0]["role"], "leads");
     let findings = ask(&mut member, "quorra/findings", &json!({}));

@@ -39,7 +39,7 @@ fn a_follower_at_its_memory_limit_stops_growth_until_keys_are_deleted() {
 
     let found = finding(&endpoints, &[], "memory-limit");
     assert_eq!([&found["level"], &found["about"]], ["bad", &name]);
-    assert!(said(&endpoints, "doctor", 2).starts_with("Writes are refused"));
+    assert!(said(&endpoints, "doctor", 2).starts_with("Writes are rejected"));
     for member in &cluster.members {
         assert_eq!(member.json("/health").expect("it answers")["reason"], "ALARM NOSPACE");
         assert_eq!(
@@ -85,7 +85,10 @@ fn doctor_compares_all_endpoints_that_it_is_given() {
     forced.start_with(&["--force-new-cluster".into(), format!("--listen-peer-urls={peer}")]);
     forced.wait_until_healthy();
     let report = said(&own, "doctor", 2);
-    assert!(report.starts_with("Split: ") && report.contains("infra0, infra1, infra2"), "{report}");
+    assert!(
+        report.starts_with("Split brain: ") && report.contains("infra0, infra1, infra2"),
+        "{report}"
+    );
 }
 
 #[test]

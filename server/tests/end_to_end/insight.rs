@@ -55,17 +55,15 @@ fn a_key_s_past_is_shown_and_taken_back() {
     assert!(history.contains("\"3\"") && history.contains("\"1\""), "{history}");
 
     let plan = say(&["undo", "--prefix", "/app/", "--rev", "3", "--dry-run"]);
-    let expected = "put back  \"/app/a\"\nput back  \"/app/b/c\"\ndelete    \"/app/new\"\n\
-                    in \"/app/\": 1 to put back, 1 to delete\n\
-                    in \"/app/b/\": 1 to put back, 0 to delete\n\
-                    as of revision 3: 2 would be put back, 1 would be deleted\n";
+    let expected = "restore  \"/app/a\"\nrestore  \"/app/b/c\"\ndelete   \"/app/new\"\n\
+                    Prefix \"/app/\": 1 to restore, 1 to delete.\n\
+                    Prefix \"/app/b/\": 1 to restore, 0 to delete.\n\
+                    Dry run: reverting to revision 3 would restore 2 keys and delete 1 key.\n";
     assert_eq!(plan, expected);
     let done = say(&["undo", "--prefix", "/app/", "--rev", "3"]);
     let reverse = format!("quorractl --endpoints {endpoints} undo --rev 7 --prefix /app/");
-    assert_eq!(
-        done,
-        format!("as of revision 3: 2 put back, 1 deleted\nto reverse this: {reverse}\n")
-    );
+    let summary = "Reverted to revision 3: restored 2 keys and deleted 1 key.";
+    assert_eq!(done, format!("{summary}\nTo reverse this, run: {reverse}\n"));
     let keys = say(&["get", "--prefix", "/"]);
     assert_eq!(keys, "/app/a\n1\n/app/b/c\n2\n/other\n4\n");
     say(&["undo", "/other"]);
@@ -100,12 +98,15 @@ fn undo_asks_at_a_terminal_before_it_deletes_a_prefix() {
         (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code())
     };
     let (text, code) = undo("", "n");
-    assert!(text.contains("  \"/app/a\"") && text.contains("Delete 1 and put back 0?"), "{text}");
+    assert!(
+        text.contains("  \"/app/a\"") && text.contains("Delete 1 key and restore 0 keys?"),
+        "{text}"
+    );
     assert_eq!((code, said(&endpoints, "ls /app/", 0).as_str()), (Some(1), "/app/a\n"));
     for (flags, answer) in [("", "y"), ("--yes", "n")] {
         let (text, code) = undo(flags, answer);
         assert_eq!((code, said(&endpoints, "get /app/a", 0).as_str()), (Some(0), ""), "{text}");
-        let (_, reverse) = text.split_once("to reverse this: quorractl ").expect(&text);
+        let (_, reverse) = text.split_once("To reverse this, run: quorractl ").expect(&text);
         said(&endpoints, reverse.trim(), 0);
         assert_eq!(said(&endpoints, "get /app/a", 0), "/app/a\n1\n");
     }
@@ -123,13 +124,13 @@ fn the_doctor_names_who_is_missing() {
             (found == Some(code) && is_told).then_some(text)
         })
     };
-    let healthy = "Healthy: 3 of 3 members, survives the loss of 1.";
+    let healthy = "Healthy: 3 of 3 members are reachable. The cluster tolerates 1 failure.";
     let text = doctor("a healthy cluster", 0, &[healthy]);
     assert!(said(&endpoints, "--api 2 doctor explain alarm", 0).contains("NOSPACE"), "either API");
-    assert!(!text.contains("SOON") && !text.contains("NOW"), "{text}");
+    assert!(!text.contains("WARNING") && !text.contains("CRITICAL"), "{text}");
     let (top, code) = quorractl(&endpoints, &["top", "--once"]);
     assert!(
-        code == Some(0) && top.contains(" leads ") && top.matches(" follows ").count() == 2,
+        code == Some(0) && top.contains(" leader  ") && top.matches(" follower ").count() == 2,
         "{top}"
     );
     let gone = cluster.members[2].name.clone();
@@ -137,17 +138,21 @@ fn the_doctor_names_who_is_missing() {
         Command::new("kill").arg("-STOP").arg(cluster.members[2].process_id().to_string()).status();
     assert!(frozen.is_ok_and(|status| status.success()));
     let (text, code) = quorractl(&cluster.members[0].client.to_string(), &["doctor"]);
-    let is_named = text.contains(&format!("{gone} does not answer (member-down)"));
+    let is_named = text.contains(&format!("{gone} is unreachable (member-down)"));
     assert!(is_named && matches!(code, Some(1 | 2)), "before the others miss it: {text}");
     cluster.members[2].kill();
     let (top, code) = quorractl(&endpoints, &["top"]);
-    assert!(code == Some(1) && top.contains(&format!("{gone} is not counted")), "{top}");
-    let words = ["Working without reserve: 2 of 3 members.", "(member-down)", "(no-margin)", &gone];
+    assert!(code == Some(1) && top.contains(&format!("{gone} are not counted")), "{top}");
+    let words = ["Degraded: 2 of 3 members are reachable.", "(member-down)", "(no-margin)", &gone];
     doctor("a member to be missed", 1, &words);
     cluster.members[1].kill();
-    doctor("the loss of the majority", 2, &["No leader: 1 of 3 members answers", "(no-leader)"]);
+    doctor(
+        "the loss of the majority",
+        2,
+        &["No leader: 1 of 3 members is reachable", "(no-leader)"],
+    );
     cluster.members[0].kill();
-    doctor("silence", 3, &["nobody answers"]);
+    doctor("silence", 3, &["no endpoint is reachable"]);
 }
 
 #[test]
@@ -167,7 +172,7 @@ fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
     let log = directory.join("member/wal/0000000000000001.wal");
     let changed = || fs::metadata(&log).and_then(|file| file.modified()).expect("a log");
     let before = changed();
-    doctor(0, &format!("{} infra0 (this one)", cluster.members[0].peer));
+    doctor(0, &format!("{} infra0 (this member)", cluster.members[0].peer));
     assert_eq!(changed(), before);
     let mut bytes = fs::read(&log).expect("a log");
     let place = bytes.windows(6).position(|it| it == b"needle").expect("the value is logged");
@@ -175,7 +180,7 @@ fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
     fs::write(&log, bytes).expect("the test's own file");
     doctor(2, "(data-damaged)");
     let (text, code) = quorractl(&endpoints, &["doctor", "explain", "data-damaged"]);
-    assert!(code == Some(0) && text.contains("Keep a copy") && !text.contains("torn-tail"));
+    assert!(code == Some(0) && text.contains("Copy the directory") && !text.contains("torn-tail"));
     let (text, code) = quorractl(&endpoints, &["doctor", "explain", "nonsense"]);
     assert!(code == Some(1) && text.contains("no-leader, member-down"), "{text}");
 }
@@ -193,7 +198,7 @@ fn a_user_learns_that_nobody_leads() {
         ("doctor --user root:secret", 2, "(no-leader)"),
         ("doctor --user root:guessed", 2, "invalid user ID or password"),
         ("top --user root:secret", 1, "No leader: 1 of 2"),
-        ("ls --user root:secret", 2, "no leader has answered"),
+        ("ls --user root:secret", 2, "only a cluster with a leader"),
     ];
     std::thread::scope(|threads| {
         for (line, code, words) in rows {
@@ -218,11 +223,11 @@ fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
     }
     say("undo /l", 0);
     for line in ["undo --prefix / --rev 2 --dry-run", "undo --prefix / --rev 2"] {
-        assert!(say(line, 1).contains("\"/lock\" is left as it is: a live lease holds it"));
+        assert!(say(line, 1).contains("Skipped \"/lock\": it has a live lease"));
     }
     assert_eq!(say("get --prefix /", 0), "/l\ngood\n/lock\nmine\n");
     say("undo /lock", 0);
-    assert!(say("undo /lock", 1).contains("it had a lease then"));
+    assert!(say("undo /lock", 1).contains("no longer attached to the lease"));
     assert_eq!(say("get /lock", 0), "");
     say(&format!("lease revoke {lease}"), 0);
     assert_eq!(say("get /l", 0), "", "it has kept its lease");
@@ -239,10 +244,13 @@ fn undo_finds_what_has_changed_among_what_has_not() {
         say(line, 0);
     }
     let done = say("undo --prefix / --rev 41", 0);
-    assert!(done.starts_with("as of revision 41: 16 put back, 1 deleted\n"), "{done}");
+    assert!(
+        done.starts_with("Reverted to revision 41: restored 16 keys and deleted 1 key."),
+        "{done}"
+    );
     assert_eq!(say("get --prefix /", 0), before);
     say("compaction 48", 0);
-    assert!(say("undo /49", 2).contains("it is too long ago"));
+    assert!(say("undo /49", 2).contains("has been compacted"));
 }
 
 #[test]
@@ -250,7 +258,7 @@ fn history_goes_on_behind_a_full_answer() {
     let cluster = Cluster::start("insight_pages", 1);
     let say = |line: &str| said(&cluster.endpoints(), line, 0);
     (0..5).for_each(|_| drop(say(&format!("put big {}", "x".repeat(100_000)))));
-    for (limit, expected) in [(200, "REVISION 6 5 4 3 2"), (3, "REVISION 6 5 4 older")] {
+    for (limit, expected) in [(200, "REVISION 6 5 4 3 2"), (3, "REVISION 6 5 4 Older")] {
         let text = say(&format!("history big --values --limit {limit}"));
         let firsts = text.lines().filter_map(|line| line.split_whitespace().next());
         assert_eq!(Vec::from_iter(firsts).join(" "), expected);

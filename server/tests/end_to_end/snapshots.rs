@@ -314,5 +314,5 @@ fn data_goes_to_etcd_and_comes_back() {
     assert!(contents(moved) == contents(untouched), "etcd's files are moved unchanged");
     let undo = ["--endpoints", &member.client.address, "undo", "new", "--ago", "10m", "--dry-run"];
     let said = quorractl(&undo).expect("there is nothing to do");
-    assert!(said.starts_with("revision 303 came from a snapshot"), "its time is not known: {said}");
+    assert!(said.starts_with("Revision 303 came from a snapshot"), "its time is not known: {said}");
 }

@@ -11,6 +11,20 @@ use crate::tls::Expiry;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// The reference has a section for the finding, which names its severity.
+#[track_caller]
+fn assert_documented(finding: &Value) {
+    let page = include_str!("../../../../docs/reference/findings.md");
+    let heading = format!("\n## {}\n\n", finding["id"].as_str().expect("an id"));
+    let severity = match finding["level"].as_str() {
+        Some("bad") => "critical",
+        Some("warn") => "warning",
+        _ => "info",
+    };
+    let first_line = page.split_once(&heading).and_then(|(_, section)| section.lines().next());
+    assert!(first_line.is_some_and(|line| line.contains(severity)), "{finding}");
+}
+
 impl Cluster {
     /// The first of the findings of a member, which must be these.
     #[track_caller]
@@ -18,6 +32,7 @@ impl Cluster {
         let told = self.post(place, "quorra/findings", &json!({}));
         let found = told["findings"].as_array().expect("a list");
         assert_eq!(Vec::from_iter(found.iter().map(|one| &one["id"])), expected, "{told}");
+        found.iter().for_each(assert_documented);
         told["findings"][0].clone()
     }
 
@@ -136,14 +151,14 @@ fn every_member_knows_who_asked_for_votes_and_why() {
     cluster.run(SECOND);
     for place in 0..3 {
         let told = cluster.post(place, "quorra/timeline", &json!({}));
-        assert_eq!(told["terms"][1]["why"], "the leader before handed over");
+        assert_eq!(told["terms"][1]["why"], "the previous leader transferred leadership");
         let last = told["events"].as_array().and_then(|all| all.last()).expect("an event");
         assert_eq!((&last["kind"], &last["member"]), (&json!("vote"), &json!(format!("m{next}"))));
     }
     cluster.nodes[next].is_frozen = true;
     cluster.run(4 * SECOND);
     let told = cluster.post((next + 1) % 3, "quorra/timeline", &json!({}));
-    assert_eq!(told["terms"][2]["why"], "the leader before was not heard in time");
+    assert_eq!(told["terms"][2]["why"], "the previous leader sent no heartbeat in time");
 }
 
 #[test]
@@ -164,6 +179,24 @@ fn series_show_the_load_and_the_disk() {
         assert!((12.0..110.0).contains(&peak(figure)), "{figure:?}: {} ms", peak(figure));
     }
     assert_eq!(window.values(Figure::Sync).last(), Some(0.0), "each second stands for itself");
+}
+
+#[test]
+fn memory_is_reported_with_its_limit_once_it_is_measured() {
+    let mut cluster = Cluster::of(3);
+    let last_plot = |cluster: &mut Cluster| {
+        let series = cluster.post(0, "quorra/series", &json!({ "ago": 1 }));
+        series["series"].as_array().and_then(|all| all.last()).expect("a plot").clone()
+    };
+    assert_ne!(last_plot(&mut cluster)["name"], "Memory");
+    cluster.turn(0, Input::Memory { resident_bytes: 85_000_000, bytes_max: 100_000_000 });
+    cluster.run(3 * SECOND);
+    let plot = last_plot(&mut cluster);
+    assert_eq!((&plot["top"], &plot["lines"][0]["values"]), (&json!(100), &json!([85])));
+    let members = &cluster.post(1, "quorra/overview", &json!({}))["members"];
+    assert_eq!([&members[0]["memory"], &members[0]["memory_limit"]], [85_000_000, 100_000_000]);
+    assert!(members[1]["memory"].is_null(), "{members}");
+    cluster.finds(1, &["memory-limit"]);
 }
 
 #[test]
@@ -206,7 +239,10 @@ fn steady_growth_is_forecast_and_ends_in_the_alarm() {
         cluster.put(&format!("/hour/{hour}/"), 4_300);
         cluster.run(3_600 * SECOND);
     }
-    assert_eq!(cluster.finds(0, &["quota-forecast"])["what"], "m0 is full in 9 days");
+    assert_eq!(
+        cluster.finds(0, &["quota-forecast"])["what"],
+        "m0 will reach its storage quota in 9 days"
+    );
     assert!((0..40).any(|key| cluster.put(&format!("/{key}/"), 40_000)["header"].is_null()));
     cluster.run(2 * SECOND);
     cluster.finds(0, &["alarm"]);

@@ -125,7 +125,7 @@ fn a_timeline_tells_each_event_once_and_an_absence_again_when_it_ends() {
         Value::from_iter(events.iter().map(|event| event["text"].clone()))
     });
     let expected =
-        json!([["7 is not connected"], [], ["One sync took 1000 ms"], ["7 was not connected"], []]);
+        json!([["7 is unreachable"], [], ["A WAL fsync took 1000 ms"], ["7 was unreachable"], []]);
     assert_eq!(Value::from_iter(told), expected);
 }
 

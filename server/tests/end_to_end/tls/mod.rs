@@ -227,8 +227,8 @@ fn the_doctor_finds_a_certificate_with_five_days_on_a_member_that_was_not_named(
     }
     wait_for("the certificate to be the only finding", || {
         let (text, code) = say("doctor");
-        let is_found = text.contains("A certificate of infra2 ends in 5 days (cert-expiry)");
-        (is_found && code == Some(1) && text.matches("SOON").count() == 1).then_some(())
+        let is_found = text.contains("A certificate of infra2 expires in 5 days (cert-expiry)");
+        (is_found && code == Some(1) && text.matches("WARNING").count() == 1).then_some(())
     });
 }
 

@@ -1,6 +1,7 @@
 //! The calls about members: how they are, in a sentence and in figures; who led when; and the figures of
 //! the last quarter of an hour.
 
+use quorra_core::store::alarm::Kind;
 use quorra_core::time::WallTime;
 
 use super::standing::{Role, Seen, Standing, campaigns};
@@ -41,58 +42,59 @@ impl Query for OverviewRequest {
 
 /// How the cluster is, what that means, and a word for the one who has to hurry.
 pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str, String, String) {
-    let (voters, answering) = (standing.voters(), standing.answering());
-    let members = if voters == 1 { "member" } else { "members" };
-    let needed = standing.needed();
+    let (voters, answering, needed) = (standing.voters(), standing.answering(), standing.needed());
+    let reachable = reachable(standing);
     let Some(leader) = standing.leader.filter(|_| answering >= needed) else {
         let what = match answering < needed {
             true if standing.leader.is_some() => {
-                format!(
-                    "No majority: {answering} of {voters} {members} answers, {needed} are needed."
-                )
+                format!("No quorum: {reachable}, and a quorum needs {needed}.")
             }
-            true => format!(
-                "No leader: {answering} of {voters} {members} answers, {needed} are needed."
-            ),
-            false if campaigns(view) => "No leader: an election is under way.".to_owned(),
-            false => "No leader yet.".to_owned(),
+            true => format!("No leader: {reachable}, and a quorum needs {needed}."),
+            false if campaigns(view) => "No leader: an election is in progress.".to_owned(),
+            false => "No leader: none has been elected yet.".to_owned(),
         };
-        let then =
-            "Writes wait, and so do reads that must be current. You see what this member knows.";
+        let then = "Writes and linearizable reads are blocked. This is the member's local state.";
         return ("bad", what, then.to_owned());
     };
     let since = standing.led_since().unwrap_or(view.statistics.leader_since.0);
     let led = span(view.now.wall.0.saturating_sub(since));
-    let led = format!("{} has led for {led}.", standing.name(leader));
-    if !view.replica.alarms().is_empty() {
-        let more = standing.margin();
-        let what = format!(
-            "Writes are refused: {answering} of {voters} {members}, survives the loss of {more}."
-        );
+    let led = format!("{} has been the leader for {led}.", standing.name(leader));
+    let tolerance = match standing.margin() {
+        1 => "The cluster tolerates 1 failure.".to_owned(),
+        failures => format!("The cluster tolerates {failures} failures."),
+    };
+    if let Some(alarm) = view.replica.alarms().first() {
         let cause = match view.replica.short_of_memory().next() {
-            Some(member) => format!("{} has reached its memory limit.", standing.name(member)),
-            None => "An alarm is raised.".to_owned(),
+            Some(member) => format!("{} has reached its memory limit", standing.name(member)),
+            None => format!("the {} alarm is active", alarm_name(alarm.kind)),
         };
-        return ("bad", what, format!("{cause} {led}"));
+        let what = format!("Writes are rejected: {cause}. {reachable}.");
+        return ("bad", what, format!("{tolerance} {led}"));
     }
     if answering < voters {
-        let what = match standing.margin() {
-            0 => format!("Working without reserve: {answering} of {voters} {members}."),
-            more => format!(
-                "Working: {answering} of {voters} {members}, survives the loss of {more} more."
-            ),
-        };
-        return ("warn", what, led);
+        return ("warn", format!("Degraded: {reachable}. {tolerance}"), led);
     }
-    let what = match standing.margin() {
-        0 => format!("Healthy: {answering} of {voters} {members}, survives the loss of none."),
-        more => format!("Healthy: {answering} of {voters} {members}, survives the loss of {more}."),
-    };
-    let then = match standing.needed() {
+    let then = match needed {
         1 => led,
-        needed => format!("{led} Every write is on at least {needed} disks before it is answered."),
+        _ => format!("{led} A write is acknowledged once {needed} members have it on disk."),
     };
-    ("good", what, then)
+    ("good", format!("Healthy: {reachable}. {tolerance}"), then)
+}
+
+/// How many of the voters are reachable, as a clause.
+pub(super) fn reachable(standing: &Standing<'_>) -> String {
+    let (voters, answering) = (standing.voters(), standing.answering());
+    let members = if voters == 1 { "member" } else { "members" };
+    let verb = if answering == 1 { "is" } else { "are" };
+    format!("{answering} of {voters} {members} {verb} reachable")
+}
+
+/// The name that etcd gives an alarm.
+pub(super) fn alarm_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::NoSpace => "NOSPACE",
+        Kind::Corrupt => "CORRUPT",
+    }
 }
 
 /// A length of time by its largest unit.
@@ -123,6 +125,7 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Member {
         name: seen.name(),
         role: role.into(),
         urls: seen.member.client_urls.clone(),
+        peer_urls: seen.member.peer_urls.clone(),
         since,
         ..Member::default()
     };
@@ -138,6 +141,8 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Member {
         watchers: Some(vitals.watchers),
         version: Some(vitals.version.clone()),
         has: (seen.role == Role::Learns).then(|| applied / (applied + seen.behind as f64).max(1.0)),
+        memory: vitals.memory.map(|memory| memory.resident_bytes),
+        memory_limit: vitals.memory.map(|memory| memory.limit_bytes),
         ..known
     }
 }
@@ -218,19 +223,27 @@ impl Query for SeriesRequest {
 
     fn step(&self, (): &mut (), view: View<'_>) -> Step<SeriesResponse> {
         let window = view.statistics.series.window(self.ago, self.before);
-        let quota = view.options.quota_bytes.map(|bytes| bytes as f64 / 1e6);
+        let memory_limit = view.statistics.vitals.memory.map(|memory| memory.limit_bytes);
+        let limit = |figure| match figure {
+            Figure::Size => view.options.quota_bytes,
+            Figure::Memory => memory_limit,
+            _ => None,
+        };
         let line = |&(label, figure): &(&str, Figure)| Line {
             label: label.into(),
             values: window.values(figure).collect(),
         };
-        let plots = PLOTS.map(|plot| Plot {
+        // Memory is measured only while it has a limit.
+        let plots =
+            PLOTS.iter().filter(|plot| plot.lines[0].1 != Figure::Memory || memory_limit.is_some());
+        let plots = plots.map(|plot| Plot {
             name: plot.name.into(),
             unit: plot.unit.into(),
             digits: plot.digits.into(),
-            top: quota.filter(|_| plot.lines[0].1 == Figure::Size),
+            top: limit(plot.lines[0].1).map(|bytes| bytes as f64 / 1e6),
             lines: plot.lines.iter().map(line).collect(),
         });
         let member = view.replica.id().to_string();
-        Ok(Some(SeriesResponse { member, interval: window.interval, series: plots.into() }))
+        Ok(Some(SeriesResponse { member, interval: window.interval, series: plots.collect() }))
     }
 }

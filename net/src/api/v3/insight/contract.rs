@@ -1,4 +1,5 @@
 //! `docs/quorra.proto` is made from the declarations: `QUORRA_PROTO=write cargo test` writes it anew.
+//! The table of methods in `docs/reference/diagnostics-api.md` is checked against them.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +7,10 @@ use super::{Flow, METHODS};
 use crate::proto::schema::{Descriptor, Field, FieldKind};
 
 const HEAD: &str = "\
-// Looking into a cluster: see insight.md. Times are milliseconds since 1970, and every response
-// begins with the id of the member that made it.
+// The diagnostics API: see reference/diagnostics-api.md. Times are milliseconds since the Unix epoch.
+// The `member` field of every response is the ID of the member that served it, in hexadecimal.
 //
-// Made from net/src/proto/insight.rs by `QUORRA_PROTO=write cargo test`.
+// Generated from net/src/proto/insight.rs by `QUORRA_PROTO=write cargo test`.
 
 syntax = \"proto3\";
 
@@ -25,6 +26,19 @@ fn the_proto_file_says_what_is_declared() {
         return std::fs::write("../docs/quorra.proto", proto_file()).expect("it can be written");
     }
     assert_eq!(include_str!("../../../../../docs/quorra.proto"), proto_file());
+}
+
+#[test]
+fn the_reference_page_lists_every_method() {
+    let page = include_str!("../../../../../docs/reference/diagnostics-api.md");
+    let table = page.lines().skip_while(|line| !line.starts_with("Method |")).skip(2);
+    let rows = table.take_while(|line| !line.is_empty());
+    let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(3)).join(" "));
+    let declared = METHODS.iter().map(|method| {
+        let streams = if method.handler.signature().flow == Flow::Unary { "no" } else { "yes" };
+        format!("`{}` `/v3{}` {streams}", method.name, method.paths.join(" "))
+    });
+    assert_eq!(Vec::from_iter(listed), Vec::from_iter(declared));
 }
 
 fn proto_file() -> String {

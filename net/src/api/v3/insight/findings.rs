@@ -7,7 +7,7 @@ use quorra_core::store::alarm::Kind;
 use quorra_core::time::Duration;
 
 use self::access::open_access;
-use super::cluster::{span, verdict};
+use super::cluster::{alarm_name, reachable, span, verdict};
 use super::standing::{Role, Seen, Standing};
 use super::{Query, Step};
 use crate::api::View;
@@ -103,20 +103,23 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         });
         let silent = silent.collect::<Vec<_>>().join(", ");
         let evidence = match silent.is_empty() {
-            true => "All members answer, and none has a majority yet.".to_owned(),
+            true => "All members are reachable, but none has won an election yet.".to_owned(),
             false if any_is_unknown => format!(
-                "This member does not hear {silent}. Who has no name has never joined: it is \
-                 not started, its URL is wrong, or its first --initial-cluster was another."
+                "This member cannot reach {silent}. A member that is listed by its ID has never \
+                 joined: it is not running, its peer URL is wrong, or it was first started with a \
+                 different --initial-cluster."
             ),
-            false => format!("This member does not hear {silent}. Start Quorra there."),
+            false => format!("This member cannot reach {silent}."),
         };
         found.push(Finding {
             id: "no-leader",
             about: None,
             level: Level::Bad,
-            what: "No member leads".into(),
+            what: "The cluster has no leader".into(),
             evidence,
-            follows: "Writes wait, and so do reads that must be current.".into(),
+            follows: "Writes and linearizable reads are blocked until a quorum of members is \
+                      running and connected."
+                .into(),
             mend: String::new(),
         });
     }
@@ -131,9 +134,11 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             id: "no-margin",
             about: None,
             level: Level::Warn,
-            what: "No further member may fail".into(),
-            evidence: format!("{answering} of {voters} answer, {} are needed.", standing.needed()),
-            follows: format!("The next failure or restart stops all writes. {advice}"),
+            what: "The cluster tolerates 0 failures".into(),
+            evidence: format!("{}, and a quorum needs {}.", reachable(standing), standing.needed()),
+            follows: format!(
+                "One more failure or restart loses quorum and stops all writes. {advice}"
+            ),
             mend: String::new(),
         });
     }
@@ -141,17 +146,21 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     for alarm in state.alarms().iter() {
         let (what, follows) = match alarm.kind {
             Kind::NoSpace => (
-                "has used up its quota",
-                "Writes are refused, deletions are not: delete or compact, then disarm.",
+                "has exceeded its storage quota",
+                "Writes that add data are rejected. Delete keys and compact, then run \
+                 \"quorractl alarm disarm\".",
             ),
-            Kind::Corrupt => ("holds other data than the others", "Writes are refused."),
+            Kind::Corrupt => (
+                "has data that differs from the other members",
+                "Writes are rejected. Replace the member, then run \"quorractl alarm disarm\".",
+            ),
         };
         found.push(Finding {
             id: "alarm",
             about: Some(standing.name(alarm.member)),
             level: Level::Bad,
             what: format!("{} {what}", standing.name(alarm.member)),
-            evidence: "The alarm is raised.".into(),
+            evidence: format!("The {} alarm is active.", alarm_name(alarm.kind)),
             follows: follows.into(),
             mend: String::new(),
         });
@@ -164,9 +173,9 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             id: "elections",
             about: None,
             level: Level::Warn,
-            what: format!("{elections} elections in the last quarter of an hour"),
-            evidence: "A healthy cluster has none.".into(),
-            follows: "Each makes all writes wait for a second or more.".into(),
+            what: "Leader elections are frequent".into(),
+            evidence: format!("There were {elections} elections in the last 15 minutes."),
+            follows: "Each election can block all writes for a second or more.".into(),
             mend: String::new(),
         });
     }
@@ -180,8 +189,8 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             about: None,
             level: Level::Warn,
             what: "Members run different versions".into(),
-            evidence: format!("There are {}.", versions.join(" and ")),
-            follows: "That is well for an upgrade, and only for that.".into(),
+            evidence: format!("The versions are {}.", versions.join(" and ")),
+            follows: "This is expected only during a rolling upgrade. Finish the upgrade.".into(),
             mend: String::new(),
         });
     }
@@ -207,53 +216,56 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
     if is_stuck {
         let (evidence, mend) = match seen.behind {
             _ if seen.is_silent() => {
-                ("It is silent.".into(), format!("quorractl member remove {id}"))
+                ("It is unreachable.".into(), format!("quorractl member remove {id}"))
             }
             0..=LAG_ENTRIES => {
                 ("It has caught up.".into(), format!("quorractl member promote {id}"))
             }
-            behind => (format!("It has {behind} entries to apply."), String::new()),
+            behind => (format!("Its replication lag is {behind} entries."), String::new()),
         };
         let long = span(lasted(Condition::Learner).as_nanos() as i64);
         let what = format!("{name} has been a learner for {long}");
-        warn("learner-stuck", what, evidence, "It helps no majority.", &mend);
+        warn("learner-stuck", what, evidence, "A learner does not count toward quorum.", &mend);
     }
     if let Role::Silent(since) = seen.role {
         if standing.leader.is_some() && !is_stuck {
             let ago = span(view.now.wall.0.saturating_sub(since.0));
             let follows = match seen.member.is_learner {
-                true => "Start Quorra there, or read its log: it cannot catch up.",
+                true => "The learner cannot catch up. Start it, or check its log.",
                 false => {
-                    "Start Quorra there, or read its log: the cluster survives fewer failures."
+                    "The cluster tolerates fewer failures. Start the member, or check its log."
                 }
             };
-            let evidence = format!("It has said nothing for {ago}.");
-            warn("member-down", format!("{name} does not answer"), evidence, follows, "");
+            let evidence = format!("No message has arrived from it for {ago}.");
+            warn("member-down", format!("{name} is unreachable"), evidence, follows, "");
         }
         return;
     }
     let Some(vitals) = seen.vitals else { return };
     let Vitals { sync_micros, state_bytes, quota_bytes, .. } = *vitals;
     if lasted(Condition::SlowDisk) >= SLOW_FOR {
-        let evidence = format!("One sync of a hundred takes {} ms or more.", sync_micros / 1_000);
-        let follows = "A write is answered when a majority of disks has it.";
+        let evidence = format!("Its WAL fsync latency (p99) is {} ms.", sync_micros / 1_000);
+        let follows =
+            "Every write waits for an fsync on a quorum of members, so write latency may rise.";
         warn("slow-disk", format!("The disk of {name} is slow"), evidence, follows, "");
     }
     let late = standing.late(seen);
     if seen.behind > LAG_ENTRIES && late > LAG_SECONDS && !seen.member.is_learner {
         let evidence =
-            format!("It has {} entries to apply, {late:.0} seconds' worth.", seen.behind);
-        let follows = "Reads that need not be current show the past there.";
-        warn("lag", format!("{name} lags"), evidence, follows, "");
+            format!("It has {} entries to apply, about {late:.0} seconds of writes.", seen.behind);
+        let follows = "Its serializable reads return stale data, and its watches are delayed.";
+        warn("lag", format!("{name} has high replication lag"), evidence, follows, "");
     }
     let skew = standing.skew(seen);
     if skew.unsigned_abs() > SKEW.as_nanos() as u64 {
         let way = if skew > 0 { "ahead of" } else { "behind" };
-        let evidence = format!("It is {} {way} the others'.", span(skew.saturating_abs()));
-        let follows = "Times in the log are the leader's, and jump when it changes. On that host:";
+        let evidence =
+            format!("It is {} {way} the median of all members.", span(skew.saturating_abs()));
+        let follows = "Key history records the leader's time, which jumps when the leader changes. \
+                       Enable NTP on that host.";
         warn(
             "clock-skew",
-            format!("The clock of {name} is wrong"),
+            format!("The clock of {name} is skewed"),
             evidence,
             follows,
             "timedatectl set-ntp true",
@@ -263,22 +275,29 @@ fn of_member(standing: &Standing<'_>, seen: &Seen<'_>, view: View<'_>, found: &m
         let percent = u128::from(state_bytes) * 100 / u128::from(quota_bytes);
         let hours = |growth| quota_bytes.saturating_sub(state_bytes) as f64 / growth as f64;
         let what = match trends.growth().map(|growth| (hours(growth) * HOUR as f64) as i64) {
-            Some(left @ ..NOTICE) => Some(format!("{name} is full in {}", span(left))),
-            _ => (percent >= FULL_PERCENT).then(|| format!("{name} is {percent} % full")),
+            Some(left @ ..NOTICE) => {
+                Some(format!("{name} will reach its storage quota in {}", span(left)))
+            }
+            _ => (percent >= FULL_PERCENT)
+                .then(|| format!("{name} uses {percent} % of its storage quota")),
         };
         if let Some(what) = what {
-            let evidence =
-                format!("It holds {} of {}.", megabytes(state_bytes), megabytes(quota_bytes));
-            let follows = "When it is full, writes are refused. \"quorractl top --by size\" shows what fills it.";
+            let evidence = format!(
+                "It stores {}, and the quota is {}.",
+                megabytes(state_bytes),
+                megabytes(quota_bytes)
+            );
+            let follows = "At the quota, the NOSPACE alarm rejects writes. \
+                           \"quorractl top --by size\" lists the largest prefixes.";
             warn("quota-forecast", what, evidence, follows, "");
         }
     }
     for (peer, micros) in &vitals.round_trips {
         if name < standing.name(*peer) && lasted(Condition::SlowLink(*peer)) >= SLOW_FOR {
-            let what = format!("The way between {name} and {} is slow", standing.name(*peer));
-            let evidence = format!("There and back takes {} ms.", micros / 1_000);
+            let what = format!("The network between {name} and {} is slow", standing.name(*peer));
+            let evidence = format!("The round-trip time is {} ms.", micros / 1_000);
             let follows =
-                "An election may begin though nothing has failed: raise --election-timeout.";
+                "Elections may start although no member has failed. Raise --election-timeout.";
             warn("slow-link", what, evidence, follows, "");
         }
     }
@@ -305,7 +324,7 @@ fn memory_limit(seen: &Seen<'_>) -> Option<Finding> {
         what,
         evidence: format!("It uses {} of {}.", megabytes(resident_bytes), megabytes(limit_bytes)),
         follows: format!(
-            "{effect} that add data are refused. Delete keys and compact, or raise --memory-limit."
+            "{effect} that add data are rejected. Delete keys and compact, or raise --memory-limit."
         ),
         mend: String::new(),
     })
@@ -321,7 +340,7 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             level: Level::Bad,
             what: match is_left {
                 true => format!("The other members were wiped, and only {name} has the old data"),
-                false => format!("{name} and some of its peers hold different clusters"),
+                false => format!("{name} and some of its peers belong to different clusters"),
             },
             evidence: format!("{text}."),
             follows: "Do not delete any data directory: it may hold the only copy.".into(),
@@ -333,8 +352,8 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             id: "unused-etcd-data",
             about: Some(name.clone()),
             level: Level::Warn,
-            what: format!("{name} does not use the data that etcd left"),
-            evidence: format!("It was started without --data-dir, and {path} holds a member."),
+            what: format!("{name} does not use etcd's data directory"),
+            evidence: format!("It was started without --data-dir, and {path} contains data."),
             follows: format!(
                 "Those keys are not served. Restart it with --data-dir {path}, or move that \
                  directory away and restart it."
@@ -346,17 +365,18 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         && let left @ ..NOTICE = expiry.at.0.saturating_sub(view.now.wall.0)
     {
         let (level, when) = match left {
-            1.. => (Level::Warn, format!("ends in {}", span(left))),
-            _ => (Level::Bad, format!("ended {} ago", span(left.saturating_neg()))),
+            1.. => (Level::Warn, format!("expires in {}", span(left))),
+            _ => (Level::Bad, format!("expired {} ago", span(left.saturating_neg()))),
         };
         found.push(Finding {
             id: "cert-expiry",
             about: Some(name.clone()),
             level,
             what: format!("A certificate of {name} {when}"),
-            evidence: format!("It is in {}.", expiry.file),
+            evidence: format!("The certificate file is {}.", expiry.file),
             follows:
-                "From then on no new connection is made. Replace the file; no restart is needed."
+                "New TLS connections fail once it has expired. Replace the file; no restart is \
+                 needed."
                     .into(),
             mend: String::new(),
         });
@@ -365,10 +385,11 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         found.push(Finding {
             id: "few-files",
             level: Level::Advice,
-            what: format!("Few clients have room on {name}"),
+            what: format!("{name} has a low limit on open files"),
             about: Some(name),
             evidence: format!("The process may open {files} files."),
-            follows: "Each client takes one. Raise the limit, with LimitNOFILE= in a systemd unit."
+            follows: "Each client connection needs one file descriptor. Raise the limit, for \
+                      example with LimitNOFILE= in the systemd unit."
                 .into(),
             mend: String::new(),
         });
@@ -391,17 +412,18 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     };
     let voters = standing.voters();
     if voters > 1 && voters.is_multiple_of(2) {
-        let evidence = format!("There are {voters}.");
-        let follows = "They survive no more losses than one member fewer would.";
-        advise("even-voters", "The number of members is even", evidence, follows, "");
+        let evidence = format!("The cluster has {voters} voting members.");
+        let follows = "It tolerates no more failures than it would with one member fewer.";
+        advise("even-voters", "The number of voting members is even", evidence, follows, "");
     }
     let hosts = standing.members.iter().filter(|seen| !seen.member.is_learner);
     let mut hosts: Vec<_> = hosts.filter_map(host_of).collect();
     hosts.sort_unstable();
     if let Some(shared) = hosts.windows(2).find(|pair| pair[0] == pair[1]) {
-        let evidence = format!("Two of them are reached at {}.", shared[0]);
-        let follows = "What takes one of them along takes both.";
-        advise("same-host", "Members share a machine", evidence, follows, "");
+        let count = hosts.iter().filter(|host| **host == shared[0]).count();
+        let evidence = format!("{count} members run on {}.", shared[0]);
+        let follows = "One host failure stops them all.";
+        advise("same-host", "Members share a host", evidence, follows, "");
     }
     let Some(usage) = view.statistics.trends.usage else { return };
     let (store, held) = (view.replica.state().v3(), view.replica.status().counted_bytes);
@@ -409,15 +431,23 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     // Many tiny keys also take far more than their bytes, with no old version among them.
     let revisions = store.revision() - store.compact_revision().max(1);
     if usage.present < held / 4 && revisions.unsigned_abs() > store.live_keys() as u64 {
-        let evidence = format!("The present keys and values are {}.", part(usage.present));
-        let follows = "The rest stays until it is compacted: see --auto-compaction-retention.";
+        let evidence = format!("The current keys and values take only {}.", part(usage.present));
+        let follows =
+            "Older revisions stay until they are compacted. Set --auto-compaction-retention.";
         let mend = format!("quorractl compaction {}", store.revision());
-        advise("no-compaction", "Old versions fill the store", evidence, follows, &mend);
+        advise(
+            "no-compaction",
+            "Older revisions take most of the storage",
+            evidence,
+            follows,
+            &mend,
+        );
     }
     if usage.largest_prefix > held / 2 {
-        let evidence = format!("It holds {}.", part(usage.largest_prefix));
-        let follows = "If it uses up the quota, all writes are refused. \"quorractl top --by size\" names it.";
-        advise("big-prefix", "One prefix fills the store", evidence, follows, "");
+        let evidence = format!("It takes {}.", part(usage.largest_prefix));
+        let follows = "If it fills the quota, the NOSPACE alarm rejects writes to all keys. \
+                       \"quorractl top --by size\" shows which prefix it is.";
+        advise("big-prefix", "One prefix takes most of the storage", evidence, follows, "");
     }
 }
 

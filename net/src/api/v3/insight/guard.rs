@@ -84,7 +84,7 @@ impl Guard {
         }
         // It may not know yet who may see what; and what it has may be wrong.
         if self.right != Right::V3(Need::Name) && !view.replica.has_caught_up() {
-            let text = "etcdserver: this member has yet to catch up with the others";
+            let text = "etcdserver: this member has not yet caught up with the cluster";
             return Err(Status::new(Code::Unavailable, text));
         }
         let auth = view.replica.state().v2().auth();

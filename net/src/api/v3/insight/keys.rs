@@ -32,13 +32,15 @@ impl Query for ChildrenRequest {
         let wrong = |text| Err(Status::new(Code::InvalidArgument, text));
         match self.tree.as_str() {
             "" | "v3" => check_length(&self.delimiter).map(|()| to_read(&self.prefix)),
-            "v2" if self.revision > 0 => wrong("v2 keeps no past revisions"),
-            "v2" if !matches!(&self.delimiter[..], b"" | b"/") => wrong("v2's delimiter is /"),
+            "v2" if self.revision > 0 => wrong("the v2 API has no older revisions"),
+            "v2" if !matches!(&self.delimiter[..], b"" | b"/") => {
+                wrong("the delimiter must be / for v2")
+            }
             "v2" => Ok(Right::V2Directory {
                 path: Path::clean(&self.prefix),
                 slash: self.prefix.ends_with(b"/"),
             }),
-            _ => wrong("tree is v3 or v2"),
+            _ => wrong("tree must be v3 or v2"),
         }
     }
 
@@ -78,7 +80,7 @@ fn children_of_v3(asked: &ChildrenRequest, view: View<'_>) -> Step<ChildrenRespo
 
 fn children_of_v2(asked: &ChildrenRequest, view: View<'_>) -> Step<ChildrenResponse> {
     if !view.options.v2 {
-        return Err(Status::new(Code::FailedPrecondition, "the v2 API is switched off"));
+        return Err(Status::new(Code::FailedPrecondition, "the v2 API is disabled"));
     }
     let store = view.replica.state().v2();
     let mut response = ChildrenResponse {
@@ -243,7 +245,7 @@ fn to_read(prefix: &Bytes) -> Right {
 
 fn check_length(text: &[u8]) -> Result<(), Status> {
     if text.len() > TEXT_BYTES_MAX {
-        let text = format!("texts of up to {TEXT_BYTES_MAX} bytes are looked for");
+        let text = format!("the text or delimiter is longer than {TEXT_BYTES_MAX} bytes");
         return Err(Status::new(Code::InvalidArgument, text));
     }
     Ok(())

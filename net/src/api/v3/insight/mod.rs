@@ -1,5 +1,5 @@
 //! `quorra.Insight`: what people ask who look into a cluster. The page at `/ui/` and some commands
-//! of `quorractl` stand on it; `docs/insight.md` is the contract.
+//! of `quorractl` stand on it; `docs/reference/diagnostics-api.md` is the contract.
 //!
 //! Every call reads what this member knows by itself, within bounds; the replica is asked for
 //! nothing but whether the caller may. So all of them work without a leader.
@@ -159,7 +159,7 @@ impl<Q: Query> Call<Q> {
     fn wait_for_room(&mut self, view: View<'_>) -> Result<Outcome, Status> {
         let permits = &view.statistics.requests.insight_streams;
         if self.permit.is_none() && Rc::strong_count(permits) > STREAMS_MAX {
-            let text = "too many streams are open: ask without one";
+            let text = "too many streams are open: retry without \"stream\"";
             return Err(Status::new(Code::ResourceExhausted, text));
         }
         (self.permit, self.stage) = (Some(Rc::clone(permits)), Stage::Room);

@@ -54,7 +54,7 @@ fn grouping(asked: &TopRequest) -> Result<Option<Grouping>, Status> {
         "key" => Ok(Some(Grouping::Key)),
         "client" => Ok(Some(Grouping::Client)),
         "size" => Ok(None),
-        _ => Err(Status::new(Code::InvalidArgument, "by is one of prefix, key, client and size")),
+        _ => Err(Status::new(Code::InvalidArgument, "by must be prefix, key, client or size")),
     }
 }
 
@@ -77,7 +77,8 @@ enum Subject {
 
 impl Top {
     fn begin(asked: &TopRequest, view: View<'_>) -> Result<Self, Status> {
-        let busy = || Status::new(Code::ResourceExhausted, "too many are measuring: try again");
+        let text = "too many top requests are running: try again later";
+        let busy = || Status::new(Code::ResourceExhausted, text);
         let permit = view.statistics.top.permit().ok_or_else(busy)?;
         let from = view.now.monotonic;
         let to = from + Duration::from_secs(asked.seconds.clamp(1, SECONDS_MAX).unsigned_abs());

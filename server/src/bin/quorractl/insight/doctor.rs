@@ -15,20 +15,30 @@ use crate::flags::{Flags, valued, verb};
 use crate::go;
 
 const ABOUT: &str = "\
-The first line says how the cluster is, and how many more members it can lose. Each finding has a name \
-that stays, what was seen, what follows, and a command if one fixes it. Exit codes: 0 all is well (there may be advice), \
-1 something will go wrong, 2 something is wrong (or --user is needed), 3 nobody answers.";
+The first line reports the health of the cluster and how many member failures it tolerates. Each \
+finding has a severity (critical, warning or info), a stable ID, the evidence, and what to do. \
+\"quorractl doctor explain ID\" describes one finding; without an ID it describes all of them.
+
+Exit codes:
+  0  There are no findings, or only info findings.
+  1  There is a warning, or the command line is invalid.
+  2  There is a critical finding, or the request was rejected (for example, --user is needed).
+  3  No endpoint is reachable, or the data directory cannot be read.";
 
 /// Members disagree about the membership for a moment while it changes.
 const MEMBERSHIP_CHANGE_TIME: Duration = Duration::from_secs(1);
 
-const EXPLANATIONS: &str = include_str!("findings.md");
+const EXPLANATIONS: &str = include_str!("../../../../../docs/reference/findings.md");
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("doctor", "Say how the cluster is, and what to do about it.", "[explain [ID]]")
-        .arg(valued("data-dir", "Read the data directory of a stopped member instead."))
-        .arg(valued("wal-dir", "With --data-dir: where the WAL is, if it was moved."))
+    let data_dir = "Check the data directory of a stopped member instead of a running cluster. \
+                    Nothing is written.";
+    let wal_dir = "WAL directory of the stopped member, for use with --data-dir \
+                   [default: the directory that the member last used].";
+    verb("doctor", "Check the health of the cluster, and suggest fixes.", "[explain [ID]]")
+        .arg(valued("data-dir", data_dir).value_name("DIR"))
+        .arg(valued("wal-dir", wal_dir).value_name("DIR"))
         .after_help(ABOUT)
 }
 
@@ -39,7 +49,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         (["explain", ids @ ..], _) => return explain(ids, is_json, out),
         ([], Some(directory)) => stopped::findings(directory, flags.text("wal-dir"))?,
         ([], None) => examine(&Source::open(flags, out)?)?,
-        _ => return Err(Failure::usage("try quorractl doctor, or quorractl doctor explain ID")),
+        _ => return Err(Failure::usage("doctor takes no arguments other than: explain [ID]")),
     };
     match is_json {
         true => writeln!(out, "{told}")?,
@@ -64,9 +74,9 @@ fn examine(source: &Source) -> Result<Value, Failure> {
     // Otherwise they are most likely the members that are reported as down.
     if answers.silent.is_empty() && !survey.unanswered.is_empty() {
         findings.push(json!({
-            "id": "endpoint-down", "level": "warn", "what": "An endpoint does not answer",
+            "id": "endpoint-down", "level": "warn", "what": "An endpoint is unreachable",
             "evidence": format!("{}.", survey.unanswered.join("; ")),
-            "follows": "All members answer, so correct the list of endpoints.", "mend": "",
+            "follows": "All members are reachable, so correct the list of endpoints.", "mend": "",
         }));
     }
     if !survey.foreign.is_empty() {
@@ -83,7 +93,7 @@ fn examine(source: &Source) -> Result<Value, Failure> {
             "evidence": format!("{}.", Vec::from_iter(sides).join("; ")),
             "follows": "Clients see different data, and each cluster may accept writes.", "mend": "",
         }));
-        report["verdict"] = "Split: the endpoints belong to different clusters.".into();
+        report["verdict"] = "Split brain: the endpoints belong to different clusters.".into();
         report["level"] = "bad".into();
     }
     findings.sort_by_key(|finding| Reverse(severity(finding)));
@@ -96,15 +106,32 @@ fn explain(ids: &[&str], is_json: bool, out: &mut dyn Write) -> Outcome {
     let sections = EXPLANATIONS.split("\n## ").skip(1).filter_map(|it| it.split_once("\n\n"));
     let known: Vec<_> = sections.clone().map(|(id, _)| id).collect();
     if let Some(id) = ids.iter().find(|id| !known.contains(id)) {
-        return Err(Failure::usage(format!("{id} is none of the findings: {}", known.join(", "))));
+        return Err(Failure::usage(format!(
+            "unknown finding {id}. The IDs are: {}",
+            known.join(", ")
+        )));
     }
     for (id, text) in sections.filter(|(id, _)| ids.is_empty() || ids.contains(id)) {
+        let text = plain(text);
         match is_json {
             true => writeln!(out, "{}", json!({ "id": id, "text": text }))?,
             false => writeln!(out, "{id}\n\n{text}")?,
         }
     }
     Ok(())
+}
+
+/// Markdown of the reference for a terminal: without bold marks, and with each link as its path in
+/// the repository.
+fn plain(markdown: &str) -> String {
+    let (mut text, mut rest) = (String::new(), markdown);
+    while let Some((before, after)) = rest.split_once("](../")
+        && let Some((before, label)) = before.rsplit_once('[')
+    {
+        text += &format!("{before}{label} (docs/");
+        rest = after;
+    }
+    (text + rest).replace("**", "")
 }
 
 /// One report of all. A member that is cut off sees no leader though there is one: so the best view
@@ -119,8 +146,8 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let down = silent.iter().map(|(name, reason)| {
         json!({
             "id": "member-down", "level": "warn", "about": name,
-            "what": format!("{name} does not answer"), "evidence": format!("{reason}."),
-            "follows": "Clients here cannot use it.", "mend": "",
+            "what": format!("{name} is unreachable"), "evidence": format!("The check failed: {reason}."),
+            "follows": "Clients on this host cannot use the member.", "mend": "",
         })
     });
     for finding in own.chain(down) {
@@ -132,8 +159,11 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     if !silent.is_empty() && best["level"] == "good" {
         let (answering, all, said) =
             (told.len(), told.len() + silent.len(), text(&best["verdict"]));
-        best["verdict"] =
-            format!("Only {answering} of {all} members answer here. They say: {said}").into();
+        best["verdict"] = format!(
+            "Partly unreachable: this host reaches only {answering} of {all} members. \
+                     They report: {said}"
+        )
+        .into();
         best["level"] = "warn".into();
     }
     best
@@ -153,18 +183,18 @@ fn report(told: &Value) -> String {
     report.extend(list(&told["members"]).iter().map(|it| format!("  {}\n", go::visible(text(it)))));
     for finding in list(&told["findings"]) {
         let level = match finding["level"].as_str() {
-            Some("bad") => "NOW",
-            Some("warn") => "SOON",
-            _ => "ADVICE",
+            Some("bad") => "CRITICAL",
+            Some("warn") => "WARNING",
+            _ => "INFO",
         };
         let [id, what, evidence, follows, mend] = ["id", "what", "evidence", "follows", "mend"]
             .map(|field| go::visible(text(&finding[field])));
-        let last = match mend.is_empty() {
-            true => format!("See: quorractl doctor explain {id}"),
-            false => format!("$ {mend}"),
-        };
-        report +=
-            &format!("\n{level:<7} {what} ({id})\n        {evidence} {follows}\n        {last}\n");
+        report += &format!("\n{level:<9} {what} ({id})\n");
+        let command = (!mend.is_empty()).then(|| format!("$ {mend}"));
+        let details = format!("See: quorractl doctor explain {id}");
+        for line in [evidence, follows].into_iter().chain(command).chain([details]) {
+            report += &format!("{:<9} {line}\n", "");
+        }
     }
     report
 }
@@ -175,24 +205,39 @@ mod tests {
 
     #[test]
     fn a_finding_says_what_is_what_follows_and_what_to_do() {
-        let told = json!({ "verdict": "Working without reserve: 2 of 3 members.", "findings": [{
-            "id": "member-down", "level": "warn", "what": "infra\x1b\n2 does not answer",
-            "evidence": "It has said nothing for 40 seconds.", "follows": "No further member may fail.",
+        let told = json!({ "verdict": "Degraded: 2 of 3 members are reachable.", "findings": [{
+            "id": "member-down", "level": "warn", "what": "infra\x1b\n2 is unreachable",
+            "evidence": "No message has arrived from it for 40 seconds.", "follows": "Start it.",
             "mend": "",
         }, {
             "id": "no-compaction", "what": "W", "evidence": "E.", "follows": "F.", "mend": "fix it",
         }]});
         let expected = "\
-Working without reserve: 2 of 3 members.
+Degraded: 2 of 3 members are reachable.
 
-SOON    infra\\x1b\\n2 does not answer (member-down)
-        It has said nothing for 40 seconds. No further member may fail.
-        See: quorractl doctor explain member-down
+WARNING   infra\\x1b\\n2 is unreachable (member-down)
+          No message has arrived from it for 40 seconds.
+          Start it.
+          See: quorractl doctor explain member-down
 
-ADVICE  W (no-compaction)
-        E. F.
-        $ fix it
+INFO      W (no-compaction)
+          E.
+          F.
+          $ fix it
+          See: quorractl doctor explain no-compaction
 ";
         assert_eq!(report(&told), expected);
+    }
+
+    #[test]
+    fn every_explanation_has_the_same_parts_and_no_markup() {
+        for section in EXPLANATIONS.split("\n## ").skip(1).map(plain) {
+            for part in ["\n\nSeverity: ", "\n\nWhen it appears: ", "\n\nWhat to do: "] {
+                assert!(section.contains(part), "{part:?} is missing in {section}");
+            }
+            assert!(!section.contains("]("), "a link must begin with ../ in {section}");
+        }
+        let text = plain("**Do:** [x] and see [the runbook](../runbooks/a.md), [b](../b.md).");
+        assert_eq!(text, "Do: [x] and see the runbook (docs/runbooks/a.md), b (docs/b.md).");
     }
 }

@@ -12,15 +12,17 @@ use crate::flags::{Flags, boolean, valued, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("find", "List the keys whose names contain a text.", "TEXT")
-        .arg(valued("prefix", "Only among the keys that begin so."))
-        .arg(boolean("values", "Look in their values instead."))
+    let prefix = "Search only the keys with this prefix [default: all keys].";
+    verb("find", "List the keys that contain a text.", "TEXT")
+        .arg(valued("prefix", prefix).value_name("PREFIX"))
+        .arg(boolean("values", "Search the values instead of the keys."))
+        .after_help("TEXT is matched literally, is case-sensitive, and has at most 1,024 bytes.")
 }
 
 /// Performs it. Each call looks at a slice of the keys, as they are then.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let mut asked = json!({
-        "text": encoded(only(flags, "a text")?.as_bytes()),
+        "text": encoded(only(flags, "one text to search for")?.as_bytes()),
         "prefix": encoded(flags.text("prefix").unwrap_or_default().as_bytes()),
         "in_values": flags.is_set("values"),
     });

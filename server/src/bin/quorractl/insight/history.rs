@@ -16,10 +16,13 @@ const VERSIONS: i64 = 20;
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("history", "Show what a key was, when, and who made it so.", "KEY")
-        .arg(boolean("values", "Show the values as well."))
-        .arg(number_flag("limit", "So many versions at most [default: 20]."))
-        .after_help("It reaches back to the last compaction. `undo` brings a version back.")
+    let limit = "Maximum number of versions to list, newest first [default: 20].";
+    verb("history", "List the versions of a key, with the time and author of each.", "KEY")
+        .arg(boolean("values", "Also print the value of each version."))
+        .arg(number_flag("limit", limit).value_name("COUNT"))
+        .after_help(
+            "History goes back to the last compaction. \"quorractl undo\" restores an older version.",
+        )
 }
 
 /// Performs it.
@@ -43,14 +46,18 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         return Ok(writeln!(out, "{told}")?);
     }
     if versions.is_empty() {
-        return Ok(writeln!(out, "nothing is known of {}", go::quote(key.as_bytes()))?);
+        return Ok(writeln!(out, "The key {} has no history.", go::quote(key.as_bytes()))?);
     }
-    writeln!(out, "{:>12}  {:<20}  {:<16}  {:>9}", "REVISION", "TIME (UTC)", "BY", "BYTES")?;
+    writeln!(out, "{:>12}  {:<20}  {:<16}  {:>9}", "REVISION", "TIME (UTC)", "AUTHOR", "BYTES")?;
     for version in versions {
         writeln!(out, "{}", line(version).trim_end())?;
     }
     if told["more"] == true {
-        writeln!(out, "older ones: --limit {}", limit.saturating_mul(10))?;
+        writeln!(
+            out,
+            "Older versions exist. To list more, use --limit {}.",
+            limit.saturating_mul(10)
+        )?;
     }
     Ok(())
 }
@@ -76,7 +83,7 @@ fn line(version: &Value) -> String {
     let by = match version["by"].as_str() {
         // Whoever makes a certificate chooses its name: it must not steer the terminal.
         Some(name) => &name.escape_debug().to_string(),
-        None if version["by_cluster"] == true => "(its lease)",
+        None if version["by_cluster"] == true => "(lease expiry)",
         None => "-",
     };
     let size = match version["deleted"] == true {
@@ -132,6 +139,6 @@ mod tests {
         assert_eq!(line(&version), expected);
         assert!(!line(&json!({ "by": "\x1b[2J" })).contains('\x1b'));
         let gone = json!({ "mod_revision": "8", "deleted": true, "by_cluster": true });
-        assert!(line(&gone).contains("(its lease)         deleted"), "{}", line(&gone));
+        assert!(line(&gone).contains("(lease expiry)      deleted"), "{}", line(&gone));
     }
 }

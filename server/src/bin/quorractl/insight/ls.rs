@@ -13,10 +13,12 @@ use crate::flags::{Flags, number, valued, verb};
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("ls", "List what lies directly below a prefix.", "[PREFIX]")
-        .arg(number("rev", "As it was at this revision."))
-        .arg(valued("delimiter", "What ends a folder's name [default: /]."))
-        .after_help("A name that ends with the delimiter stands for all keys below it.")
+    let revision = "List the keys as they were at this revision [default: the current revision].";
+    let delimiter = "Text that separates the levels of a key, at most 1,024 bytes [default: /].";
+    verb("ls", "List the keys and prefixes one level below a prefix.", "[PREFIX]")
+        .arg(number("rev", revision).value_name("REVISION"))
+        .arg(valued("delimiter", delimiter).value_name("TEXT"))
+        .after_help("A line that ends with the delimiter is a prefix that has keys below it.")
 }
 
 /// Performs it.
@@ -24,7 +26,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let prefix = match flags.arguments().as_slice() {
         [] => "",
         [prefix] => prefix,
-        _ => return Err(Failure::usage("ls takes one prefix")),
+        _ => return Err(Failure::usage("ls takes at most one prefix")),
     };
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
     let mut asked = json!({

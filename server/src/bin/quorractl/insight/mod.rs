@@ -1,7 +1,7 @@
 //! Verbs that etcdctl does not have: how the cluster is, what a key was, and how it becomes that again.
 //!
-//! They ask what the page at `/ui/` asks (`docs/insight.md`), of the first endpoint that
-//! answers or, for `doctor` and `top`, of every member.
+//! They ask what the page at `/ui/` asks (`docs/reference/diagnostics-api.md`), of the first
+//! endpoint that answers or, for `doctor` and `top`, of every member.
 
 mod doctor;
 mod find;
@@ -62,7 +62,9 @@ fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
     match flags.text_or("write-out", &["WRITE_OUT"]) {
         None | Some("simple" | "table") => Ok(false),
         Some("json") => Ok(true),
-        Some(other) => Err(Failure::usage(format!("{other}: this verb writes simple or json"))),
+        Some(other) => {
+            Err(Failure::usage(format!("--write-out must be simple or json, not {other}")))
+        }
     }
 }
 
@@ -70,6 +72,6 @@ fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
 fn only<'a>(flags: &Flags<'a>, what: &str) -> Result<&'a str, Failure> {
     match flags.arguments().as_slice() {
         [argument] => Ok(argument),
-        _ => Err(Failure::usage(format!("this verb needs {what}"))),
+        _ => Err(Failure::usage(format!("this subcommand needs {what}"))),
     }
 }

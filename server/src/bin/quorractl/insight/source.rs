@@ -24,8 +24,7 @@ const WRITE: &str = "kv/txn";
 /// What a login ends with that has found no majority.
 const LEADERLESS: [&str; 3] = ["request timed out", "no leader", "leader changed"];
 /// What is said of a call for which a password is not enough.
-pub(super) const NO_TOKEN: &str =
-    "that takes a login, and no leader has answered it: see quorractl doctor";
+pub(super) const NO_TOKEN: &str = "this request needs an auth token, which only a cluster with a leader can issue: run quorractl doctor";
 
 /// A cluster that is asked.
 pub(super) struct Source {
@@ -151,7 +150,7 @@ impl Source {
                     return Ok(told);
                 }
                 Err(Miss::Unserved) => {
-                    format!("{endpoint} is no Quorra, or lacks --enable-grpc-gateway")
+                    format!("{endpoint} is not a Quorra member, or its JSON gateway is disabled")
                 }
                 Err(Miss::Refused(reason)) if reason.ends_with("user name is empty") => {
                     format!("{reason}: add --user NAME")
@@ -164,7 +163,9 @@ impl Source {
                 Err(Miss::Refused(reason)) => reason,
                 // Whoever writes twice may not know what he has done.
                 Err(Miss::Silent(reason) | Miss::Broken(reason)) if path == WRITE => {
-                    format!("{endpoint} was asked and gave no answer ({reason}): it may be done")
+                    format!(
+                        "{endpoint} did not respond ({reason}), so the write may have been applied"
+                    )
                 }
                 Err(Miss::Unreached(reason) | Miss::Silent(reason) | Miss::Broken(reason)) => {
                     reasons += &format!("{endpoint}: {reason}\n");
@@ -223,8 +224,9 @@ impl Source {
 
 /// `reasons` are whole lines.
 pub(super) fn nobody_answers(reasons: &str) -> Failure {
-    let next = "Name a running member by --endpoints URL, or read a stopped one: quorractl doctor --data-dir DIR";
-    Failure::new(UNREACHABLE, format!("Error: nobody answers\n{reasons}{next}"))
+    let next = "Pass a running member with --endpoints URL, or check a stopped one with: \
+                quorractl doctor --data-dir DIR";
+    Failure::new(UNREACHABLE, format!("Error: no endpoint is reachable\n{reasons}{next}"))
 }
 
 /// A text of an answer; empty if it was left out.

@@ -18,7 +18,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
         Inspected::Damaged(error) => {
             let finding = json!({
                 "id": "data-damaged", "level": "bad", "what": format!("{directory} is damaged"),
-                "evidence": format!("{error}."), "follows": "Keep a copy before you change it.",
+                "evidence": format!("{error}."), "follows": "Copy the directory before you change it.",
                 "mend": "",
             });
             let verdict = "Damaged: this member would not start.";
@@ -28,8 +28,8 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     let alarms = replica.state().alarms().iter().map(|alarm| {
         json!({
             "id": "alarm", "level": "bad", "what": format!("Member {} has an alarm", alarm.member),
-            "evidence": format!("It is {}.", format!("{:?}", alarm.kind).to_uppercase()),
-            "follows": "Writes will be refused after the start, too.",
+            "evidence": format!("The {} alarm is active.", format!("{:?}", alarm.kind).to_uppercase()),
+            "follows": "Writes will still be rejected after the member starts.",
             "mend": "",
         })
     });
@@ -48,15 +48,15 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     let level = if findings.is_empty() { "good" } else { "bad" };
     findings.extend(tail.map(|tail| {
         json!({
-            "id": "torn-tail", "level": "note", "what": "The log ends in an unfinished write",
+            "id": "torn-tail", "level": "note", "what": "The WAL ends in an incomplete write",
             "evidence": format!("{} at offset {}: {}.", tail.file, tail.offset, tail.reason),
-            "follows": "Nobody was told of it, and a start drops it.",
+            "follows": "The write was never acknowledged, and the next start discards it.",
             "mend": "",
         })
     }));
     let verdict = match is_removed {
         true => "Removed: this member would start, and exit as soon as it reaches its cluster.",
-        false => "Whole: this member would start.",
+        false => "Intact: this member would start.",
     };
     Ok(json!({
         "level": level, "verdict": verdict, "then": contents(&replica), "members": members(&replica),
@@ -67,7 +67,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
 fn contents(replica: &Replica) -> String {
     let (status, header) = (replica.status(), replica.header());
     format!(
-        "Cluster {}, term {}. Known to be committed: {} entries, v3 revision {}, v2 index {}.",
+        "Cluster ID {}, term {}, commit index {}, v3 revision {}, v2 index {}.",
         status.cluster, status.term.0, status.commit_index.0, header.revision, header.v2_index
     )
 }
@@ -77,7 +77,7 @@ fn members(replica: &Replica) -> Vec<String> {
     let (own, members) = (replica.id(), replica.membership().members.values());
     members
         .map(|member| {
-            let own = if member.id == own { " (this one)" } else { "" };
+            let own = if member.id == own { " (this member)" } else { "" };
             format!("{} {} {}{own}", member.id, member.peer_urls.join(","), member.name)
         })
         .collect()

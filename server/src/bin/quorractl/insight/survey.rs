@@ -71,7 +71,7 @@ impl Survey {
                 .collect();
             let tried = given.iter().position(|at| urls.iter().all(|own| own.url == at.url));
             match tried.map(|place| &answers[place]) {
-                _ if urls.is_empty() => Err("it has published no URL that could be asked".into()),
+                _ if urls.is_empty() => Err("it has published no usable client URL".into()),
                 Some(Err(failure)) => Err(reason(failure)),
                 _ => Ok(source.at(urls)),
             }
@@ -101,7 +101,9 @@ impl Survey {
             let name = text(&member["name"]).to_owned();
             match outcome {
                 Ok(told) if told.get("member").is_some_and(|id| *id != member["id"]) => {
-                    answers.silent.push((name, "its URL leads to another member".into()));
+                    answers
+                        .silent
+                        .push((name, "its client URL leads to a different member".into()));
                 }
                 Ok(told) => {
                     answers.told.push((name, told));

@@ -22,26 +22,34 @@ const SCAN_TIME: Duration = Duration::from_secs(300);
 /// A column's title, and its field in a row.
 type Column = (&'static str, &'static str);
 
+const OF_MEMBER: [&str; 9] =
+    ["MEMBER", "ROLE", "LAG", "FSYNC ms", "QUOTA %", "MEMORY %", "CLIENTS", "WATCHERS", "VERSION"];
 const OF_SIZE: &[Column] = &[("KEYS", "keys"), ("BYTES", "bytes")];
 const OF_LOAD: &[Column] = &[
     ("WRITES/s", "writes"),
     ("READS/s", "reads"),
-    ("ERROR/s", "error"),
+    ("MARGIN/s", "error"),
     ("BYTES/s", "bytes"),
     ("WATCHERS", "watchers"),
 ];
 
 const ABOUT: &str = "\
-Every member counts the requests that it takes, and the sums are shown. ERROR/s is how far writes and \
-reads together may be off. --by size scans v3's keys once, exactly. With users, it is for root.";
+Each member counts the requests that it receives, and top adds them up. MARGIN/s is the margin of \
+error of WRITES/s + READS/s. LAG is the replication lag in entries, and FSYNC is the p99 of the WAL \
+fsync latency. --by size scans all v3 keys once, and is exact. If authentication is enabled, top \
+needs the root role.";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("top", "Show the members, and the heaviest prefixes, clients or keys.", "")
-        .arg(valued("by", "Rank by prefix (the default), client, key or size."))
-        .arg(number("depth", "Folders of a prefix [default: 2]."))
-        .arg(number("seconds", "How long to count each time, up to 60 [default: 1]."))
-        .arg(boolean("once", "Show them once; so it is without a terminal."))
+    let by = "Rank requests by prefix, client or key, or rank prefixes by size [default: prefix].";
+    let depth = "Number of path segments in a prefix, at most 32: /a/b/ has 2 [default: 2].";
+    let seconds = "Time to count requests for each update, in seconds, from 1 to 60 [default: 1].";
+    let once = "Print one report and exit. This is the default if the output is not a terminal.";
+    verb("top", "Show the members, and the busiest prefixes, clients or keys.", "")
+        .arg(valued("by", by).value_name("prefix|client|key|size"))
+        .arg(number("depth", depth).value_name("SEGMENTS"))
+        .arg(number("seconds", seconds).value_name("SECONDS"))
+        .arg(boolean("once", once))
         .after_help(ABOUT)
 }
 
@@ -49,7 +57,7 @@ pub(super) fn command() -> Command {
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let by = flags.text("by").unwrap_or("prefix");
     if !["prefix", "client", "key", "size"].contains(&by) {
-        return Err(Failure::usage("--by takes prefix, client, key or size"));
+        return Err(Failure::usage("--by must be prefix, client, key or size"));
     }
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
     let is_once = flags.is_set("once") || by == "size" || !std::io::stdout().is_terminal();
@@ -98,7 +106,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             }
             write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
             for (name, reason) in &silent {
-                writeln!(out, "{}", go::visible(&format!("{name} is not counted: {reason}")))?;
+                writeln!(
+                    out,
+                    "{}",
+                    go::visible(&format!("Requests to {name} are not counted: {reason}"))
+                )?;
             }
         }
         match is_once {
@@ -122,7 +134,7 @@ fn members_alone(
         let rates = source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)?;
         writeln!(out, "{}", screen(overview, &rates))?;
     }
-    Err(Failure::new(WARNING, format!("Nothing is counted: {NO_TOKEN}")))
+    Err(Failure::new(WARNING, format!("Requests are not counted: {NO_TOKEN}")))
 }
 
 fn figure(value: &Value) -> f64 {
@@ -184,24 +196,41 @@ fn screen(overview: &Value, rates: &Value) -> String {
                 &format!("{:<32} {:>10} {unit}\n", text(&series["name"]), figure(last, digits));
         }
     }
-    screen += &format!(
-        "\n{:<20} {:<8} {:>8} {:>9} {:>7} {:>8} {:>9}  {}\n",
-        "MEMBER", "DOES", "BEHIND", "SYNC ms", "FULL %", "CLIENTS", "WATCHERS", "VERSION"
-    );
+    let row = |[name, role, lag, fsync, quota, memory, clients, watchers, version]: [String; 9]| {
+        format!(
+            "{name:<16} {role:<11} {lag:>7} {fsync:>8} {quota:>7} {memory:>8} {clients:>7} \
+             {watchers:>8}  {version}\n"
+        )
+    };
+    screen += "\n";
+    screen += &row(OF_MEMBER.map(String::from));
     for member in overview["members"].as_array().into_iter().flatten() {
-        screen += &format!(
-            "{:<20} {:<8} {:>8} {:>9} {:>7} {:>8} {:>9}  {}\n",
+        let memory = member["memory"].as_f64().zip(member["memory_limit"].as_f64());
+        screen += &row([
             text(&member["name"]),
-            text(&member["role"]),
+            role_name(&text(&member["role"])).to_owned(),
             figure(&member["behind"], 0),
             figure(&member["sync"], 1),
             figure(&member["disk"], 1),
+            figure(&memory.map(|(used, limit)| used * 100.0 / limit).into(), 1),
             figure(&member["clients"], 0),
             figure(&member["watchers"], 0),
             text(&member["version"]),
-        );
+        ]);
     }
     screen
+}
+
+/// The standard term for a role of the API. One that is newer than this binary is shown as it is.
+fn role_name(role: &str) -> &str {
+    match role {
+        "leads" => "leader",
+        "follows" => "follower",
+        "learns" => "learner",
+        "asks" => "candidate",
+        "silent" => "unreachable",
+        other => other,
+    }
 }
 
 #[cfg(test)]
@@ -223,20 +252,19 @@ mod tests {
     #[test]
     fn what_is_not_known_is_a_dash() {
         let overview = json!({ "verdict": "v", "then": "t", "members": [
-            { "name": "infra0", "role": "leads", "behind": 0, "sync": 1.25, "clients": 3, "watchers": 9, "version": "1.0" },
+            { "name": "infra0", "role": "leads", "behind": 0, "sync": 1.25, "clients": 3, "watchers": 9, "version": "1.0",
+              "memory": 50, "memory_limit": 200 },
             { "name": "infra1", "role": "silent" },
         ]});
-        let rates = json!({ "series": [{ "name": "Changes a second", "unit": "", "digits": 0,
+        let rates = json!({ "series": [{ "name": "Writes", "unit": "writes/s", "digits": 0,
             "lines": [{ "values": [1.0, 1240.4] }] }] });
         let screen = screen(&overview, &rates);
-        assert!(screen.contains("Changes a second                       1240"), "{screen}");
-        assert!(
-            screen.contains("infra0               leads           0       1.2       -        3"),
-            "{screen}"
-        );
-        assert!(
-            screen.contains("infra1               silent          -         -       -"),
-            "{screen}"
+        let lines = screen.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" "));
+        let lines = Vec::from_iter(lines);
+        assert_eq!(lines[3], "Writes 1240 writes/s");
+        assert_eq!(
+            lines[6..],
+            ["infra0 leader 0 1.2 - 25.0 3 9 1.0", "infra1 unreachable - - - - - - -"]
         );
     }
 }

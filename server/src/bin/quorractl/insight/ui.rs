@@ -33,18 +33,23 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a browser may leave an answer unread.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NO_SECRET: &str =
-    "The address of quorractl ui opens one tab, once. Start it again for a new one.";
+    "The URL that quorractl ui prints works only once. Restart quorractl ui to get a new URL.";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("ui", "Show the page with this tool's certificate and login, until Ctrl-C.", "")
-        .arg(number("port", "The port on 127.0.0.1 [default: a free one]."))
+    let port = "Port to listen on at 127.0.0.1, at most 65535 [default: a free port].";
+    verb("ui", "Serve the dashboard locally, using this command's certificate and user.", "")
+        .arg(number("port", port).value_name("PORT"))
+        .after_help(
+            "Use this when the members require a client certificate. The URL that is printed works \
+             once, in one browser tab. Press Ctrl-C to stop.",
+        )
 }
 
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let port = u16::try_from(flags.given_number("port").unwrap_or(0))
-        .map_err(|_| Failure::usage("--port goes up to 65535"))?;
+        .map_err(|_| Failure::usage("--port must be between 0 and 65535"))?;
     let mut source = Source::open(flags, out)?.by_gateway();
     source.call("quorra/overview", &json!({}))?;
     let (client, endpoint) = source.answering();
@@ -57,10 +62,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     if source.lacks_token {
-        eprintln!("No leader has answered the login: for keys, run this again when there is one.");
+        eprintln!("Authentication needs a leader. To see keys, run this again when there is one.");
     }
     // First: whoever has read the address goes on, and would write into the midst of this line.
-    eprintln!("Open this in a browser, once: it shows {endpoint} until Ctrl-C.");
+    eprintln!("Serving the dashboard of {endpoint} until Ctrl-C. This URL works once:");
     writeln!(out, "http://{}/ui/#secret={}", listener.local_addr()?, forwarder.secret_of_address)?;
     out.flush()?;
     std::thread::scope(|threads| {
@@ -114,7 +119,7 @@ impl Forwarder<'_> {
         let length_max = if is_tab { BODY_BYTES_MAX } else { STRANGER_BODY_BYTES_MAX };
         let length = field("content-length").unwrap_or("0").parse().ok();
         let Some(length) = length.filter(|length| *length <= length_max) else {
-            return answer(browser, "413 Content Too Large", "The request is too long.");
+            return answer(browser, "413 Content Too Large", "The request is too large.");
         };
         let mut body = vec![0; length];
         reader.into_inner().read_exact(&mut body)?;

@@ -23,30 +23,37 @@ const BATCH: usize = 50;
 const BATCH_BYTES: usize = 512 << 10;
 /// How many of the keys to be deleted are shown before the question.
 const SHOWN_KEYS: usize = 20;
-const TOO_LONG_AGO: &str = "Error: that was compacted: it is too long ago";
-const UNDATED: &str = "came from a snapshot, which has no times: it may be later than";
+const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored";
+const UNDATED: &str = "came from a snapshot without timestamps, so it may be newer than";
 /// How long a member may take to know what the cluster knows.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
-Without --rev, --ago or --to-time it takes back the last change of the key. A key that had a lease then is put \
-back only if it has that lease now, and --prefix deletes no key that a lease holds: it may be a lock. Keys that are left \
-are named, and the exit code is 1. It reaches back to the last compaction. At a terminal, --prefix asks before \
-it deletes keys. The command that reverses the change is printed at the end.
+Without --rev, --ago or --to-time, undo reverts the last change of KEY. It can go back to the last \
+compaction. At the end it prints the command that reverses the change.
+
+A key that had a lease is restored only if it still has the same lease. With --prefix, a key that is \
+attached to a live lease is never deleted, because it may be a lock. Skipped keys are listed, and the \
+exit code is 1. A key that another client changes while undo runs is left alone, and the exit code is 2.
 
   quorractl undo /app/config
   quorractl undo --prefix /app/ --ago 10m --dry-run";
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb("undo", "Make keys again what they were.", "KEY")
-        .arg(boolean("prefix", "Everything that begins with KEY."))
-        .arg(number_flag("rev", "What it was at this revision."))
-        .arg(valued("ago", "What it was so long ago (10m, 2h).").value_parser(go::parse_duration))
-        .arg(valued("to-time", "What it was at this time, in UTC (2026-03-01T12:30:00Z)."))
+    let prefix = "Revert all keys that have KEY as their prefix. Needs --rev, --ago or --to-time.";
+    let revision = "Revert to this revision, from the last compaction up to the current revision.";
+    let ago = "Revert to the state this long ago, such as 90s, 10m or 2h.";
+    let time = "Revert to the state at this time, in UTC, such as 2026-03-01T12:30:00Z.";
+    let yes = "Do not ask before --prefix deletes keys. undo asks only at a terminal.";
+    verb("undo", "Revert a key, or all keys with a prefix, to an older revision.", "KEY")
+        .arg(boolean("prefix", prefix))
+        .arg(number_flag("rev", revision).value_name("REVISION"))
+        .arg(valued("ago", ago).value_name("DURATION").value_parser(go::parse_duration))
+        .arg(valued("to-time", time).value_name("TIME"))
         .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
-        .arg(boolean("dry-run", "Only say what would be done."))
-        .arg(boolean("yes", "Do not ask before keys are deleted."))
+        .arg(boolean("dry-run", "List the keys that would change, and change nothing."))
+        .arg(boolean("yes", yes))
         .after_help(ABOUT)
 }
 
@@ -64,7 +71,7 @@ struct Reversal {
 
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let key = only(flags, "one key, or --prefix and what they begin with")?.as_bytes();
+    let key = only(flags, "one key, or --prefix and one prefix")?.as_bytes();
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
     let mut unread = std::io::sink();
     let (out, json_out): (&mut dyn Write, &mut dyn Write) =
@@ -79,8 +86,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     for (key, plan) in changed.into_iter().zip(plans) {
         match plan {
             Plan::Write(step) => steps.push(step),
-            Plan::Leased => leased.push((key, "it had a lease then that it does not have now")),
-            Plan::Held => leased.push((key, "a live lease holds it")),
+            Plan::Leased => leased.push((key, "it is no longer attached to the lease it had")),
+            Plan::Held => leased.push((key, "it has a live lease, and may be a lock")),
             Plan::Nothing => {}
         }
     }
@@ -96,26 +103,23 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let folders = by_folder(&done.written);
     if is_dry {
         for step in &steps {
-            let what = if step.then.is_some() { "put back" } else { "delete" };
-            writeln!(out, "{what:<9} {}", go::quote(&step.key))?;
+            let what = if step.then.is_some() { "restore" } else { "delete" };
+            writeln!(out, "{what:<8} {}", go::quote(&step.key))?;
         }
         for (folder, (back, deleted)) in &folders {
-            writeln!(out, "in {}: {back} to put back, {deleted} to delete", go::quote(folder))?;
+            writeln!(out, "Prefix {}: {back} to restore, {deleted} to delete.", go::quote(folder))?;
         }
     }
     let back = done.written.iter().filter(|step| step.then.is_some()).count();
-    let (deleted, would) = (done.written.len() - back, if is_dry { "would be " } else { "" });
-    // What failed may have been done all the same.
-    let least = if done.failure.is_some() { "at least " } else { "" };
-    let told = format!("{least}{back} {would}put back, {deleted} {would}deleted");
-    writeln!(out, "as of revision {revision}: {told}")?;
+    let deleted = done.written.len() - back;
+    writeln!(out, "{}", summary(revision, (back, deleted), is_dry, done.failure.is_some()))?;
     for (key, why) in &leased {
-        writeln!(out, "{} is left as it is: {why}", go::quote(key))?;
+        writeln!(out, "Skipped {}: {why}.", go::quote(key))?;
     }
     let has_written = !is_dry && (!done.written.is_empty() || done.failure.is_some());
     let reverse = has_written.then(|| reversing_command(key, present, flags));
     if let Some(command) = &reverse {
-        writeln!(out, "to reverse this: {command}")?;
+        writeln!(out, "To reverse this, run: {command}")?;
     }
     let folders = folders.iter().map(|(folder, (back, deleted))| json!({ "folder": encoded(folder), "put_back": back, "deleted": deleted }));
     let told = json!({
@@ -133,10 +137,37 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         true => Err(Failure { code: WARNING, message: String::new() }),
         false => {
             let lost: Vec<_> = done.lost.iter().map(|step| go::quote(&step.key)).collect();
-            let text = format!("Error: somebody has changed these meanwhile: {}", lost.join(", "));
+            let text = format!(
+                "Error: another client changed these keys, so they were not reverted: {}",
+                lost.join(", ")
+            );
             Err(Failure::new(ERROR, text))
         }
     }
+}
+
+/// The line that counts the restored and the deleted keys.
+fn summary(revision: i64, counts: (usize, usize), is_dry: bool, has_failed: bool) -> String {
+    let (restored, deleted) = (keys(counts.0), keys(counts.1));
+    if is_dry {
+        format!(
+            "Dry run: reverting to revision {revision} would restore {restored} and delete {deleted}."
+        )
+    } else if has_failed {
+        // The transaction that failed may have been applied.
+        format!(
+            "Partly reverted to revision {revision}: restored at least {restored} and deleted at \
+             least {deleted}."
+        )
+    } else if counts == (0, 0) {
+        format!("No key was reverted to revision {revision}.")
+    } else {
+        format!("Reverted to revision {revision}: restored {restored} and deleted {deleted}.")
+    }
+}
+
+fn keys(count: usize) -> String {
+    format!("{count} {}", if count == 1 { "key" } else { "keys" })
 }
 
 /// Shows the keys that would be deleted, and asks. Fails unless the answer is yes.
@@ -145,12 +176,16 @@ fn confirm(steps: &[Reversal]) -> Outcome {
     if deleted.is_empty() {
         return Ok(());
     }
-    eprintln!("These keys did not exist then, and will be deleted:");
+    eprintln!("These keys did not exist at that revision, and will be deleted:");
     deleted.iter().take(SHOWN_KEYS).for_each(|step| eprintln!("  {}", go::quote(&step.key)));
     if deleted.len() > SHOWN_KEYS {
-        eprintln!("  and {} more; --dry-run lists all", deleted.len() - SHOWN_KEYS);
+        eprintln!("  and {} more (--dry-run lists them all)", deleted.len() - SHOWN_KEYS);
     }
-    eprint!("Delete {} and put back {}? [y/N] ", deleted.len(), steps.len() - deleted.len());
+    eprint!(
+        "Delete {} and restore {}? [y/N] ",
+        keys(deleted.len()),
+        keys(steps.len() - deleted.len())
+    );
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
     match answer.trim().to_ascii_lowercase().as_str() {
@@ -239,7 +274,7 @@ fn look(source: &mut Source, call: &str, asked: &Value, present: i64) -> Result<
             return Ok(told);
         }
         if Instant::now() > until {
-            let text = "Error: this member lags behind the others: ask another one";
+            let text = "Error: this member has too much replication lag: use another endpoint";
             return Err(Failure::new(ERROR, text));
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -273,14 +308,19 @@ fn target(
     if let Some(revision) = flags.given_number("rev") {
         return match (1..=present).contains(&revision) {
             true => Ok(revision),
-            false => Err(Failure::usage(format!("--rev goes from 1 to {present}, the present"))),
+            false => Err(Failure::usage(format!(
+                "--rev must be between 1 and {present}, the current revision"
+            ))),
         };
     }
     if let Some(asked) = moment(flags)? {
         let told = look(source, "quorra/times", &asked, present)?;
         // A member that does not know `at` tells all its times, the oldest first.
         if !told["points"][1].is_null() {
-            return Err(Failure::new(ERROR, "Error: this member is too old for that: use --ago"));
+            return Err(Failure::new(
+                ERROR,
+                "Error: this member's version does not support --to-time: use --ago",
+            ));
         }
         let point = &told["points"][0];
         if point.is_null() {
@@ -288,13 +328,13 @@ fn target(
         }
         let (time, revision) = (history::utc(number(&point["time"])), number(&point["revision"]));
         match point["undated"] == true {
-            true => writeln!(out, "revision {revision} {UNDATED} {time} UTC")?,
-            false => writeln!(out, "revision {revision} was made at {time} UTC or before")?,
+            true => writeln!(out, "Revision {revision} {UNDATED} {time} UTC.")?,
+            false => writeln!(out, "Revision {revision} was current at {time} UTC.")?,
         }
         return Ok(revision.min(present));
     }
     if flags.is_set("prefix") {
-        return Err(Failure::usage("--prefix needs --ago, --to-time or --rev: back to when?"));
+        return Err(Failure::usage("--prefix needs --rev, --ago or --to-time"));
     }
     let before = present.saturating_add(1).to_string();
     let asked = json!({ "key": encoded(key), "before": before, "limit": 1 });
@@ -302,7 +342,7 @@ fn target(
     match number(&told["versions"][0]["mod_revision"]) {
         0 => {
             Api::V3.hint(&String::from_utf8_lossy(key), source.answering().1, flags);
-            Err(Failure::new(ERROR, "Error: nothing is known of this key"))
+            Err(Failure::new(ERROR, "Error: this key has no history"))
         }
         newest => Ok(newest - 1),
     }
@@ -317,7 +357,7 @@ fn moment(flags: &Flags<'_>) -> Result<Option<Value>, Failure> {
     let time = humantime::parse_rfc3339_weak(text).ok();
     match time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
         Some(at) => Ok(Some(json!({ "at": millis(at).to_string() }))),
-        None => Err(Failure::usage("--to-time takes a time in UTC, like 2026-03-01T12:30:00Z")),
+        None => Err(Failure::usage("--to-time must be a UTC time such as 2026-03-01T12:30:00Z")),
     }
 }
 

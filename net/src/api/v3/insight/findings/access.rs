@@ -13,7 +13,7 @@ pub(super) fn open_access(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
         return Some(Finding {
             id: ID,
             level: Level::Warn,
-            what: format!("The v2 API of {name} accepts writes without a login"),
+            what: format!("The v2 API of {name} accepts unauthenticated writes"),
             about: Some(name),
             evidence: format!("v3 authentication does not protect v2, and {cause}."),
             follows: "Restart it with --enable-v2=false unless clients need the v2 API.".into(),
@@ -24,15 +24,15 @@ pub(super) fn open_access(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
     let mut hosts = urls.filter(|url| url.starts_with("http://")).filter_map(|url| host(url));
     let (way, about) = match hosts.find(|host| !is_local(host)) {
         Some(host) => (format!("clients connect to {host}"), None),
-        None => (format!("{name} listens at {}", view.options.exposed_at.as_ref()?), Some(name)),
+        None => (format!("{name} listens on {}", view.options.exposed_at.as_ref()?), Some(name)),
     };
     Some(Finding {
         id: ID,
         level: Level::Advice,
         about,
-        what: "Clients need no login".into(),
+        what: "Clients are not authenticated".into(),
         evidence: format!("Authentication is disabled, and {way}."),
-        follows: "Anyone who can reach that port can read and change everything.".into(),
+        follows: "Anyone who can reach that port can read and write every key.".into(),
         mend: "quorractl user add root && quorractl auth enable".into(),
     })
 }
