@@ -157,6 +157,12 @@ class Browser:
             self.call("Input.dispatchKeyEvent", type="keyDown", text=text, **named)
             self.call("Input.dispatchKeyEvent", type="keyUp", **named)
 
+    def hover(self, selector):
+        """Moves the pointer to the right edge of an element."""
+        element = f"document.querySelector({json.dumps(selector)})"
+        box = self.run(f"{element}.scrollIntoView({{block: 'center'}}), {element}.getBoundingClientRect().toJSON()")
+        self.call("Input.dispatchMouseEvent", type="mouseMoved", x=box["right"] - 1, y=box["top"] + box["height"] / 2)
+
     def type(self, text):
         self.call("Input.insertText", text=text)
 

@@ -41,16 +41,16 @@ export async function access(page) {
   function readers() {
     const open = everybody.length - has.size;
     const found = [...has].map(([name, its]) => [name, ways(its, roles, key.value)]).filter(([, through]) => through.some(([, one]) => one.may !== 'write'));
-    answer.replaceChildren(...(found.length ? found.slice(0, 20) : [[open ? 'Nobody so far' : 'Nobody', []]]).map(([name, through]) => {
+    answer.replaceChildren(...(found.length ? found.slice(0, 20) : [[open ? 'No user so far' : 'No user', []]]).map(([name, through]) => {
       const best = through.find(([, one]) => one.may === 'read and write') ?? through[0];
-      return h('tr', h('td', visible(name)), h('td', best?.[1].may ?? ''), h('td.soft', best && ['as ', visible(best[0])]));
+      return h('tr', h('td', visible(name)), h('td', best?.[1].may ?? ''), h('td.soft', best && ['through the role ', visible(best[0])]));
     }));
-    note.textContent = `${found.length > 20 ? `and ${found.length - 20} more. ` : ''}${alone ? 'You see yourself only; root sees everybody.' : open ? `${many(open, 'user')} not looked at yet.` : ''}`;
+    note.textContent = `${found.length > 20 ? `${found.length - 20} more are not shown. ` : ''}${alone ? 'Only your own user is shown. The root role can see all users.' : open ? `${many(open, 'user')} still to be checked.` : ''}`;
   }
   const ranges = async (name) => {
     await learnUser(name);
-    const all = has.get(name).flatMap((role) => roles.get(role).map((one) => h('li', words(one), h('span.soft', ' as ', visible(role)))));
-    can.replaceChildren(...(all.length ? all : [h('li.soft', 'Nothing: no role gives this user any key.')]));
+    const all = has.get(name).flatMap((role) => roles.get(role).map((one) => h('li', words(one), h('span.soft', ' through the role ', visible(role)))));
+    can.replaceChildren(...(all.length ? all : [h('li.soft', 'This user has no permission on any key.')]));
   };
   readers();
   if (who) await ranges(who);
@@ -84,11 +84,11 @@ export async function access(page) {
     });
     visit(rows);
     return h('section', h('h2', title), h('table.list', h('thead', h('tr', h('th', 'Name'), h('th', column))), h('tbody', rows)),
-      all.length > limit && h('p.more', `The first ${limit} of ${all.length}.`));
+      all.length > limit && h('p.more', `Showing the first ${limit} of ${all.length}.`));
   };
   return [
     h('div.top', h('h1', 'Access'), copies(() => 'etcdctl user list', 'auth/user/list')),
-    h('p.lead', 'Users and roles are what protects the store. “Reading only” above guards against slips: whoever reaches the port can still use curl.'),
+    h('p.lead', 'Users and roles protect the data. The dashboard’s read-only mode only prevents mistakes: it does not restrict other clients.'),
     h('div.pair',
       h('div', h('h2', h('label', { for: 'key' }, 'Who can read this key?')), h('p.ask', key), h('table.list.answer', answer), note),
       h('div', h('h2', h('label', { for: 'user' }, 'What can this user do?')),
@@ -96,6 +96,6 @@ export async function access(page) {
           page.note({ user: event.target.value });
           ranges(event.target.value);
         } }, everybody.slice(0, 1000).map((name) => h('option', { value: name, selected: name === who }, escaped(name))))), can)),
-    h('div.pair', table('Users', 'Roles', everybody), table('Roles', 'Keys', alone ? has.get(who) ?? [] : await names('role'), true)),
+    h('div.pair', table('Users', 'Roles', everybody), table('Roles', 'Permissions', alone ? has.get(who) ?? [] : await names('role'), true)),
   ];
 }

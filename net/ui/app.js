@@ -34,7 +34,7 @@ async function show(again) {
   const left = new AbortController();
   const page = { name, given, signal: left.signal, keys: {}, focus: null, told: null, again: () => show(true),
     /** Nobody's text goes by a slip: not by a click elsewhere, nor by a key. */
-    mayLeave: () => !page.unsaved || confirm('Leave what you have written?'),
+    mayLeave: () => !page.unsaved || confirm('Discard your unsaved changes?'),
     /** Notes the state of the view in the address without a new page. */
     note: (changed) => history.replaceState(null, '', address(name, Object.assign(given, changed))) };
   const mine = current = { page, left, failed: null };
@@ -78,12 +78,12 @@ function head() {
   const who = user();
   out.hidden = !who;
   out.replaceChildren('Log out', h('span.wide', ' ', visible(who ?? '')));
-  document.querySelector('.served').replaceChildren(...(now ? [visible(now.answers), h('span.wide', ' answers'), ' · ', now.ui === 'edit' ? ['editing', h('span.wide', ' allowed')] : 'reading only'].flat(2) : []));
+  document.querySelector('.served').replaceChildren(...(now ? [h('span.wide', 'Served by '), visible(now.answers), ' · ', now.ui === 'edit' ? 'edit mode' : 'read-only'].flat(2) : []));
   // The cluster page says the same in its first sentence.
   banner.hidden = current.failed || current.page.name === 'cluster' || !now || !(silent || !now.leader);
   if (banner.hidden) return;
-  const words = silent ? [visible(now.answers), ` has not answered since ${clock(silent)}. What you see is from then.`]
-    : ['No leader. You see what ', visible(now.answers), ' knows; writes wait.'];
+  const words = silent ? [visible(now.answers), ` has been unreachable since ${clock(silent)}. The data shown is from that time.`]
+    : ['No leader: writes are blocked. This is the local state of ', visible(now.answers), '.'];
   banner.replaceChildren(mark('bad'), ' ', ...words.flat());
 }
 
@@ -114,7 +114,7 @@ const themes = ['', 'dark', 'light'];
 function theme(chosen) {
   document.documentElement.dataset.theme = chosen;
   localStorage.theme = chosen;
-  const name = `Colours: ${chosen || 'as the system'}`;
+  const name = `Theme: ${chosen || 'system'}`;
   set(half, { 'aria-label': name, title: name });
 }
 const half = h('button.quiet.icon', { type: 'button', onclick: () => theme(themes[(themes.indexOf(localStorage.theme ?? '') + 1) % 3]) },
@@ -128,12 +128,13 @@ const out = h('button.quiet.out', { type: 'button', hidden: true, onclick: () =>
 
 // Keyboard. Pages add their own keys; lists are walked in dom.js.
 
-const help = h('dialog', { 'aria-labelledby': 'help' }, h('h1', { id: 'help' }, 'By keyboard'),
-  h('dl', [['/', 'Go to a path'], ['↑ ↓ or j k', 'Move'], ['Enter', 'Open'], ['Backspace', 'One folder up'], ['[ ]', 'Older, newer'],
-    ['h', 'History of the key'], ['w', 'Watch from here'], ['?', 'This list'], ['Esc', 'Close, or leave a field']]
+const help = h('dialog', { 'aria-labelledby': 'help' }, h('h1', { id: 'help' }, 'Keyboard shortcuts'),
+  h('dl', [['/', 'Go to a key or prefix, or search'], ['↑ ↓ or j k', 'Move through a list'], ['Enter', 'Open the selected row'], ['Backspace', 'Go to the parent prefix'],
+    ['[ ]', 'Show an older or newer revision'], ['← →', 'Read the values of a chart'], ['h', 'Show the history of the key'], ['w', 'Watch this key or prefix'],
+    ['?', 'Show this list'], ['Esc', 'Close a dialog, or leave a field']]
     .map(([press, what]) => [h('dt', h('kbd', press)), h('dd', what)])),
   h('p', h('label', h('input', { type: 'checkbox', checked: localStorage.letters !== 'off', onchange: (event) => (localStorage.letters = event.target.checked ? 'on' : 'off') }),
-    ' Single letters work as shortcuts')),
+    ' Enable single-letter shortcuts')),
   h('form', { method: 'dialog' }, h('button', { autofocus: true }, 'Close')));
 
 addEventListener('keydown', (event) => {
@@ -163,7 +164,7 @@ document.querySelector('nav').append(...['cluster', 'keys', 'watch', 'leases', '
   h('a', { href: `#/${name}` }, name[0].toUpperCase() + name.slice(1))));
 document.querySelector('.tools').append(out, half, h('button.quiet.icon', { type: 'button', 'aria-label': 'Help', title: 'Help (?)', onclick: () => help.showModal() }, '?'));
 document.body.append(help);
-document.body.prepend(h('button.hidden', { type: 'button', onclick: () => main.focus() }, 'Skip to the page'));
+document.body.prepend(h('button.hidden', { type: 'button', onclick: () => main.focus() }, 'Skip to content'));
 theme(localStorage.theme ?? '');
 const [, secret] = /^#secret=(\w+)$/.exec(location.hash) ?? [];
 if (secret) {

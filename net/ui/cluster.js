@@ -1,6 +1,6 @@
 // The first page: one sentence, the picture of the members, and the three things that matter.
 
-import { clock, copies, count, every, h, mark, name, s, visible } from './dom.js';
+import { bytes, clock, copies, count, every, h, many, mark, name, s, visible } from './dom.js';
 import { memberButton } from './edits.js';
 import { address } from './places.js';
 import { call } from './server.js';
@@ -9,10 +9,10 @@ const RADIUS = 22;
 
 /** What a member does, in words, and how old its figures are. */
 function role({ role: is, since, late = 0, has = 0 }) {
-  if (is === 'silent') return since ? `silent since ${clock(since)}` : 'silent';
-  if (is === 'asks') return 'asks for votes';
-  if (is === 'learns') return has < 0.99 ? `learns, has ${Math.floor(has * 100)} %` : 'learns, waits to be promoted';
-  return late > 0.5 ? [`${is}, `, h('span.late', `${late.toFixed(1)} s late`)] : is;
+  if (is === 'silent') return since ? `unreachable since ${clock(since)}` : 'unreachable';
+  if (is === 'learns') return has < 0.99 ? `learner, ${Math.floor(has * 100)} % caught up` : 'learner, ready for promotion';
+  const term = { leads: 'leader', follows: 'follower', asks: 'candidate' }[is] ?? is;
+  return late > 0.5 ? [`${term}, `, h('span.late', `lag ${late.toFixed(1)} s`)] : term;
 }
 
 /**
@@ -26,7 +26,7 @@ function ring(member, index, x, y, live) {
   if (member.role === 'asks') return s('circle.ring.asks', at);
   const learns = member.role === 'learns';
   const share = s('circle.ring.has', at, { pathLength: 100, transform: `rotate(-90 ${x} ${y})` });
-  const label = learns && s('text', { x, y: y + 4 });
+  const label = learns && s('text.share', { x, y: y + 4 });
   live.push((next) => {
     const { has = 0, late = 0 } = next.members[index];
     const full = learns ? has : 1 - Math.min(1, late / 5);
@@ -66,28 +66,47 @@ function drawing(now, width, side) {
   return { node, live };
 }
 
-const figure = (field, print, unit = '') => (one) => (one[field] === undefined ? null : [print(one[field]), unit]);
+/** From this share of a limit on, `doctor` warns. */
+const NEARLY_FULL = 0.8;
+
+/** What is used of a limit. `share` is missing where there is no limit. */
+function usage(used, share, limit) {
+  if (used === undefined || share === undefined) return used !== undefined && bytes(used);
+  const bar = h('i');
+  bar.style.width = `${Math.min(100, share * 100)}%`;
+  return h(share >= NEARLY_FULL ? 'span.usage.lacks' : 'span.usage', bytes(used), ' ', h('span.soft', `${Math.floor(share * 100)} % of ${limit}`), h('span.bar', bar));
+}
+/** Where a narrow column breaks a line: after a URL's scheme, before its port, before a version's commit, and halfway through an ID. */
+const breaks = /(?<=:\/\/)|(?=:\d+$|\+)|(?<=^[\da-f]{8})(?=[\da-f]+$)/;
+const lines = (texts = []) => texts.length > 0 && texts.map((text) => h('span.url', text.split(breaks).map((part) => [visible(part), h('wbr')])));
+/** The title of each row, and its cell for a member: false where there is no value. */
 const rows = [
-  ['Behind', ', entries', (one) => (one.role === 'leads' ? null : figure('behind', count)(one))],
-  ['Late', '', (one) => (['leads', 'silent'].includes(one.role) || !one.version ? null : [count((one.late ?? 0) * 1000), 'ms'])],
-  ['Sync', ', p99', figure('sync', (ms) => ms.toFixed(1), 'ms')],
-  ['Store', ', of quota', figure('disk', count, '%')],
-  ['Clients', '', figure('clients', count)],
-  ['Watchers', '', figure('watchers', count)],
-  ['Version', '', figure('version', String)],
+  ['Replication lag', ({ role: is, behind, late }) => is !== 'leads' && behind !== undefined && [many(behind, 'entry', 'entries'), late > 0 && h('span.soft', ` ${count(late * 1000)} ms`)]],
+  ['WAL fsync, p99', ({ sync }) => sync !== undefined && `${sync.toFixed(1)} ms`],
+  ['Data size', ({ size, disk }) => usage(size, disk === undefined ? disk : disk / 100, 'quota')],
+  ['Memory', ({ memory, memory_limit: limit }) => memory !== undefined && usage(memory, memory / limit, bytes(limit))],
+  ['Clients', ({ clients }) => clients !== undefined && count(clients)],
+  ['Watchers', ({ watchers }) => watchers !== undefined && count(watchers)],
+  ['Client URL', ({ urls }) => lines(urls)],
+  ['Peer URL', ({ peer_urls: urls }) => lines(urls)],
+  ['Member ID', ({ id }) => lines([id])],
+  ['Version', ({ version }) => Boolean(version) && lines([version])],
 ];
+
+/** The rows in which at least one member has a value. */
+const filled = (now) => rows.filter(([, make]) => now.members.some(make));
 
 /** The same in figures. It continues the picture's columns, and is what a screen reader reads. */
 function table(now, page) {
   const live = [];
   const cell = (make, index) => {
-    const figure = h('span.figure', h('span'), h('span'));
+    const node = h(now.members[index].role === 'silent' ? 'td.old' : 'td');
     live.push((next) => {
-      const [value, unit] = make(next.members[index]) ?? ['–', ''];
-      figure.firstChild.textContent = value;
-      figure.lastChild.textContent = unit;
+      // An unchanged cell stays in place, so that an ID or a URL can be selected and copied.
+      const fresh = h('span', make(next.members[index]) || '–');
+      if (!fresh.isEqualNode(node.firstChild)) node.replaceChildren(fresh);
     });
-    return h(now.members[index].role === 'silent' ? 'td.old' : 'td', figure);
+    return node;
   };
   const heads = now.members.map((member, index) => {
     const words = h('span.soft');
@@ -100,12 +119,12 @@ function table(now, page) {
   const buttons = now.members.map((member) => page.edit && memberButton(page, now, member));
   const node = h('table.members', h('caption.hidden', 'Members'),
     h('thead', h('tr', h('td'), heads)),
-    h('tbody', rows.map(([what, more, make]) => h('tr', h('th', { scope: 'row' }, what, h('span.wide', more)), now.members.map((_, index) => cell(make, index)))),
-      buttons.some(Boolean) && h('tr', h('th', { scope: 'row' }, 'Change'), buttons.map((button) => h('td', button)))));
+    h('tbody', filled(now).map(([what, make]) => h('tr', h('th', { scope: 'row' }, what), now.members.map((_, index) => cell(make, index)))),
+      buttons.some(Boolean) && h('tr', h('th', { scope: 'row' }, 'Actions'), buttons.map((button) => h('td', button)))));
   return { node, live };
 }
 
-const words = { bad: 'Now', warn: 'Soon', note: 'Later' };
+const words = { bad: 'Critical', warn: 'Warning', note: 'Info' };
 export const urgency = (one) => h('span.level', mark(one.level), words[one.level]);
 
 /**
@@ -128,13 +147,13 @@ export async function findings(signal, place, draw) {
 const whole = ({ members = [], links = [], ...rest }) => ({ ...rest, links, members: [...members].sort((a, b) => (a.name < b.name ? -1 : 1)) });
 
 /** What must be drawn anew; all else only changes its figures, so that nothing jumps. */
-const shape = (now) => JSON.stringify([now.leader, now.members.map((one) => [one.name, one.role, one.late > 0.5]), now.links.map((one) => [one.between, one.lost])]);
+const shape = (now) => JSON.stringify([now.leader, now.members.map((one) => [one.name, one.role, one.late > 0.5]), now.links.map((one) => [one.between, one.lost]), filled(now).length]);
 
 export async function cluster(page) {
   const worth = h('div');
-  const look = await findings(page.signal, worth, (found) => (found.length ? [h('h2', 'Worth your time'),
+  const look = await findings(page.signal, worth, (found) => (found.length ? [h('h2', 'Findings'),
     h('ol.findings.brief', found.slice(0, 3).map((one) => h('li', urgency(one), h('a', { href: address('health', { finding: one.id }) },
-      h('span', visible(one.what)), h('span.soft', visible(one.follows ?? '')), h('span.link', 'Mend')))))] : []));
+      h('span', visible(one.what)), h('span.soft', visible([one.evidence, one.follows].filter(Boolean).join(' '))), h('span.link', 'Details')))))] : []));
   const frame = h('figure.picture');
   const verdict = h('h1.verdict');
   const then = h('p.then');
@@ -144,7 +163,7 @@ export async function cluster(page) {
   let drawn = [];
   let live = [];
   const show = () => {
-    const said = silent ? ['bad', `${now.answers} has not answered since ${clock(silent)}.`, 'These are its last figures. It may be restarting; the page tries again by itself.']
+    const said = silent ? ['bad', `${now.answers} has been unreachable since ${clock(silent)}.`, 'This is its last report. The member may be restarting. The dashboard retries automatically.']
       : [now.level, now.verdict, (now.leader ? '' : lastLed) + (now.then ?? '')];
     const wanted = [shape(now), frame.clientWidth, ...said];
     if (String(wanted.slice(2)) !== String(drawn.slice(2))) {
@@ -157,7 +176,7 @@ export async function cluster(page) {
       const [picture, figures] = [drawing(now, wanted[1], side), table(now, page)];
       live = [...picture.live, ...figures.live];
       frame.replaceChildren(picture.node, figures.node);
-      if (page.edit && now.leader && now.leader !== now.answers) frame.append(h('p.more.small', 'Only the leader hands over: to let another lead, open the page of ', visible(now.leader), '.'));
+      if (page.edit && now.leader && now.leader !== now.answers) frame.append(h('p.more.small', 'To transfer leadership, open the dashboard of the leader, ', visible(now.leader), '.'));
     }
     drawn = wanted;
     live.forEach((update) => update(now));
@@ -167,7 +186,7 @@ export async function cluster(page) {
     lastLed = '';
     if (now.leader) return;
     const last = (await call('timeline', {}, page.signal).catch(() => ({}))).terms?.at(-1);
-    if (last) lastLed = `${last.leader} led until ${clock(last.to)}. `;
+    if (last) lastLed = `${last.leader} was the leader until ${clock(last.to)}. `;
     show();
   };
   recall();

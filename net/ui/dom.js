@@ -158,7 +158,7 @@ export function save(name, bytes) {
 
 /** Each view as a command, for a terminal or a colleague; `tool` and `body` are called when it is copied. */
 export const copies = (tool, call, body = () => ({})) => h('span.copies', copy(`Copy as ${/\w+ctl/.exec(tool())}`, tool),
-  copy('as curl', () => `curl ${quoted(addressOf(call))} -d ${quoted(JSON.stringify(body()))}`));
+  copy('Copy as curl', () => `curl ${quoted(addressOf(call))} -d ${quoted(JSON.stringify(body()))}`));
 
 export const command = (text) => h('div.command', h('code', visible(text)), copy('Copy', text));
 

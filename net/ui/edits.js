@@ -52,7 +52,9 @@ async function decide(page, first) {
 }
 
 /** A button that begins such a dialog. */
-export const editButton = (page, words, first) => h('button', { type: 'button', onclick: () => decide(page, first) }, words);
+export const editButton = (page, words, first, kind = 'button') => h(kind, { type: 'button', onclick: () => decide(page, first) }, words);
+/** The same for a deletion, which must not draw the eye. */
+export const deleteButton = (page, words, first) => editButton(page, words, first, 'button.quiet.danger');
 
 /** The first of `all` keys. */
 export const sample = (keys, all = keys.length) => h('ul.code', keys.slice(0, examples).map((key) => h('li', visible(key))),
@@ -74,19 +76,19 @@ export async function deletion(name, folder) {
   const range = folder ? below(name) : { key: base64(name) };
   const seen = await call('kv/range', { ...range, keys_only: true, limit: examples });
   const all = Number(seen.count ?? 0);
-  if (!all) return { title: 'v3 has no key here' };
+  if (!all) return { title: 'There is no v3 key to delete' };
   const typed = all > few && h('input.path', { id: 'typed', type: 'text', autocomplete: 'off', spellcheck: 'false' });
   const action = async () => {
-    if (typed && typed.value !== escaped(name)) throw new Refusal(3, 'that is not the name of this folder.', 400);
+    if (typed && typed.value !== escaped(name)) throw new Refusal(3, 'the text does not match the prefix.', 400);
     const { succeeded, header, responses } = await call('kv/txn', {
       compare: [{ ...range, target: 'MOD', result: 'LESS', mod_revision: String(BigInt(seen.header.revision) + 1n) }], success: [{ request_delete_range: range }] });
     const deleted = succeeded && Number(responses[0].response_delete_range.deleted ?? 0);
-    if (!deleted) return { title: 'Nothing was deleted', body: h('p.soft', 'Somebody has written here meanwhile.'), yes: 'Look again', action: () => deletion(name, folder) };
-    return { title: `${many(deleted, 'key')} deleted`, body: h('p.soft', 'Until the next compaction, quorractl undo can take this back as well.'),
+    if (!deleted) return { title: 'Nothing was deleted', body: h('p.soft', 'Another client changed these keys in the meantime.'), yes: 'Review again', action: () => deletion(name, folder) };
+    return { title: `${many(deleted, 'key')} deleted`, body: h('p.soft', 'You can undo this now, or with quorractl undo until the next compaction.'),
       yes: 'Undo', action: () => undo(range, String(BigInt(header.revision) - 1n), deleted) };
   };
-  return { title: `Delete ${many(all, 'key')} of v3?`, yes: `Delete ${many(all, 'key')}`, no: 'Keep', action,
-    body: [sample(seen.kvs.map((one) => keyOf(one.key)), all), typed && [h('p.ask', h('label', { for: 'typed' }, 'To go on, type ', h('code', escaped(name)))), h('p.ask', typed)]] };
+  return { title: `Delete ${many(all, 'v3 key')}?`, yes: `Delete ${many(all, 'key')}`, no: 'Cancel', action,
+    body: [sample(seen.kvs.map((one) => keyOf(one.key)), all), typed && [h('p.ask', h('label', { for: 'typed' }, 'To confirm, type ', h('code', escaped(name)))), h('p.ask', typed)]] };
 }
 
 /** Puts back what the range held at a revision. A key that had a lease stays away, as with `quorractl undo`. */
@@ -97,7 +99,7 @@ async function undo(range, revision, deleted) {
     back += await create(kvs.filter((one) => !Number(one.lease)));
     key = more && base64(`${keyOf(kvs.at(-1).key)}\0`);
   }
-  return { title: `${many(back, 'key')} put back`, body: back < deleted && h('p.soft', `${count(deleted - back)} had a lease, or had been written anew.`) };
+  return { title: `${many(back, 'key')} restored`, body: back < deleted && h('p.soft', `Skipped ${many(deleted - back, 'key')} that had a lease or had been created again.`) };
 }
 
 /** Copies those that are chosen of some rows of v2 to v3. */
@@ -111,17 +113,17 @@ export function copying(rows) {
       if (node && !node.dir && !node.expiration) pairs.push({ key: base64(key), value: base64(node.value ?? '') });
     }
     const made = await create(pairs);
-    return { title: `${many(made, 'key')} copied`, body: made < chosen.length && h('p.soft', `${count(chosen.length - made)} had been written in v3 meanwhile, or had left v2.`) };
+    return { title: `${many(made, 'key')} copied`, body: made < chosen.length && h('p.soft', `Skipped ${many(chosen.length - made, 'key')} that had been created in v3 or deleted from v2 in the meantime.`) };
   };
-  return { title: 'Copy from v2 to v3?', yes: 'Copy the chosen', no: 'Leave as it is', action,
-    body: [h('p.soft', 'v2 keeps its keys. Those with a TTL are left to their owners.'), h('ul.code.plain', rows.map((row, i) => h('li', h('label', boxes[i], ' ', visible(row.key)))))] };
+  return { title: 'Copy from v2 to v3?', yes: 'Copy selected keys', no: 'Cancel', action,
+    body: [h('p.soft', 'The keys also stay in v2. Keys with a TTL are not copied.'), h('ul.code.plain', rows.map((row, i) => h('li', h('label', boxes[i], ' ', visible(row.key)))))] };
 }
 
 /** What can be done with a member, if anything: a learner gets its vote, and a leader hands over to a follower. */
 export function memberButton(page, now, { id, name, role }) {
   const button = (yes, title, follows, path, field) => editButton(page, [yes, h('span.hidden', ' ', visible(name))], () => ({
-    title, body: h('p.soft', follows), yes, no: 'Leave as it is', action: async () => void await call(path, { [field]: String(BigInt(`0x${id}`)) }) }));
-  if (role === 'learns') return button('Promote', ['Give ', visible(name), ' a vote?'], 'From then on it counts for the majority. It is refused until it has caught up.', 'cluster/member/promote', 'ID');
+    title, body: h('p.soft', follows), yes, no: 'Cancel', action: async () => void await call(path, { [field]: String(BigInt(`0x${id}`)) }) }));
+  if (role === 'learns') return button('Promote', ['Promote ', visible(name), ' to a voting member?'], 'It will count toward quorum. The request is rejected until the learner has caught up.', 'cluster/member/promote', 'ID');
   return role === 'follows' && now.answers === now.leader
-    && button('Let lead', ['Let ', visible(name), ' lead?'], 'Writes wait for a moment; none is lost.', 'maintenance/transfer-leadership', 'targetID');
+    && button('Make leader', ['Transfer leadership to ', visible(name), '?'], 'Writes pause briefly, and none are lost.', 'maintenance/transfer-leadership', 'targetID');
 }

@@ -1,7 +1,7 @@
 // One key: its versions with time and author, each as what it is, and the difference of any two.
 
 import { bytes, choice, copies, copy, count, every, h, lined, save, span, visible, walk, when } from './dom.js';
-import { deletion, editButton } from './edits.js';
+import { deleteButton, deletion } from './edits.js';
 import { address, folderOf } from './places.js';
 import { version } from './rows.js';
 import { call, v2 } from './server.js';
@@ -32,7 +32,7 @@ function forms(value) {
   const message = !object && !writable(value) && protobuf(value);
   if (string !== null && !object) found.set('Text', () => h('pre', string ? lined(string) : h('span.soft', 'Empty')));
   if (message) found.set('Protobuf', () => outline(message));
-  found.set('Hex', () => [h('pre.hex', { tabindex: 0 }, hex(value)), value.length > 4096 && h('p.soft', 'These are the first 4,096 bytes.')]);
+  found.set('Hex', () => [h('pre.hex', { tabindex: 0 }, hex(value)), value.length > 4096 && h('p.soft', 'Only the first 4,096 bytes are shown.')]);
   return found;
 }
 
@@ -48,9 +48,9 @@ function difference(before, after) {
     }
   }
   const raw = differentBytes(before, after);
-  if (!raw) return h('p.soft', 'They are the same.');
+  if (!raw) return h('p.soft', 'The two versions are identical.');
   if (old === null || now === null || kubernetes(after)) {
-    return [raw.cut && h('p.soft', 'Cut: this begins at the first difference', raw.more && ' and ends after 4,096 bytes. More may differ', '.'),
+    return [raw.cut && h('p.soft', 'This excerpt starts at the first difference', raw.more && ' and ends after 4,096 bytes. There may be more differences', '.'),
       h('pre.hex', { tabindex: 0 }, raw.lines.map(([kind, line]) => sign(kind, line)))];
   }
   return h('pre', differentLines(old, now).map(([kind, line]) => sign(kind, lined(line))));
@@ -74,9 +74,7 @@ async function present(key, signal) {
 /** What a text field gives back as it was: it would change other line ends, and cannot show other controls. */
 const writable = (value) => text(value) !== null && !/[\0-\x08\x0b-\x1f\x7f]/.test(text(value));
 
-const author = (one) => visible(one.by || 'unknown');
-/** Versions that older releases have written do not tell their time. */
-const at = (one) => (one.time ? when(one.time) : `revision ${count(one.revision)}`);
+const author = (one) => visible(one.by || 'Another client');
 
 export async function key(page) {
   const { given, signal } = page;
@@ -106,13 +104,15 @@ export async function key(page) {
   /** A version older than the compaction was kept because it was the newest then: there it can still be read. */
   const load = async (one) => (one.value ??= fromBase64((await call('kv/range', { key: base64(name), revision: Math.max(one.revision, found.compacted), serializable: true }, signal)).kvs?.[0]?.value));
 
-  const body = h('tbody');
+  const [head, body] = [h('thead'), h('tbody')];
   const older = h('p.more.small');
   function list() {
+    const [hasTimes, hasAuthors] = ['time', 'by'].map((field) => versions.some((one) => one[field]));
+    head.replaceChildren(h('tr', h('th', 'Revision'), hasTimes && h('th', 'Time'), hasAuthors && h('th', 'Author'), h('th.number', 'Size')));
     body.replaceChildren(...versions.map((one, i) => h('tr', { tabindex: one === chosen ? 0 : -1, 'data-at': i },
-      h('td', one.time ? when(one.time) : old ? 'now' : count(one.revision)), h('td', !old && author(one)), h('td.number', one.deleted ? 'deleted' : bytes(one.size)))));
-    older.replaceChildren(old ? 'v2 keeps no versions.' : found.more ? versions.length < 300 ? h('button', { type: 'button', onclick: extend }, 'Show older ones') : 'These are the newest 300.'
-      : versions.at(-1)?.version > 1 ? `Older ones were compacted, up to revision ${count(found.compacted)}.` : '');
+      h('td', count(one.revision)), hasTimes && h('td', one.time > 0 && when(one.time)), hasAuthors && h('td.author', visible(one.by)), h('td.number', one.deleted ? 'deleted' : bytes(one.size)))));
+    older.replaceChildren(old ? 'The v2 API keeps no history.' : found.more ? versions.length < 300 ? h('button', { type: 'button', onclick: extend }, 'Show older versions') : 'Only the newest 300 versions are shown.'
+      : versions.at(-1)?.version > 1 ? `Older versions were compacted at revision ${count(found.compacted)}.` : '');
   }
   /** Older versions, up to 300 rows in the document. */
   async function extend() {
@@ -134,15 +134,15 @@ export async function key(page) {
     }
     if (chosen.deleted) {
       tools.replaceChildren();
-      return put(h('p.soft', 'Deleted by ', author(chosen), '. The version before it is still here, until it is compacted.'));
+      return put(h('p.soft', 'Deleted', chosen.by && [' by ', author(chosen)], ` at revision ${count(chosen.revision)}. Older versions are kept until they are compacted.`));
     }
     if (!unmasked) {
       tools.replaceChildren();
-      return put(h('p.soft', 'Hidden, like all below /registry/secrets/.'), h('p', h('button', { type: 'button', onclick: () => draw((unmasked = true)) }, 'Show')));
+      return put(h('p.soft', 'Values below /registry/secrets/ are hidden by default.'), h('p', h('button', { type: 'button', onclick: () => draw((unmasked = true)) }, 'Show value')));
     }
     if (chosen.size > large && !chosen.wanted) {
       tools.replaceChildren();
-      return put(h('p.soft', `This value has ${bytes(chosen.size)}. Showing it may take a while.`), h('p', h('button', { type: 'button', onclick: () => draw((chosen.wanted = true)) }, 'Show it')));
+      return put(h('p.soft', `This value is ${bytes(chosen.size)}. Showing it may take a while.`), h('p', h('button', { type: 'button', onclick: () => draw((chosen.wanted = true)) }, 'Show value')));
     }
     const before = against ?? versions[versions.indexOf(chosen) + 1];
     try {
@@ -161,10 +161,10 @@ export async function key(page) {
         against = versions[event.target.value];
         page.note({ since: against.revision });
         draw();
-      } }, versions.map((one, i) => one !== chosen && !one.deleted && h('option', { value: i, selected: one === before }, `${at(one)}, ${escaped(one.by || 'unknown')}`)))),
-      page.edit && !old && (chosen !== last || writable(is)) && h('button', { type: 'button', onclick: chosen === last ? write : restore }, chosen === last ? 'Edit' : 'Put this one back'),
-      page.edit && !old && chosen === last && editButton(page, 'Delete', () => deletion(name, false)),
-      h('button.quiet', { type: 'button', onclick: () => save(name.slice(name.lastIndexOf('/') + 1) || 'value', is) }, 'Save as a file')].filter(Boolean));
+      } }, versions.map((one, i) => one !== chosen && !one.deleted && h('option', { value: i, selected: one === before }, `revision ${count(one.revision)}${one.by && `, ${escaped(one.by)}`}`)))),
+      page.edit && !old && (chosen !== last || writable(is)) && h('button', { type: 'button', onclick: chosen === last ? write : restore }, chosen === last ? 'Edit' : 'Restore this version'),
+      h('button.quiet', { type: 'button', onclick: () => save(name.slice(name.lastIndexOf('/') + 1) || 'value', is) }, 'Download'),
+      page.edit && !old && chosen === last && deleteButton(page, 'Delete', () => deletion(name, false))].filter(Boolean));
       if (focused) tools.querySelector(focused === 'SELECT' ? 'select' : ':checked')?.focus();
       return put(was ? difference(was, is) : possible.get(now)());
     } catch (error) {
@@ -181,18 +181,18 @@ export async function key(page) {
     area.addEventListener('input', () => (page.unsaved = true));
     tools.replaceChildren();
     put(area, h('p.top', h('button.main', { type: 'button', onclick: () => change(toBytes(area.value), last) }, 'Save'),
-      h('button', { type: 'button', onclick: draw }, 'Leave as it is'), h('span.soft', last.missing ? 'Only if nobody else makes this key' : `Only if nobody has changed it since revision ${count(last.revision)}`)));
+      h('button', { type: 'button', onclick: draw }, 'Cancel'), h('span.soft', last.missing ? 'It is saved only if the key still does not exist.' : `It is saved only if the key is still at revision ${count(last.revision)}.`)));
     area.setSelectionRange(0, 0);
     area.focus();
   }
   async function restore() {
     const is = last.deleted ? new Uint8Array() : await load(last);
-    settle(['Put back what ', author(chosen), ` wrote (${at(chosen)})?`], chosen.value, { ...last, value: is }, 'Put back');
+    settle(`Restore the value of revision ${count(chosen.revision)}?`, chosen.value, { ...last, value: is }, 'Restore');
   }
   const settle = (title, mine, theirs, yes) => {
     tools.replaceChildren();
-    put(h('h2', title), h('p.soft', 'Nothing is saved yet. This would change:'), difference(theirs.value, mine),
-      h('p.top', h('button.main', { type: 'button', onclick: () => change(mine, theirs) }, yes), h('button', { type: 'button', onclick: page.again }, 'Leave as it is')));
+    put(h('h2', title), h('p.soft', 'Nothing has been saved yet. The value would change like this:'), difference(theirs.value, mine),
+      h('p.top', h('button.main', { type: 'button', onclick: () => change(mine, theirs) }, yes), h('button', { type: 'button', onclick: page.again }, 'Cancel')));
     value.querySelector('button').focus();
   };
   async function change(mine, seen) {
@@ -210,7 +210,7 @@ export async function key(page) {
       }
       const { versions: [theirs] } = await past(name, undefined, signal);
       theirs.value = theirs.deleted ? new Uint8Array() : await load(theirs);
-      return settle([author(theirs), theirs.deleted ? ' deleted this key' : ' changed this key', ' while you were writing'], mine, theirs, 'Save mine');
+      return settle([author(theirs), theirs.deleted ? ' deleted this key' : ' changed this key', ' while you were editing'], mine, theirs, 'Overwrite');
     } catch (error) {
       if (signal.aborted) return null;
       value.querySelector('.bad')?.remove();
@@ -221,7 +221,7 @@ export async function key(page) {
   if (last.missing) {
     return h('div.state', h('h1', 'This key does not exist'), h('p', visible(name)),
       h('p', h('a.link', { href: address('keys', { prefix: parent, tree: given.tree }) }, parent ? ['Keys below ', visible(parent)] : 'All keys')),
-      page.edit && !old && name && h('button', { type: 'button', onclick: write }, 'Write it'), value);
+      page.edit && !old && name && h('button', { type: 'button', onclick: write }, 'Create it'), value);
   }
   const select = (row) => {
     if (chosen === versions[row.dataset.at] || !page.mayLeave()) return;
@@ -257,11 +257,11 @@ export async function key(page) {
   }
   return [
     h('div.top', h('h1.key-name', folders, visible(name.slice(name.lastIndexOf('/') + 1))),
-      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`))
+      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('Copy as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`))
         : copies(() => `etcdctl get ${quoted(name)}${then() ? ` --rev=${then()}` : ''}`, 'kv/range', () => ({ key: base64(name), revision: then() }))),
-    lost && h('p.late', `What it was at revision ${count(wanted)} is no longer kept. This is the newest version.`),
-    h('dl.facts', fact('API', old ? 'v2' : 'v3'), fact('Revision', count(last.revision)), last.version > 0 && fact('Version', count(last.version)), last.time > 0 && fact('Changed', ago),
-      last.ends && fact('Ends', when(last.ends)), last.lease !== '0' && fact('Lease', [h('a', { href: '#/leases' }, hexadecimal(last.lease)), left])),
-    h('div.key', h('div.versions', h('h2', 'Versions'), h('table.list', { role: 'grid', 'aria-label': 'Versions' }, body), older), h('div', tools, value)),
+    lost && h('p.lacks.lead', `The version of revision ${count(wanted)} is no longer available. This is the newest version.`),
+    h('dl.facts', fact('API', old ? 'v2' : 'v3'), fact('Revision', count(last.revision)), last.version > 0 && fact('Version', count(last.version)), last.time > 0 && fact('Modified', ago),
+      last.ends && fact('Expires', when(last.ends)), last.lease !== '0' && fact('Lease', [h('a', { href: address('leases', { filter: hexadecimal(last.lease) }) }, hexadecimal(last.lease)), left])),
+    h('div.key', h('div.versions', h('h2', 'Versions'), h('table.list', { role: 'grid', 'aria-label': 'Versions' }, head, body), older), h('div', tools, value)),
   ];
 }

@@ -1,9 +1,9 @@
 // One level of the key space at a time, as it is or as it was.
 
 import { bytes, choice, copies, count, h, inView, many, name, s, span, visible, walk, when } from './dom.js';
-import { copying, deletion, editButton } from './edits.js';
+import { copying, deleteButton, deletion, editButton } from './edits.js';
 import { address, folderOf, revisionAt, timeAt } from './places.js';
-import { difference, fromV2, fromV3, merge } from './rows.js';
+import { difference, fromV2, fromV3, merge, shared } from './rows.js';
 import { call, v2 } from './server.js';
 import { empty } from './states.js';
 import { base64, below, escaped, inV2, keyOf, quoted } from './values.js';
@@ -36,7 +36,7 @@ function slider(points, compacted, chosen, moved) {
   to(chosen ? Math.round((timeAt(points, chosen) - newest.time) / 1000) : 0, chosen ?? newest.revision);
   const node = h('div.time', h('p', title, label),
     h('div.track', s('svg', { viewBox: `0 0 ${bars.length} 30`, preserveAspectRatio: 'none', 'aria-hidden': 'true' }, bars), input,
-      h('p.ends', h('span', `${when(first(points)).replace(/(:\d\d):\d\d$/, '$1')}, ${compacted ? 'compacted before' : 'the first write'}`), back)));
+      h('p.ends', h('span', `${when(first(points)).replace(/(:\d\d):\d\d$/, '$1')}, ${compacted ? 'last compaction' : 'first write'}`), back)));
   return { node, say: (revision) => (label.textContent = `revision ${count(revision)}`), step: (by) => to(Number(input.value) + by * Math.ceil(range / bars.length)) };
 }
 
@@ -53,7 +53,7 @@ async function side(prefix, after, signal) {
     return { on: true, ...await fromV2(ask, prefix, after, limit) };
   } catch (error) {
     if (!error.kind) throw error;
-    off = /switched off/.test(error.message);
+    off = /disabled|switched off/.test(error.message);
     return { on: false, rows: [], locked: !off && error.kind !== 'silent' };
   }
 }
@@ -117,50 +117,67 @@ export async function keys(page) {
   const to = (row) => (row.folder ? here({ prefix: row.key, find: null, values: null })
     : address('key', { tree: row.old ? 'v2' : null, key: row.key, revision: revision && row.revision }));
 
-  const body = h('tbody');
+  const [head, body] = [h('thead'), h('tbody')];
   const more = h('p.more', { role: 'status' });
   const edits = h('p.top.edits');
+  /** What all rows have in common, in place of a column that would repeat it. */
+  const common = h('p.common');
+  const removal = h('p.removal');
   /** What comes after the rows, and only for those in view: how many keys a folder has, and whether v2 has the same value. */
   const later = new Map();
   const visit = inView(signal, async (node) => later.get(node)());
   const read = (range) => call('kv/range', { ...range, revision: revision ?? 0, serializable: true }, signal);
 
-  const line = (row) => {
+  const line = (row, has) => {
     const known = difference(row);
-    const differs = tree === 'both' && h(known === 'different' ? 'td' : 'td.soft', known ?? 'the same size');
+    const differs = has.api && h(known === 'both, different' ? 'td.api' : 'td.api.soft', known ?? 'both, same size');
     const size = h('td.number', !row.folder && bytes(row.size));
     const href = to(row);
     const node = h(row.folder ? 'tr.folder' : 'tr', { tabindex: -1, 'data-to': href, 'aria-level': 1, 'aria-expanded': row.folder ? 'false' : null },
       h('td.entry', h('a', { href, tabindex: -1 }, name(find ? row.name : stem + row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
-      differs, size, h('td.number', !row.folder && count(row.revision)), h('td', !row.folder && row.time > 0 && when(row.time)),
-      row.by ? h('td', visible(row.by)) : h('td.soft', !row.folder && !row.old && 'unknown'));
+      differs, size, has.revision && h('td.number.revision', !row.folder && count(row.revision)), has.time && h('td', !row.folder && row.time > 0 && when(row.time)),
+      has.author && h('td.author', visible(row.by)));
     if (row.folder && row.where.v3) {
       later.set(node, async () => (size.textContent = many(Number((await read({ ...below(row.key), count_only: true })).count ?? 0), 'key')));
     } else if (known === null && row.size <= 16384) {
       later.set(node, async () => {
         const same = keyOf((await read({ key: base64(row.key) })).kvs?.[0]?.value) === (await v2(row.key, signal))?.value;
-        differs.textContent = same ? 'the same' : 'different';
-        differs.className = same ? 'soft' : '';
+        differs.textContent = same ? 'both, identical' : 'both, different';
+        differs.classList.toggle('soft', same);
       });
     }
     return node;
   };
 
   const parent = prefix && !find && h('tr', { tabindex: -1, 'data-to': here({ prefix: up }), 'aria-level': 1 },
-    h('td', { colspan: tree === 'both' ? 6 : 5 }, h('span.name.soft', '..  ', up ? visible(up) : 'all keys')));
+    h('td', h('span.name.soft', '..  ', up ? visible(up) : 'all keys')));
+  /** Decides which columns tell the rows apart, and draws their heads. */
+  function columns(rows) {
+    const plain = rows.filter((row) => !row.folder);
+    const only = { 'v3 only': 'v3', 'v2 only': 'v2' }[shared(rows.map(difference))];
+    const author = plain.length > 1 && shared(plain.map((row) => row.by));
+    const has = { api: tree === 'both' && rows.length > 0 && !only, revision: plain.length > 0, time: plain.some((row) => row.time > 0), author: !author && plain.some((row) => row.by) };
+    const th = (kind, text) => h(kind, { scope: 'col' }, text);
+    head.replaceChildren(h('tr', th('th', 'Name'), has.api && th('th.api', 'API'), th('th.number', 'Size'), has.revision && th('th.number.revision', 'Revision'),
+      has.time && th('th', 'Modified'), has.author && th('th.author', 'Author')));
+    if (parent) parent.firstChild.colSpan = head.firstChild.children.length;
+    common.replaceChildren(...[tree === 'both' && only && `These keys exist only in ${only}. `, author && ['All were last modified by ', visible(author), '.']].flat(2).filter(Boolean));
+    return has;
+  }
   /** One tab stop, where it was before if there is still a row. */
   function place(rows) {
     const at = [...body.children].indexOf(document.activeElement);
     later.clear();
-    body.replaceChildren(...[parent, ...rows.map(line)].filter(Boolean));
+    const has = columns(rows);
+    body.replaceChildren(...[parent, ...rows.map((row) => line(row, has))].filter(Boolean));
     const stop = body.children[at] ?? body.children[parent && rows.length ? 1 : 0];
     if (stop) stop.tabIndex = 0;
     if (at >= 0) stop?.focus();
     visit([...later.keys()]);
     const onlyOld = tree === 'both' ? rows.filter((row) => row.old && !row.folder && !row.ends) : [];
-    edits.replaceChildren(...(!page.edit || revision || find ? [] : [
-      onlyOld.length > 0 && editButton(page, 'Copy from v2 to v3', () => copying(onlyOld)),
-      prefix.endsWith('/') && rows.some((row) => row.where.v3) && editButton(page, 'Delete this folder', () => deletion(prefix, true))].filter(Boolean)));
+    const mayEdit = page.edit && !revision && !find;
+    edits.replaceChildren(...(mayEdit && onlyOld.length ? [editButton(page, 'Copy from v2 to v3', () => copying(onlyOld))] : []));
+    removal.replaceChildren(...(mayEdit && prefix.endsWith('/') && rows.some((row) => row.where.v3) ? [deleteButton(page, 'Delete all v3 keys with this prefix', () => deletion(prefix, true))] : []));
   }
   const next = (from) => h('a.button', { href: here({ after: from }),
     onclick: () => (carried = { prefix, after: from, times, loaded, other: on && !beside.rows.length && !beside.next ? beside : null }) }, 'Show more');
@@ -179,10 +196,10 @@ export async function keys(page) {
       const found = merge(v3, old, after, limit);
       place(found.rows);
       more.replaceChildren(...[found.next && [next(found.next), ` ${count(found.rows.length)} rows are shown${after ? ', from the middle of the list' : ''}.`],
-        !found.rows.length && (revision ? 'No keys here at that time.' : 'No keys here.'),
-        revision && tree !== 'v3' && ' v2 keeps no past: its side is as it is now.',
-        stem && [' Only v3 is listed. ', h('a.link', { href: address('key', { key: prefix }) }, 'The key of just this name')],
-        locked && ' v2 wants a login of its own and is left out.'].flat().filter(Boolean));
+        !found.rows.length && (revision ? 'There were no keys here at that time.' : 'There are no keys here.'),
+        revision && tree !== 'v3' && ' The v2 API keeps no history, so v2 keys are shown as they are now.',
+        stem && [' Only v3 keys are listed. ', h('a.link', { href: address('key', { key: prefix }) }, 'Open the key with exactly this name')],
+        locked && ' v2 keys are not shown, because they need v2 authentication.'].flat().filter(Boolean));
       return found.rows.length;
     } catch (error) {
       if (mine !== running) return null;
@@ -203,7 +220,7 @@ export async function keys(page) {
     let from = after;
     const values = Boolean(given.values);
     const said = [`“${escaped(find)}” in the ${values ? 'value' : 'name'}${prefix && ` below ${escaped(prefix)}`}`];
-    const wider = [' ', h('a.link', { href: here({ values: values ? null : 'yes', after: null }) }, values ? 'Look in the names' : 'Look in the values')];
+    const wider = [' ', h('a.link', { href: here({ values: values ? null : 'yes', after: null }) }, values ? 'Search key names instead' : 'Search values instead')];
     const progress = h('span', { 'aria-live': 'off' });
     place([]);
     // The button stays where it is: one that is put anew loses the focus, and a click that is under way.
@@ -216,9 +233,9 @@ export async function keys(page) {
           rows.push(...merge({ rows: (found.rows ?? []).map((row) => fromV3(row)) }, { rows: [] }).rows);
           place(rows);
         }
-        progress.replaceChildren(`${many(rows.length, 'key')} with ${said} so far, looked up to `, h('span.code', visible(from ?? '')));
+        progress.replaceChildren(`${many(rows.length, 'key')} with ${said} so far, searched up to `, h('span.code', visible(from ?? '')));
       } while (from !== null && rows.length < limit);
-      more.replaceChildren(...(from === null ? [`${many(rows.length, 'key')} with ${said}${after ? ' in this last part' : ''}.`] : [next(from), ` ${many(rows.length, 'key')} with ${said} so far.`]), ...wider);
+      more.replaceChildren(...(from === null ? [`${many(rows.length, 'key')} with ${said}${after ? ' on this last page' : ''}.`] : [next(from), ` ${many(rows.length, 'key')} with ${said} so far.`]), ...wider);
     } catch (error) {
       if (signal.aborted) return;
       more.replaceChildren(error.kind ? escaped(error.message) : 'Stopped.', ...(error.kind === 'denied' ? [] : [' ', next(from), ...wider]));
@@ -261,7 +278,7 @@ export async function keys(page) {
     const { rows = [] } = await call('children', { prefix: base64(typed), limit: 50 }, signal).catch(() => ({}));
     options.replaceChildren(...rows.map((row) => h('option', { value: fromV3(row, typed).key })));
   };
-  const field = h('input.path', { type: 'text', value: find ?? prefix, list: 'paths', placeholder: 'Path, such as /app/, or a text to find', 'aria-label': 'Path or text', autocomplete: 'off', spellcheck: 'false', onfocus: complete, oninput: complete });
+  const field = h('input.path', { type: 'text', value: find ?? prefix, list: 'paths', placeholder: 'Key, prefix (such as /app/), or text to search for', 'aria-label': 'Key, prefix or search text', autocomplete: 'off', spellcheck: 'false', onfocus: complete, oninput: complete });
   async function goal(value) {
     if (/\/$|^$/.test(value)) return address('keys', { tree: given.tree, prefix: value });
     if (value.startsWith('/')) return meant(value, given.tree, signal);
@@ -284,7 +301,6 @@ export async function keys(page) {
   }
   const question = () => ({ prefix: base64(prefix), after: base64(tree === 'v2' ? after.replace(/^\//, '') : after) || undefined,
     ...(find ? { text: base64(find), in_values: Boolean(given.values) } : tree === 'v2' ? { tree } : { revision: revision ?? undefined }) });
-  const head = (text, number) => h(number ? 'th.number' : 'th', { scope: 'col' }, text);
   return [
     h('h1.hidden', prefix ? ['Keys below ', visible(prefix)] : 'Keys'),
     h('form.top', { onsubmit: go }, field, options,
@@ -292,8 +308,7 @@ export async function keys(page) {
       copies(tool, find ? 'find' : 'children', question)),
     past && past.node,
     edits,
-    h('table.list.folds.keys', { role: 'treegrid', 'aria-label': 'Keys' },
-      h('thead', h('tr', head('Name'), tree === 'both' && head('v2 and v3'), head('Size', true), head('Revision', true), head('Changed'), head('By'))), body),
-    more,
+    h('table.list.folds.keys', { role: 'treegrid', 'aria-label': 'Keys' }, head, body),
+    h('div.foot', h('div', common, more), removal),
   ];
 }

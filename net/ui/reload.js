@@ -8,6 +8,6 @@
     const again = failed && !sessionStorage.reloaded;
     sessionStorage.reloaded = again ? 'yes' : '';
     if (again) location.reload();
-    else if (failed) document.querySelector('main').append('A part of this page did not load. If the members are being upgraded, try again afterwards.');
+    else if (failed) document.querySelector('main').append('Part of the dashboard did not load. If a rolling upgrade is in progress, try again when it is finished.');
   });
 }

@@ -15,7 +15,7 @@ export const covers = ({ from, to }, key) => (to === '' ? key === from : order(k
 /** A range in words, and the folder or prefix to begin with. */
 export function range({ from, to }) {
   if (to === '') return { key: from };
-  if (to === '\0') return from === '' || from === '\0' ? { words: 'every key', folder: '' } : { key: from, words: ' and all after it' };
+  if (to === '\0') return from === '' || from === '\0' ? { words: 'every key', folder: '' } : { key: from, words: ' and all keys after it' };
   if (to === endOf(from)) return from.endsWith('/') ? { key: from, folder: from } : { key: from, words: '…', folder: from };
   return { key: from, words: ' up to ', end: to };
 }

@@ -10,7 +10,7 @@ export const fromV3 = (row, prefix = '') => {
 
 /** What a row of a list and a version of a key have in common. */
 export const version = (row) => ({ revision: Number(row.mod_revision ?? row.revision ?? 0), version: Number(row.version ?? 0),
-  lease: row.lease ?? '0', time: Number(row.time ?? 0), by: row.by ?? (row.by_cluster ? 'its lease' : '') });
+  lease: row.lease ?? '0', time: Number(row.time ?? 0), by: row.by ?? (row.by_cluster ? 'lease expiry' : '') });
 
 /**
  * A part of a directory of v2 from the place `from` on, as `merge` takes it. `ask(name, limit)` answers as `children` does.
@@ -57,10 +57,13 @@ export function merge(v3, v2, from = '', limit = 200) {
 
 /** How the two sides of a row differ; null where only their values can tell. */
 export function difference({ where: { v3, v2 }, folder }) {
-  if (!v3 || !v2) return v3 ? 'only v3' : 'only v2';
-  if (folder) return 'v2 and v3';
-  return v3.size === v2.size ? null : 'different';
+  if (!v3 || !v2) return v3 ? 'v3 only' : 'v2 only';
+  if (folder) return 'both';
+  return v3.size === v2.size ? null : 'both, different';
 }
+
+/** The one value that all rows have, or null if they differ. */
+export const shared = (values) => (values.length && values.every((one) => one === values[0]) ? values[0] : null);
 
 /** Pairs in base64, in parts that one transaction can hold: servers take 128 operations and 1.5 MB. */
 export function batches(pairs) {

@@ -24,7 +24,7 @@ export class Refusal extends Error {
 async function send(path, signal, body, login = held) {
   const headers = { 'X-Quorra-UI': '1' };
   if (login && health.test(path)) headers.Authorization = `Basic ${base64(`${login.name}:${login.password}`)}`;
-  else if (login) throw new Refusal(0, 'The login waits for a leader.');
+  else if (login) throw new Refusal(0, 'Authentication needs a leader.');
   else if (sessionStorage.token) headers.Authorization = sessionStorage.token;
   if (sessionStorage.secret) headers['X-Quorra-Secret'] = sessionStorage.secret;
   const answer = await fetch(`../${path}`, { method: body ? 'POST' : 'GET', headers, signal, cache: 'no-store', body: body && JSON.stringify(body) });
@@ -37,7 +37,7 @@ async function send(path, signal, body, login = held) {
   } catch {
     if (words.length < 200 && !words.includes('<')) told.message = words.trim();
   }
-  throw new Refusal(told.code, String(told.message || told.error || `The answer was ${answer.status}.`), answer.status);
+  throw new Refusal(told.code, String(told.message || told.error || `The server returned HTTP status ${answer.status}.`), answer.status);
 }
 
 /** Waits for a whole answer, but not for ever. Whoever has left (`signal`) is told by an AbortError. */
@@ -47,7 +47,7 @@ async function whole(path, signal, body, login) {
     return await (await send(path, signal ? AbortSignal.any([signal, limit]) : limit, body, login)).json();
   } catch (error) {
     if (error instanceof Refusal || signal?.aborted) throw error;
-    throw new Refusal(0, limit.aborted ? `Nothing has come back for ${patience / 1000} seconds.` : 'The connection failed.');
+    throw new Refusal(0, limit.aborted ? `The request timed out after ${patience / 1000} seconds.` : 'The connection failed.');
   }
 }
 

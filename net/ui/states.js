@@ -8,7 +8,7 @@ import { escaped } from './values.js';
 
 const say = (title, text, ...more) => h('div.state', h('h1', title), h('p', text), more);
 
-export const loading = () => h('div', { 'aria-busy': 'true' }, h('h1.soft', 'Reading…'),
+export const loading = () => h('div', { 'aria-busy': 'true' }, h('h1.soft', 'Loading…'),
   [62, 81, 54, 73, 38].map((width) => {
     const line = h('span.waiting');
     line.style.width = `${width}%`;
@@ -16,10 +16,10 @@ export const loading = () => h('div', { 'aria-busy': 'true' }, h('h1.soft', 'Rea
   }));
 
 export const empty = {
-  keys: () => say('No keys yet', 'The store is empty. The first write appears here when you come back.', command('etcdctl put /app/motd "Hello"')),
-  leases: () => say('No leases', 'A lease lets keys vanish when their owner stops renewing it.', command('etcdctl lease grant 60')),
-  access: () => say('Anyone who is let in at this port can read and change everything',
-    'Users and roles are switched off. Make a root user and one for each client first, then switch them on.', command('etcdctl user add root && etcdctl user grant-role root root && etcdctl auth enable')),
+  keys: () => say('No keys yet', 'The store is empty. Write a key, then reload this view.', command('etcdctl put /app/motd "Hello"')),
+  leases: () => say('No leases', 'Keys that are attached to a lease are deleted when the lease expires.', command('etcdctl lease grant 60')),
+  access: () => say('Authentication is disabled',
+    'Any client that can connect can read and write every key. Create a user for each client, then create root and enable authentication.', command('etcdctl user add root && etcdctl user grant-role root root && etcdctl auth enable')),
 };
 
 /** Name and password; `done` shows the page again. */
@@ -33,11 +33,11 @@ function form(done) {
       await logIn(name.value, password.value);
       done();
     } catch (error) {
-      wrong.replaceChildren(error.kind === 'silent' ? 'No answer. Try again in a moment.' : 'This name and password do not fit.');
+      wrong.replaceChildren(error.kind === 'silent' ? 'The member did not respond. Try again in a moment.' : 'The user name or password is wrong.');
       password.select();
     }
   };
-  return h('form.login', { onsubmit: enter }, h('label', { for: 'name' }, 'Name'), name, h('label', { for: 'password' }, 'Password'), password,
+  return h('form.login', { onsubmit: enter }, h('label', { for: 'name' }, 'User name'), name, h('label', { for: 'password' }, 'Password'), password,
     h('button.main', 'Log in'), wrong);
 }
 
@@ -53,10 +53,10 @@ const links = (ranges, page) => ranges.slice(0, 8).flatMap((one, i, all) => [i &
 
 /** Why a change was not made, or that nobody knows: silence is no refusal. */
 export const unsaved = (error) => ({
-  silent: 'No answer: it is unknown whether this was done. Look again before you repeat it.',
-  login: 'Not done: your login has ended. Keep your text elsewhere, then log in again.',
-  denied: 'Not done: this user may not change it.',
-}[error.kind] ?? `Not done: ${escaped(error.message)}`);
+  silent: 'The member did not respond, so the change may have been applied. Check before you retry.',
+  login: 'Nothing was changed, because your session has expired. Copy any unsaved text, then log in again.',
+  denied: 'Nothing was changed, because you do not have permission.',
+}[error.kind] ?? `Nothing was changed: ${escaped(error.message)}`);
 
 /** The page for a refusal. `again` shows the asked page once more. */
 export async function instead(error, page) {
@@ -64,19 +64,19 @@ export async function instead(error, page) {
   const answers = now?.answers ?? 'The server';
   if (error.kind === 'login') {
     logOut();
-    return say('Who are you?', 'This cluster has users. The login ends with this tab.', form(again));
+    return say('Log in', 'Authentication is enabled on this cluster. You stay logged in until you close this tab.', form(again));
   }
-  const retry = h('button', { type: 'button', onclick: again }, 'Try now');
+  const retry = h('button', { type: 'button', onclick: again }, 'Retry now');
   if (error.kind === 'silent' && now && !now.leader) {
-    return say('Only a leader can answer this', 'There is none at the moment. The page tries again by itself.', retry);
+    return say('This view needs a leader', 'The cluster has no leader right now. The dashboard retries automatically.', retry);
   }
   if (error.kind === 'silent') {
-    return say([visible(answers), ' does not answer'], `${error.message} It may be restarting; the page tries again by itself.`, retry);
+    return say([visible(answers), ' is unreachable'], `${error.message} The member may be restarting. The dashboard retries automatically.`, retry);
   }
   if (error.kind === 'denied' && user()) {
     const ranges = await mine().catch(() => []);
-    const change = h('button', { type: 'button', onclick: () => change.replaceWith(form(again)) }, 'Log in as someone else');
-    return say([visible(user()), ' may not read this'], ['You are logged in as ', visible(user()), '. ', ranges.length ? ['This user may read ', links(ranges, page.name), '.'] : 'No role lets this user read keys.'], change);
+    const change = h('button', { type: 'button', onclick: () => change.replaceWith(form(again)) }, 'Log in as another user');
+    return say('Permission denied', ['You are logged in as ', visible(user()), '. ', ranges.length ? ['This user can read ', links(ranges, page.name), '.'] : 'This user has no read permission on any key.'], change);
   }
-  return say('This cannot be shown', visible(error.message), h('button', { type: 'button', onclick: again }, 'Try again'));
+  return say('The request failed', visible(error.message), h('button', { type: 'button', onclick: again }, 'Retry'));
 }

@@ -34,7 +34,7 @@ export function story(given) {
 
 /** Events and the beginnings of terms in one list, the latest first. */
 export const happenings = ({ terms, events }) => [...events, ...terms.map((one) => ({
-  kind: 'term', member: one.leader, time: one.from, text: `Term ${one.term}: ${one.leader} leads${one.why && `; ${one.why}`}`,
+  kind: 'term', member: one.leader, time: one.from, text: `Term ${one.term}: ${one.leader} became the leader${one.why && `; ${one.why}`}`,
 }))].sort((a, b) => a.time - b.time).reverse();
 
 /** Round times for an axis, eight at most, whether it spans seconds or days. */

@@ -45,7 +45,7 @@ function lanes(told, width, open) {
     s('path.away', { d: events.filter((one) => one.to).map((one) => `M${x(one.time)} ${y(one.member)}H${x(one.to)}`).join('') }),
     terms.map((one) => thing(one.from, `Term ${one.term}: ${one.why}`,
       s('rect.term', { x: x(one.from), y: y(one.leader) - 9, width: Math.max(1, x(one.to) - x(one.from)), height: 18, rx: 3 }),
-      x(one.to) - x(one.from) > (wide ? 104 : 64) && s('text.led', { x: x(one.from) + 8, y: y(one.leader) + 4 }, `${wide ? 'leads, ' : ''}term ${one.term}`))),
+      x(one.to) - x(one.from) > (wide ? 112 : 64) && s('text.led', { x: x(one.from) + 8, y: y(one.leader) + 4 }, `${wide ? 'leader, ' : ''}term ${one.term}`))),
     [...apart.values()].map((one) => thing(one.time, one.text, signs[one.kind](x(one.time), y(one.member) - 17))));
 }
 
@@ -79,7 +79,7 @@ export async function timeline(page) {
   const rows = () => happenings(told()).filter((one) => given.events !== 'leaders' || one.kind === 'term');
   function list() {
     body.replaceChildren(...pages.cut(rows()).map((one) => h('tr',
-      h('td', filed ? moment(filed, one.time) : h('a.link', { href: past(one.time), title: 'The keys at that time' }, when(one.time))), h('td', visible(one.member)),
+      h('td', filed ? moment(filed, one.time) : h('a.link', { href: past(one.time), title: 'Show the keys at that time' }, when(one.time))), h('td', visible(one.member)),
       h('td', s('svg.sign', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, signs[one.kind](8, 8)), visible(one.text)))));
   }
   /** A file's world has no keys here: the list goes to that time instead. */
@@ -104,10 +104,10 @@ export async function timeline(page) {
     if (!file) return;
     const found = await read(file);
     input.value = '';
-    if (!found) show(null, visible(file.name), ' is no timeline of up to 8 MB. This writes one: ', h('code', 'cargo sim --seed 1 --timeline FILE'));
-    else show(found, 'From ', visible(file.name), visible(found.simulated && `: ${found.simulated}`), '. ', found.omitted > 0 && `${many(found.omitted, 'row')} left out. `, back);
+    if (!found) show(null, visible(file.name), ' is not a timeline file, or is larger than 8 MB. The simulator writes one with: ', h('code', 'cargo sim --seed 1 --timeline FILE'));
+    else show(found, 'From ', visible(file.name), visible(found.simulated && `: ${found.simulated}`), '. ', found.omitted > 0 && `${many(found.omitted, 'row')} omitted. `, back);
   } });
-  const opener = h('button.quiet', { type: 'button', onclick: () => input.click() }, 'Open a file');
+  const opener = h('button.quiet', { type: 'button', onclick: () => input.click() }, 'Open a timeline file');
   /** Rows hold still while somebody reads them. */
   const look = async () => {
     if (filed || pages.first > 0 || body.contains(document.activeElement)) return;
@@ -118,9 +118,9 @@ export async function timeline(page) {
   const resized = new ResizeObserver(paint);
   resized.observe(figure);
   signal.addEventListener('abort', () => resized.disconnect());
-  const filter = choice('Listed', [['all', 'All events'], ['leaders', 'Leaders']], given.events === 'leaders' ? 'leaders' : 'all', (events) => {
+  const filter = choice('Events', [['all', 'All events'], ['leaders', 'Leader changes']], given.events === 'leaders' ? 'leaders' : 'all', (events) => {
     page.note({ events });
     pages.go(0);
   });
-  return h('section.timeline', h('div.top', h('h2', 'Who led, and why it changed'), filter, opener, input), source, figure, h('table.list.happened', body), pages.node);
+  return h('section.timeline', h('div.top', h('h2', 'Timeline'), filter, opener, input), source, figure, h('table.list.happened', body), pages.node);
 }

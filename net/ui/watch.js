@@ -34,7 +34,10 @@ export async function watch(page) {
   const pause = h('button', { type: 'button', onclick: () => hold(!paused) });
 
   const line = (one) => h('tr', { tabindex: -1, 'data-to': address('key', { key: one.key }) },
-    h('td', clock(one.time)), h('td.key-cell', name(one.key)), h(one.kind === 'deleted' ? 'td.gone' : 'td.soft', one.kind), h('td.number', count(one.revision)), h('td', visible(one.by)));
+    h('td', clock(one.time)), h('td.key-cell', name(one.key)), h(one.kind === 'deleted' ? 'td.gone' : 'td.soft', one.kind), h('td.number', count(one.revision)), h('td.author', visible(one.by)));
+
+  /** Without authentication no change has an author, and the column is hidden. */
+  const isAnonymous = () => !listed.some((one) => one.by);
 
   const pages = pager(shown, () => {
     body.replaceChildren(...pages.cut(listed).map(line));
@@ -65,15 +68,16 @@ export async function watch(page) {
     if (!held.length) return;
     const stop = body.querySelector('[tabindex="0"]');
     listed = [...held.reverse(), ...listed].slice(0, kept);
+    body.parentNode?.classList.toggle('anonymous', isAnonymous());
     body.prepend(...pages.cut(listed).slice(0, held.length).map(line));
     while (body.children.length > shown) body.lastChild.remove();
     if (!stop?.isConnected) body.querySelector('[tabindex]')?.setAttribute('tabindex', 0);
     held = [];
   }
   function tell() {
-    pause.textContent = paused ? 'Go on' : 'Pause';
-    const words = trouble || (held.length ? `${held.length === kept ? 'The last ' : ''}${many(held.length, 'change')} held back while you read`
-      : rate() > fast ? `${count(rate())} changes a second: the newest are listed, all are counted` : body.children.length ? 'Live, in v3' : 'Live. Nothing has changed in v3 yet; the next change appears here.');
+    pause.textContent = paused ? 'Resume' : 'Pause';
+    const words = trouble || (held.length ? `Paused while you read: ${held.length === kept ? 'at least ' : ''}${many(held.length, 'new change')}.`
+      : rate() > fast ? `${count(rate())} writes/s. Only the newest are listed, but all are counted.` : body.children.length ? 'Watching v3 keys.' : 'Watching v3 keys. Nothing has changed yet.');
     if (state.textContent !== words) state.textContent = words;
     if (announced.textContent !== trouble) announced.textContent = trouble;
   }
@@ -93,7 +97,7 @@ export async function watch(page) {
   let told = 0;
   const missed = (compacted) => {
     if (compacted < next) return;
-    if (given.from || caught) lacks.textContent = `History compacted: ${many(compacted - next + 1, 'revision')} missed. The watch goes on from ${count(compacted + 1)}.`;
+    if (given.from || caught) lacks.textContent = `History compacted: ${many(compacted - next + 1, 'revision')} missed. The watch resumes at revision ${count(compacted + 1)}.`;
     next = compacted + 1;
   };
   let caught = false;
@@ -123,7 +127,7 @@ export async function watch(page) {
       for await (const { events = [], canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
         { create_request: { ...below(prefix), start_revision: next } }, AbortSignal.any([signal, mine.signal]))) {
         if (Number(compacted ?? 0)) missed(Number(compacted));
-        else if (canceled) throw Object.assign(new Error(why || 'The server ended this watch'), { kind: /PermissionDenied/.test(why) ? 'denied' : 'other' });
+        else if (canceled) throw Object.assign(new Error(why || 'The server canceled this watch.'), { kind: /PermissionDenied/.test(why) ? 'denied' : 'other' });
         if (canceled) break;
         trouble = '';
         for (const one of events) take({ ...fromEvent(one), live: true });
@@ -131,8 +135,8 @@ export async function watch(page) {
         if (events.length) next = Number(events.at(-1).kv.mod_revision) + 1;
       }
     } catch (error) {
-      if (error.kind === 'denied') return void (trouble = 'This user may not watch here.');
-      trouble = `No answer. The watch goes on from revision ${count(next)} as soon as there is one.`;
+      if (error.kind === 'denied') return void (trouble = 'You do not have permission to watch this prefix.');
+      trouble = `The member is unreachable. The watch will resume at revision ${count(next)}.`;
     }
     if (open !== mine) return;
     open = null;
@@ -164,12 +168,12 @@ export async function watch(page) {
     sums.replaceChildren(...figures.sort(([a], [b]) => (a < b ? -1 : 1)).map(([folder, n]) => {
       const bar = h('i');
       bar.style.width = `${(n / most) * 100}%`;
-      return h('tr', h('td', h('a.code', { href: address('watch', { prefix: folder }) }, folder ? visible(folder) : 'no folder'), h('span.bar', bar)), h('td.number', count(n), seconds && '/s'));
+      return h('tr', h('td', h('a.code', { href: address('watch', { prefix: folder }) }, folder ? visible(folder) : 'no prefix'), h('span.bar', bar)), h('td.number', count(n), seconds && '/s'));
     }));
   });
   walk(body, (row) => (location.hash = row.dataset.to));
 
-  const field = h('input.path', { type: 'text', value: prefix, placeholder: 'Every key', 'aria-label': 'Prefix', spellcheck: 'false' });
+  const field = h('input.path', { type: 'text', value: prefix, placeholder: 'Prefix to watch (empty for all keys)', 'aria-label': 'Prefix', spellcheck: 'false' });
   const start = h('input', { type: 'text', value: given.from ?? '', placeholder: 'now', 'aria-label': 'From revision', size: 10, inputmode: 'numeric', pattern: '[0-9]*' });
   return [
     h('h1.hidden', 'Watch'),
@@ -179,8 +183,8 @@ export async function watch(page) {
     } }, field, h('label.soft', 'from revision ', start), pause, h('button.hidden', { tabindex: -1 }, 'Watch'),
       copies(() => `etcdctl watch --prefix ${quoted(prefix)}${since ? ` --rev=${since}` : ''}`, 'watch', () => ({ create_request: { ...below(prefix), start_revision: since } }))),
     h('div.stream', h('div', lacks, state, announced,
-      h('table.list.folds.events', { role: 'grid', 'aria-label': 'Changes, newest first' }, h('thead', h('tr', ['Time', 'Key', 'Change', 'Revision', 'By'].map((title, i) =>
-        h(i === 3 ? 'th.number' : 'th', { scope: 'col' }, title)))), body), pages.node),
-    h('div', h('h2', 'By folder'), h('table.sums', sums))),
+      h(`table.list.folds.events${isAnonymous() ? '.anonymous' : ''}`, { role: 'grid', 'aria-label': 'Changes, newest first' }, h('thead', h('tr', ['Time', 'Key', 'Change', 'Revision', 'Author'].map((title, i) =>
+        h({ 3: 'th.number', 4: 'th.author' }[i] ?? 'th', { scope: 'col' }, title)))), body), pages.node),
+    h('div', h('h2', 'Changes by prefix'), h('table.sums', sums))),
   ];
 }

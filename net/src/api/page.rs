@@ -32,6 +32,7 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "mark.svg": "image/svg+xml",
     "access.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
+    "chart.js": "text/javascript; charset=utf-8",
     "cluster.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
     "edits.js": "text/javascript; charset=utf-8",
@@ -183,6 +184,6 @@ mod tests {
         }
         assert!(!index.contains("=\"app.js\""), "files are asked for by their folder");
         let bytes: usize = FILES.iter().map(|(_, _, content)| content.len()).sum();
-        assert!(bytes < 150_000, "the page has {bytes} bytes");
+        assert!(bytes < 170_000, "the page has {bytes} bytes");
     }
 }

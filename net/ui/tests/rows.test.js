@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { batches, difference, fromV2, fromV3, merge } from '../rows.js';
+import { batches, difference, fromV2, fromV3, merge, shared } from '../rows.js';
 import { base64 } from '../values.js';
 
 const row = (name, more) => ({ name, key: name, folder: name.endsWith('/'), size: 1, ...more });
@@ -8,14 +8,18 @@ const names = ({ rows }) => rows.map((one) => one.name);
 
 test('a row is read from what the gateway leaves of it', () => {
   assert.deepEqual(fromV3({ name: 'YS8=', folder: true }, '/x/'), { key: '/x/a/', name: 'a/', folder: true, size: 0, since: undefined, revision: 0, version: 0, lease: '0', time: 0, by: '' });
-  assert.equal(fromV3({ key: 'L2E=', mod_revision: '7', by_cluster: true }).by, 'its lease');
+  assert.equal(fromV3({ key: 'L2E=', mod_revision: '7', by_cluster: true }).by, 'lease expiry');
 });
 
 test('v2 and v3 stand side by side, in order', () => {
   const old = { rows: [row('a/'), row('b'), row('d', { size: 3 })] };
   const found = merge({ rows: [row('a/'), row('b'), row('c'), row('d')] }, old);
   assert.deepEqual(names(found), ['a/', 'b', 'c', 'd']);
-  assert.deepEqual(found.rows.map(difference), ['v2 and v3', null, 'only v3', 'different']);
+  assert.deepEqual(found.rows.map(difference), ['both', null, 'v3 only', 'both, different']);
+});
+
+test('a column is recognized as the same on every row', () => {
+  assert.deepEqual([[], ['a'], ['a', 'a'], ['a', 'b'], ['', '']].map(shared), [null, 'a', 'a', null, '']);
 });
 
 test('a part of v3 takes only as much of v2, so that no row is lost or doubled', () => {

@@ -6,7 +6,7 @@ test('each term is listed with its reason, among the events', () => {
   const told = story({ to: '90000', members: ['b'], terms: [{ term: '2', leader: 'a', from: '500', why: 'a reason' }],
     events: [{ kind: 'vote', member: 'a', time: 500, text: 'asked' }, { kind: 'away', member: 'b', time: 700, text: 'gone' }] });
   assert.deepEqual([told.members, told.terms[0].to, told.omitted], [['a', 'b'], 90000, 0]);
-  assert.deepEqual(happenings(told).map((one) => one.text), ['gone', 'Term 2: a leads; a reason', 'asked']);
+  assert.deepEqual(happenings(told).map((one) => one.text), ['gone', 'Term 2: a became the leader; a reason', 'asked']);
 });
 
 test('whatever stands in any place of a file, only texts and times in order come out', () => {

@@ -1,0 +1,55 @@
+"""Steps of the tour that check what the views show in detail. Each takes the tour's visitor and a filled cluster."""
+
+
+def charts(visitor, cluster):
+    """Charts have axes and units, and show their values to a pointer and to the arrow keys."""
+    memory = "[aria-label=Memory]"
+    visitor.enter(cluster.url() + "/ui/#/health?last=5%20minutes", "writes/s", "WAL fsync, p99")
+    visitor.read("MB", "limit: ", within=f".plot:has({memory})")
+    has_axes = r"/^\d.*\n0\n.*\d\d:\d\d/s.test(it.innerText)"
+    visitor.wait(f"[...document.querySelectorAll('.chart')].every(it => {has_axes})")
+    visitor.hover(memory)
+    visitor.read("resident: ", " MB", within=f"{memory} .tip:not([hidden])")
+    visitor.reach("Write latency")
+    visitor.press("ArrowLeft", "ArrowLeft")
+    assert visitor.run("document.activeElement.ariaValueNow") == "-2"
+    visitor.judge("charts", "p99: ")
+
+
+def member_details(visitor, cluster):
+    """The cluster view has each member's ID, version, URLs, and memory against its limit."""
+    visitor.enter(cluster.url(), "Healthy")
+    for member in cluster.overview()["members"]:
+        urls = cluster.url(member["name"]), cluster.peers[member["name"]]
+        visitor.read(member["id"], member["version"], *urls, within=".members")
+    visitor.wait(r"document.querySelector('.members').innerText.match(/% of [\d.]+ [MG]B/g)?.length === 3")
+
+
+def columns(visitor, cluster):
+    """A column that would be the same on every row is left out."""
+    for view, text, heads in (
+        ("keys?prefix=/many/", "only in v3", "Name Size Revision Modified"),
+        ("keys?prefix=/app/", "v2 only", "Name API Size Revision Modified"),
+        ("key?key=/app/config", "1500", "Revision Time Size"),
+        ("watch?prefix=/app/&from=1", "/app/motd", "Time Key Change Revision"),
+    ):
+        visitor.enter(f"{cluster.url()}/ui/#/{view}", text)
+        shown = visitor.run("document.querySelector('thead').innerText").split()
+        assert shown == heads.split(), f"{view}: {shown}"
+
+
+def lease_filter(visitor, cluster):
+    """The filter finds leases by ID and by key, also beyond the first page."""
+    for number in range(1, 251):
+        cluster.ask("lease/grant", {"TTL": 3600, "ID": 0xABC000 + number})
+    cluster.put("/services/web/2", "10.0.0.8:8080", lease=0xABC0FA)
+    visitor.enter(cluster.url() + "/ui/#/leases", "1 to 200 of 251 leases")
+    for text, found, shown in (("00ABC00", 15, "abc00f"), ("nothing", 0, ""), ("web/2", 1, "/services/web/2")):
+        visitor.press("Escape", "/")
+        visitor.type(text)
+        visitor.read(f"Showing {found} of 251 leases.", shown)
+        assert visitor.run("document.querySelectorAll('.leases tbody tr').length") == found
+    visitor.judge("lease-filter", "0000000000abc0fa")
+    visitor.enter(cluster.url() + "/ui/#/key?key=/services/web/2", "10.0.0.8")
+    visitor.choose("0000000000abc0fa")
+    visitor.read("Showing 1 of 251 leases.")
