@@ -72,7 +72,8 @@ function plot() {
       hasLimit && s('path.limit', { d: `M0 ${100 - (limit / top) * 100}H100` }),
       first.length > 1 && [second.some((one) => one.value) && s('path.second', { d: path(second, top) }), s('path', { d: path(first, top) })]].flat().filter(Boolean));
     legend.replaceChildren(...[given.length > 1 && [h('span.legend.main', visible(given[0].label ?? '')), h('span.legend', describe(1, last[1]))],
-      limit > 0 && h(hasLimit ? 'span.legend.limit' : 'span', `limit: ${bytes(limit * 1e6)} (${Math.floor((last[0] / limit) * 100)} % used)`), first.length < 2 && h('span', 'not enough data yet')].flat().filter(Boolean));
+      limit > 0 && h(hasLimit ? 'span.legend.limit' : 'span', `limit: ${bytes(limit * 1e6)} (${Math.floor((last[0] / limit) * 100)} % used)`)].flat().filter(Boolean));
+    if (first.length < 2) legend.replaceChildren('There is not enough data yet.');
     point(chosen);
   }
   return { update, node: h('figure.plot', caption, h('div.chart', h('div', { 'aria-hidden': 'true' }, values, times), area), legend) };
