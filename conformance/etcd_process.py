@@ -52,18 +52,33 @@ class Server:
     def identity(self, directory: pathlib.Path, *others: "Server") -> list[str]:
         """The flags that a server and `snapshot restore` have in common."""
         cluster = ",".join(f"{each.name}={each.peer_url}" for each in (self, *others))
-        return [f"--data-dir={directory}", f"--name={self.name}", f"--initial-cluster={cluster}",
-                f"--initial-advertise-peer-urls={self.peer_url}"]
+        return [
+            f"--data-dir={directory}",
+            f"--name={self.name}",
+            f"--initial-cluster={cluster}",
+            f"--initial-advertise-peer-urls={self.peer_url}",
+        ]
 
     def launch(self, program: pathlib.Path, directory: pathlib.Path, *flags: str) -> None:
         """Starts the process without waiting for it. Later flags override earlier ones."""
         self.log = directory.with_suffix(".log")
         with self.log.open("a") as log:
             self.process = subprocess.Popen(
-                [program, *self.identity(directory), f"--listen-client-urls={self.url}",
-                 f"--advertise-client-urls={self.url}", f"--listen-peer-urls={self.peer_url}",
-                 "--heartbeat-interval=20", "--election-timeout=200", "--bcrypt-cost=4", *flags],
-                env=ENVIRONMENT, stdout=log, stderr=log)
+                [
+                    program,
+                    *self.identity(directory),
+                    f"--listen-client-urls={self.url}",
+                    f"--advertise-client-urls={self.url}",
+                    f"--listen-peer-urls={self.peer_url}",
+                    "--heartbeat-interval=20",
+                    "--election-timeout=200",
+                    "--bcrypt-cost=4",
+                    *flags,
+                ],
+                env=ENVIRONMENT,
+                stdout=log,
+                stderr=log,
+            )
 
     def start(self, program: pathlib.Path, directory: pathlib.Path, *flags: str) -> None:
         self.launch(program, directory, *flags)
@@ -91,12 +106,16 @@ class Server:
             self.process.wait()
             self.process = None
 
-    def send(self, method: str, path: str, body: str = "", headers: dict[str, str] | None = None) -> http.client.HTTPConnection:
+    def send(
+        self, method: str, path: str, body: str = "", headers: dict[str, str] | None = None
+    ) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_SECONDS)
         connection.request(method, path, body, headers or {})
         return connection
 
-    def request(self, method: str, path: str, body: str = "", headers: dict[str, str] | None = None) -> tuple[int, Json, int]:
+    def request(
+        self, method: str, path: str, body: str = "", headers: dict[str, str] | None = None
+    ) -> tuple[int, Json, int]:
         """The status, the body and the v2 index of the response."""
         connection = self.send(method, path, body, headers)
         try:

@@ -26,8 +26,11 @@ def observe(server: Server, etcd: Etcd, with_v2: bool) -> Observation:
     if etcd.minor > 4:
         found["auth revision"] = checked(server.v3("auth/status", token))["authRevision"]
     members = checked(server.v3("cluster/member/list", token))
-    found["members"] = (members["header"]["cluster_id"], members["header"]["member_id"],
-                        sorted((it["ID"], it["peerURLs"], it.get("isLearner", False)) for it in members["members"]))
+    found["members"] = (
+        members["header"]["cluster_id"],
+        members["header"]["member_id"],
+        sorted((it["ID"], it["peerURLs"], it.get("isLearner", False)) for it in members["members"]),
+    )
     checked(server.v3("auth/disable", token))
     alarms = checked(server.v3("maintenance/alarm", action="GET")).get("alarms", [])
     found["alarms"] = sorted((it["memberID"], it["alarm"]) for it in alarms)
@@ -68,8 +71,12 @@ def observe_keys(server: Server, etcd: Etcd, found: Observation) -> None:
                 # etcd notes the prev_kv option only after it has started the watch, and can send events before that.
                 events, compact_revision = read_watch(stack.enter_context(open_watch(server, start)))
             if etcd.minor == 4:
-                # Older releases of 3.4 lose these events in a compaction. Quorra keeps them if it replays the compaction.
-                events = [it for it in events if not (it.get("type") == "DELETE" and int(it["kv"]["mod_revision"]) == oldest + 1)]
+                # Older releases of 3.4 lose these events in a compaction. Quorra keeps them if it replays one.
+                events = [
+                    it
+                    for it in events
+                    if not (it.get("type") == "DELETE" and int(it["kv"]["mod_revision"]) == oldest + 1)
+                ]
             found[f"watch from {start}"] = events, compact_revision
 
 
@@ -94,7 +101,9 @@ def permissions(server: Server, role: str) -> dict[tuple[str, str], list[str]]:
     access: dict[tuple[str, str], set[str]] = {}
     for it in checked(server.v3("auth/role/get", role=role)).get("perm", []):
         kind = it.get("permType", "READ")
-        access.setdefault((it["key"], it.get("range_end", "")), set()).update(name for name in ("READ", "WRITE") if name in kind)
+        access.setdefault((it["key"], it.get("range_end", "")), set()).update(
+            name for name in ("READ", "WRITE") if name in kind
+        )
     return {keys: sorted(kinds) for keys, kinds in access.items() if keys != (encode("b"), encode("a"))}
 
 
@@ -133,7 +142,9 @@ def observe_v2(server: Server, found: Observation) -> None:
     found["v2 roles"] = server.v2("GET", "auth/roles")
     found["v2 users"] = users = server.v2("GET", "auth/users")
     for user in [it["user"] for it in users[1].get("users") or [] if it["user"] != "root"]:
-        found["v2 access of " + user] = [server.request("GET", "/v2/keys/a", "", basic_auth(user, it))[0] for it in PASSWORDS]
+        found["v2 access of " + user] = [
+            server.request("GET", "/v2/keys/a", "", basic_auth(user, it))[0] for it in PASSWORDS
+        ]
     server.v2("DELETE", "auth/enable")
     found["v2 keys"] = comparable(root)
     for path in V2_PATHS:
