@@ -1,0 +1,126 @@
+# shellcheck shell=bash
+# What the manual's pages take for granted: hosts, running clusters, and the failures that runbooks repair.
+#
+# scene__PAGE runs before a page's first command, and scene__PAGE__HEADING before the first command below that
+# heading. Scenes run on the workstation, 10.0.0.100. STAGE is an empty directory, and DOCUMENT is the file.
+
+HOSTS=(infra1 infra2 infra3)
+CLUSTER=infra1=http://10.0.0.1:2380,infra2=http://10.0.0.2:2380,infra3=http://10.0.0.3:2380
+ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+
+retry() { until "$@" >/dev/null 2>&1; do sleep 0.2; done; }
+ctl() { quorractl --endpoints "$ENDPOINTS" "$@"; }
+each() { for host in "${HOSTS[@]}"; do on "$host" "$@"; done; }
+
+# Creates the hosts, each with its own network address, /etc and /var/lib.
+hosts() {
+  local host directory
+  mkdir "$STAGE/etc"
+  cp -RL /etc/{passwd,group,nsswitch.conf,ssl} "$STAGE/etc" 2>/dev/null || true
+  cp -a /etc/{alternatives,ld.so.cache} "$STAGE/etc" 2>/dev/null || true
+  mkdir "$STAGE/etc/default"
+  echo "nameserver 10.0.0.100" >"$STAGE/etc/resolv.conf"
+  echo "127.0.0.1 localhost" >"$STAGE/etc/hosts"
+  sed -i '/^\(quorra\|etcd\):/d' "$STAGE"/etc/{passwd,group}
+  printf '%s:x:0:0::/:/bin/false\n' quorra etcd >>"$STAGE/etc/passwd"
+  printf '%s:x:0:\n' quorra etcd >>"$STAGE/etc/group"
+  mount --bind "$STAGE/etc" /etc
+  ip link add name lan type bridge
+  ip address add 10.0.0.100/24 dev lan
+  ip link set lan up
+  for host in "${HOSTS[@]}"; do
+    directory=$STAGE/$host
+    mkdir -p "$directory"/{home,lib/{quorra,etcd}}
+    cp -a "$STAGE/etc" "$directory"
+    unshare --net --mount --uts sh -c "echo \$\$ >'$directory/pid'; exec sleep infinity" >/dev/null &
+    retry test -s "$directory/pid"
+    ip link add name "$host" type veth peer name eth0 netns "$(cat "$directory/pid")"
+    ip link set "$host" master lan up
+    on "$host" sh -ec "mount --bind '$directory/etc' /etc; mount --bind '$directory/lib' /var/lib
+      ip link set lo up; ip address add 10.0.0.${host#infra}/24 dev eth0; ip link set eth0 up"
+  done
+}
+
+# cluster UNIT [SETTING...]: starts quorra or etcd on the hosts of HOSTS, as the clustering page does.
+cluster() {
+  local unit=$1 host address
+  shift
+  for host in "${HOSTS[@]}"; do
+    address=10.0.0.${host#infra}
+    printf '%s\n' "ETCD_NAME=$host" "ETCD_DATA_DIR=/var/lib/$unit/data" \
+      "ETCD_LISTEN_CLIENT_URLS=http://$address:2379,http://127.0.0.1:2379" \
+      "ETCD_ADVERTISE_CLIENT_URLS=http://$address:2379" \
+      "ETCD_LISTEN_PEER_URLS=http://$address:2380" "ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$address:2380" \
+      "ETCD_INITIAL_CLUSTER=$CLUSTER" ETCD_INITIAL_CLUSTER_TOKEN=production "$@" >"$STAGE/$host/etc/default/$unit"
+  done
+  each systemctl start --no-block "$unit"
+  retry ctl put greeting hello
+}
+
+running_cluster() { hosts; cluster quorra ETCD_ENABLE_V2=false "$@"; }
+
+# single_member UNIT: the same on infra1 alone.
+single_member() {
+  local HOSTS=(infra1) CLUSTER=${CLUSTER%%,*} ENDPOINTS=${ENDPOINTS%%,*}
+  cluster "$1"
+}
+
+# Stops both services and deletes their data.
+wipe() { on "$1" sh -ec 'systemctl stop quorra; systemctl stop etcd; rm -rf /var/lib/quorra/* /var/lib/etcd/*'; }
+wipe_all() { for host in "${HOSTS[@]}"; do wipe "$host"; done; }
+
+# fill KEY...: writes values of 100 kB to these keys in turn, until the cluster is out of space.
+fill() {
+  local key output
+  while true; do
+    for key; do
+      output=$(head -c 100000 /dev/zero | ctl put "$key" 2>&1) || [[ $output != *"space exceeded"* ]] || return 0
+    done
+  done
+}
+
+# Serves the A, PTR and SRV records of the zone that the clustering page shows.
+dns() {
+  local records
+  mapfile -t records < <(awk '
+    $3 == "A" { print "--host-record=" $1 "," $4 }
+    $3 == "SRV" { print "--srv-host=" $1 "," $7 "," $6 }' "${DOCUMENT%/*}/clustering.md" | sed 's/\.,/,/g')
+  dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/example.com/ "${records[@]}" \
+    >/dev/null 2>&1 &
+}
+
+scene__clustering() { hosts; }
+scene__clustering__etcd_discovery() {
+  wipe_all
+  quorra --enable-discovery-service --listen-client-urls http://10.0.0.100:2379 \
+    --advertise-client-urls http://10.0.0.100:2379 2>/dev/null &
+}
+scene__clustering__dns_discovery() { wipe_all; dns; }
+
+scene__security() { hosts; }
+scene__monitoring() { running_cluster; }
+scene__backup() { running_cluster; }
+scene__upgrade() { running_cluster; }
+
+scene__restore() {
+  running_cluster
+  quorractl --endpoints 10.0.0.1:2379 snapshot save backup.db
+  ctl del greeting
+}
+
+scene__replace_member() { running_cluster; on infra3 systemctl stop quorra; }
+
+scene__add_member() { hosts; single_member quorra; }
+
+scene__lost_quorum() { running_cluster; wipe infra2; wipe infra3; }
+
+scene__nospace() { running_cluster ETCD_QUOTA_BACKEND_BYTES=2000000; fill /jobs/done/{1..5}; }
+scene__memory_limit() { running_cluster ETCD_MEMORY_LIMIT=100MB; fill /jobs/done/{1..1000}; }
+
+scene__migration() {
+  hosts
+  cluster etcd
+  # etcd 3.4 has the subcommands of etcdutl in etcdctl.
+  command -v etcdutl >/dev/null || ln -s "$(command -v etcdctl)" "$STAGE/bin/etcdutl"
+}
+scene__migration__take_over_a_data_directory() { wipe_all; single_member etcd; }
