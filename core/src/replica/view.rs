@@ -160,7 +160,7 @@ impl Replica {
 
     /// Whether `--strict-reconfig-check` lets a member be added as etcd 3.4 understands it: every
     /// voter has been connected for five seconds. Later releases, and
-    /// [`Body::Membership`](crate::store::command::Body::Membership), are content with a
+    /// [`Body::Membership`], are content with a
     /// majority.
     #[must_use]
     pub fn passes_full_check(&self, now: Instant) -> bool {
