@@ -62,3 +62,31 @@ impl Lock {
         Ok(())
     }
 }
+
+impl Drop for Lock {
+    /// Closing is not enough: a child process that another thread is starting shares the open
+    /// files, and so their locks, until it calls `exec`.
+    fn drop(&mut self) {
+        for file in self.held.get_mut().unwrap_or_else(PoisonError::into_inner) {
+            // If this fails, the lock ends with the last copy of the descriptor.
+            let _ = file.unlock();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_lock_is_free_while_a_copy_of_its_descriptor_is_open() {
+        let directory = std::env::temp_dir().join(format!("quorra-lock-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let lock = Lock::new(&directory, Access::Exclusive).unwrap();
+        let _inherited = lock.held.lock().unwrap()[0].try_clone().unwrap();
+        assert!(matches!(Lock::new(&directory, Access::Shared), Err(DataDirError::Locked(_))));
+        drop(lock);
+        Lock::new(&directory, Access::Exclusive).unwrap();
+        std::fs::remove_dir(directory).unwrap();
+    }
+}
