@@ -45,8 +45,8 @@ pub(super) enum Flow {
 ///
 /// # Invariants
 /// - `match_index < next_index`.
-/// - `match_index` never goes back, but for a follower that lost its disk's content and says so
-///   right after it came back.
+/// - `match_index` never goes back, but for a follower that has reconnected and then rejects what it
+///   had acknowledged.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// The follower holds the log up to here, durably.
@@ -67,6 +67,8 @@ pub(super) struct Progress {
     /// another file, so it is asked for on its own.
     pub(super) read_up_to: Option<Position>,
     flow: Flow,
+    /// It has reconnected in this term. An acknowledgement does not clear this, because one from before
+    /// a restart may arrive late.
     returned: bool,
     match_at_beat: Index,
     next_at_beat: Index,
@@ -131,7 +133,6 @@ impl Progress {
     /// The follower holds the log up to `index`. Whether that is news.
     pub(super) fn acknowledged(&mut self, index: Index, base: Index) -> bool {
         let is_news = index > self.match_index;
-        self.returned = false;
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(self.match_index.next());
         match &mut self.flow {
@@ -238,5 +239,20 @@ impl Progress {
             self.next_index = self.match_index.next();
         }
         self.flow = Flow::Probe { paused };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_acknowledgement_does_not_hide_a_lost_log() {
+        let mut progress = Progress::new(Index(8), Instant(0));
+        progress.went_away();
+        progress.came_back();
+        progress.acknowledged(Index(7), Index(0));
+        progress.rejected(Index(7), Index(0));
+        assert_eq!((progress.match_index, progress.next_index), (Index(0), Index(1)));
     }
 }
