@@ -59,12 +59,9 @@ fn begin(
     let mut call =
         Call { route, began, traced, deadline: None, held: None, credential, then: None };
     let first = check_learner(route, view).and_then(|()| {
-        let sequel =
-            check_metadata(route.format, Flow::Unary, headers, view).and_then(|deadline| {
-                call.deadline = deadline;
-                method()
-            });
-        call.guard(sequel, headers, view)
+        // As in etcd, a missing leader is reported before any missing permission.
+        call.deadline = check_metadata(route.format, Flow::Unary, headers, view)?;
+        call.guard(method(), headers, view)
     });
     match first {
         Ok(Sequel::Ask(question, then)) => {
