@@ -349,11 +349,11 @@ impl History {
     /// Drops up to `changes` changes, the newest first. Whether none is left.
     pub(super) fn dismantle(&mut self, mut changes: usize) -> bool {
         while changes > 0 {
-            changes -= 1;
             let Some(chunk) = self.chunks.back_mut() else {
                 let is_empty = self.remains.dismantle(&mut changes, &mut self.litter);
                 return is_empty && self.clear_litter(&mut changes);
             };
+            changes -= 1;
             let was_part = match chunk.slots.last_mut() {
                 Some(Slot::Removal(removed)) => removed.ended.pop(),
                 Some(Slot::Put(_)) | None => false,

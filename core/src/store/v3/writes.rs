@@ -9,11 +9,14 @@ use super::{
 };
 use crate::raft::Index;
 use crate::store::WorkId;
+use crate::time::WallTime;
 
 impl Store {
     /// When the writes from here on are made, and by whom.
     pub fn set_authorship(&mut self, authorship: Authorship) {
-        self.content.authorship = authorship;
+        // Records and checkpoints keep whole milliseconds since 1970, so deletions must too.
+        let time = WallTime(authorship.time.0.max(0) / 1_000_000 * 1_000_000);
+        self.content.authorship = Authorship { time, ..authorship };
     }
 
     /// Applies a write. Without an outcome it is long, and [`Self::work`] will tell the outcome

@@ -152,6 +152,15 @@ fn changes_are_told_revision_by_revision() {
     }
 }
 
+/// A checkpoint keeps milliseconds, so a member that had loaded one showed another time than the rest.
+#[test]
+fn a_deletion_has_its_time_in_whole_milliseconds() {
+    let mut store = store_of(&[("k", "v")]);
+    store.set_authorship(Authorship { time: WallTime(7_654_321), ..Authorship::default() });
+    apply(&mut store, Write::DeleteRange(delete(everything()))).expect("a delete succeeds");
+    assert_eq!(store.authorship(store.revision()).map(|it| it.time), Some(WallTime(7_000_000)));
+}
+
 #[test]
 fn a_time_is_a_revision() {
     let mut store = Store::new(1_000_000);
