@@ -82,6 +82,11 @@ pub(super) fn each(client: &Client, flags: &Flags<'_>) -> Result<Vec<Client>, Fa
     let listed = member::listed(client, false).map_err(|error| {
         error.failure(ERROR, "failed to fetch endpoints from etcd cluster member list: ")
     })?;
+    if listed.members.iter().all(|member| member.client_urls.is_empty()) {
+        let reason = "no member has published its client URLs yet. The cluster may still be electing \
+                      its first leader: try again, or leave out --cluster";
+        return Err(failed(ERROR, reason));
+    }
     let urls = listed.members.iter().flat_map(|member| &member.client_urls);
     let endpoints = urls.map(|url| Endpoint::parse(url, "http"));
     let clients = endpoints.map(|endpoint| endpoint.map(|endpoint| client.at(&endpoint)));

@@ -311,8 +311,8 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     eprintln!("restored {path} to {}", asked.data_dir.display());
     if !has_v2 {
         eprintln!(
-            "Warning: this snapshot has no v2 keys or users. If the v2 API is enabled, it starts \
-             empty and without authentication."
+            "Warning: this snapshot has no v2 keys or users. That does not affect v3 data. If the \
+             v2 API is enabled, it starts empty and without authentication."
         );
     }
     if orphans > 0 {
