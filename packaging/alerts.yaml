@@ -73,6 +73,13 @@ groups:
           summary: "The members of {{ $labels.job }} run {{ $value }} different versions."
           description: Finish the rolling upgrade.
 
+      - alert: QuorraSelfRepair
+        expr: quorra_repairing + quorra_damaged_files > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged files, and has begun a self-repair."
+          description: Check its disk. Then delete the *.damaged files in its data directory.
+
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info
         labels: {severity: warning}

@@ -32,6 +32,8 @@ tests:
       - {series: 'process_start_time_seconds{job="q", instance="b"}', values: 0+60x70}
       - {series: 'process_open_fds{job="q", instance="b"}', values: 900x70}
       - {series: 'process_max_fds{job="q", instance="b"}', values: 1024x70}
+      - {series: 'quorra_repairing{job="q", instance="b"}', values: 0x70}
+      - {series: 'quorra_damaged_files{job="q", instance="b"}', values: 3x70}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 70m
@@ -43,5 +45,6 @@ tests:
           - {labels: '{alertname="QuorraLongEventLoopStall", instance="a"}', value: 1}
           - {labels: '{alertname="QuorraFormatLevelLagging", instance="a"}', value: 1}
           - {labels: '{alertname="QuorraMixedVersions"}', value: 1}
+          - {labels: '{alertname="QuorraSelfRepair", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraMemberRestarting", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraFileDescriptorsNearLimit", instance="b"}', value: 1}

@@ -35,7 +35,8 @@ impl Ticket {
 }
 
 /// Names a file in the data directory. A driver maps it to a path: `wal/%016x.wal` for segments,
-/// `snap/%016x.snap` for checkpoints, `origin`, `mark`; each with `.tmp` behind it until it is published.
+/// `snap/%016x.snap` for checkpoints, `origin`, `mark`, `repair`; each with `.tmp` behind it until it is
+/// published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum File {
     /// The log segment with this sequence number.
@@ -46,6 +47,8 @@ pub enum File {
     Origin,
     /// What the log is known to have held.
     Mark,
+    /// Exists only while damaged files are being set aside, so that a crash cannot leave half of them.
+    Repair,
 }
 
 impl fmt::Display for File {
@@ -56,6 +59,7 @@ impl fmt::Display for File {
             Self::Checkpoint(index) => write!(f, "snap/{index:016x}.snap"),
             Self::Origin => f.write_str("origin"),
             Self::Mark => f.write_str("mark"),
+            Self::Repair => f.write_str("repair"),
         }
     }
 }
@@ -90,6 +94,9 @@ pub enum DiskOp {
     Remove(File),
     /// Changes nothing, and fails with [`DiskFailure::Full`] if less than this is free, in bytes.
     Room(u64),
+    /// Adds `.damaged` to the name of the published file, and syncs the directory. If that name is
+    /// taken, the file is removed instead. Only recovery asks for this.
+    SetAside(File),
 }
 
 /// A read of a published file.

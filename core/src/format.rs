@@ -38,7 +38,10 @@ pub const COMMAND_VERSION: u8 = 1;
 pub const CHECKPOINT_VERSION: u8 = 5;
 /// The version of the `origin` file.
 pub const ORIGIN_VERSION: u32 = 1;
-/// The start of each slot of the `mark` file. It has no version: a new format needs a new magic.
+/// Its version during a self-repair, and that of the `repair` file. It adds the term and the vote.
+pub const REPAIR_ORIGIN_VERSION: u32 = 2;
+/// The start of each slot of the `mark` file. It has no version: new fields follow the checksum, with
+/// a checksum of their own.
 pub const MARK_MAGIC: &[u8; 8] = b"QuorraMk";
 /// The version of the v2 store's dump inside a snapshot file.
 pub const V2_DUMP_VERSION: u8 = 1;

@@ -118,6 +118,14 @@ bugs! {
     RevokedRenewal,
     /// A compaction keeps the values that were deleted at its revision.
     KeptValues,
+    /// The prepared length of a WAL segment is not recorded, so a truncated file goes unnoticed.
+    UnnotedLength,
+    /// A member that repairs itself forgets its term and its vote.
+    ForgetfulRepair,
+    /// A member that repairs itself votes before it has its data back.
+    EarlyRepairVote,
+    /// A member that repairs itself serves reads before it has its data back.
+    EarlyRepairRead,
 }
 
 impl Bug {

@@ -33,7 +33,7 @@ impl Disk {
                 let content = self.temporary.remove(&file).expect("only what exists is published");
                 self.files.insert(file, content);
             }
-            DiskOp::Remove(file) => {
+            DiskOp::Remove(file) | DiskOp::SetAside(file) => {
                 self.files.remove(&file);
                 self.temporary.remove(&file);
             }

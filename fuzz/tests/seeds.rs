@@ -270,7 +270,7 @@ fn perform(files: &mut BTreeMap<File, Vec<u8>>, operation: DiskOp) {
             content.resize(content.len().max(start + bytes.len()), 0);
             content[start..start + bytes.len()].copy_from_slice(&bytes);
         }
-        DiskOp::Zero { .. } | DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::Room(_) => {}
+        _ => {}
     }
 }
 

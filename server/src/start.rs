@@ -330,10 +330,10 @@ fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
     }
 }
 
-/// Makes the member the only one of its cluster if the flags say so.
+/// Makes the member the only one of its cluster if the flags say so. Otherwise it may repair itself.
 fn forced(config: &Config, recovery: Recovery) -> Recovery {
     if !config.force_new_cluster {
-        return recovery;
+        return recovery.repairing();
     }
     log::warn!(
         "--force-new-cluster is set, so all other members are removed from the cluster. Remove \
@@ -354,6 +354,14 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
                     .ok();
             }
             RecoveryStep::Write(operations) => {
+                if let Some(cause) = recovery.take_repair_cause() {
+                    log::error!(
+                        "{}. Starting a self-repair: the WAL and the snapshots are renamed to \
+                         *.damaged. Check the disk",
+                        cause.finding()
+                    );
+                    data_dir.remove_damaged()?;
+                }
                 data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
             }
             RecoveryStep::Ready(replica) => {
@@ -364,9 +372,20 @@ fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String
                         "discarded an incomplete write at the end of {}", tail.file
                     );
                 }
+                if replica.is_repairing() {
+                    log::warn!(
+                        "self-repair is in progress: this member does not vote or serve until it \
+                         has fetched its data from the leader"
+                    );
+                }
                 return Ok(*replica);
             }
-            RecoveryStep::Failed(error) => return Err(error.to_string()),
+            RecoveryStep::Failed(error) => {
+                if let Some(obstacle) = recovery.obstacle() {
+                    log::error!("self-repair is not possible: {obstacle}");
+                }
+                return Err(error.to_string());
+            }
         }
     }
 }

@@ -21,6 +21,9 @@
 
 mod file;
 mod harm;
+pub(crate) mod records;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -144,6 +147,10 @@ pub struct Disk {
     lacks_log: bool,
     /// See [`Self::suffer`].
     has_suffered: bool,
+    /// See [`Self::may_have_lost`].
+    may_have_lost: bool,
+    /// Files were set aside, and the member has not fetched its data yet.
+    pub(crate) is_repairing: bool,
     /// See [`Self::take_struck`].
     struck: Vec<Fault>,
     /// See [`Self::most_found`].
@@ -165,6 +172,8 @@ impl Disk {
             bulk,
             lacks_log,
             has_suffered,
+            may_have_lost: false,
+            is_repairing: false,
             struck: Vec::new(),
             most_found: 0,
             chance,
@@ -198,6 +207,12 @@ impl Disk {
         Some(self.chance.time(low, high))
     }
 
+    /// The operations that a lane is working on.
+    pub(crate) fn running(&self, lane: Lane) -> impl Iterator<Item = &DiskOp> {
+        let queue = if lane == Lane::Log { &self.log } else { &self.bulk };
+        queue.running.iter().flat_map(|(_, operations)| operations)
+    }
+
     /// The running work is over.
     pub fn finish(&mut self, lane: Lane) -> Completion {
         let batches = std::mem::take(&mut self.queue(lane).running);
@@ -227,7 +242,7 @@ impl Disk {
             DiskOp::Create(_) | DiskOp::Room(_) => return true,
             DiskOp::Write { file, offset, bytes } => (*file, offset + bytes.len() as u64),
             DiskOp::Zero { file, offset, length } => (*file, offset + length),
-            DiskOp::Publish(_) | DiskOp::Remove(_) => return false,
+            DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::SetAside(_) => return false,
         };
         let slot = self.files.entry(end.0).or_default();
         slot.current().is_none_or(|image| image.length() < end.1)
@@ -237,7 +252,7 @@ impl Disk {
     fn is_possible(&self, op: &DiskOp) -> bool {
         let slot = |file: &File| self.files.get(file);
         match op {
-            DiskOp::Create(_) | DiskOp::Remove(_) | DiskOp::Room(_) => true,
+            DiskOp::Create(_) | DiskOp::Remove(_) | DiskOp::Room(_) | DiskOp::SetAside(_) => true,
             DiskOp::Write { file, .. } | DiskOp::Zero { file, .. } => {
                 slot(file).is_some_and(|slot| slot.published.is_some() || slot.temporary.is_some())
             }
@@ -254,7 +269,7 @@ impl Disk {
             }
             DiskOp::Write { file, offset, bytes } => self.patch(file, offset, Data::Bytes(bytes)),
             DiskOp::Zero { file, offset, length } => self.patch(file, offset, Data::Zeros(length)),
-            op @ (DiskOp::Publish(file) | DiskOp::Remove(file)) => {
+            op @ (DiskOp::Publish(file) | DiskOp::Remove(file) | DiskOp::SetAside(file)) => {
                 self.change_name(&op);
                 self.sync_directory(file);
                 None
@@ -272,7 +287,10 @@ impl Disk {
                 image.sync();
                 slot.rename(Some(image));
             }
-            DiskOp::Remove(file) => {
+            DiskOp::Remove(file) | DiskOp::SetAside(file) => {
+                if matches!(op, DiskOp::SetAside(_)) {
+                    (self.is_repairing, self.has_suffered) = (true, true);
+                }
                 let slot = self.files.entry(*file).or_default();
                 slot.temporary = None;
                 slot.rename(None);
@@ -322,9 +340,15 @@ impl Disk {
         let done = self.chance.index(ops.len() + 1);
         for (position, op) in ops[..done].iter().enumerate() {
             if self.condition.full && self.grows(op) || !self.is_possible(op) {
+                // What follows a rename may rely on it, so a start gives up at its first failure.
+                if ops.contains(&&DiskOp::Remove(File::Repair)) {
+                    return;
+                }
                 continue;
             }
-            if position + 1 == done && matches!(op, DiskOp::Publish(_) | DiskOp::Remove(_)) {
+            let renames =
+                matches!(op, DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::SetAside(_));
+            if position + 1 == done && renames {
                 self.change_name(op);
             } else {
                 self.perform((*op).clone());
@@ -468,125 +492,5 @@ impl Disk {
         let image = self.files.get(&read.file).and_then(|slot| slot.published.as_ref());
         let image = image.filter(|_| !self.condition.unreadable);
         image.map(|image| image.read(read.offset, read.length)).ok_or(DiskFailure::Io)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FILE: File = File::Segment(1);
-
-    fn disk(seed: u64) -> Disk {
-        let latency = (Duration::ZERO, Duration::from_millis(1));
-        Disk::new(Condition::good(latency), Chance::new(seed))
-    }
-
-    fn write(offset: u64, bytes: &'static [u8]) -> DiskOp {
-        DiskOp::Write { file: FILE, offset, bytes: Bytes::from_static(bytes) }
-    }
-
-    fn run(disk: &mut Disk, ticket: u64, ops: Vec<DiskOp>) -> Completion {
-        disk.submit(Lane::Log, Ticket(ticket), ops);
-        disk.begin(Lane::Log).expect("the lane was idle");
-        disk.finish(Lane::Log)
-    }
-
-    fn content(disk: &Disk) -> Bytes {
-        disk.read(DiskRead { file: FILE, offset: 0, length: 4_096 }).expect("published")
-    }
-
-    #[test]
-    fn what_was_answered_durable_survives_every_crash() {
-        for seed in 0..200 {
-            let mut disk = disk(seed);
-            let ops = vec![DiskOp::Create(FILE), write(0, b"old"), DiskOp::Publish(FILE)];
-            assert_eq!(run(&mut disk, 1, ops), Completion { ticket: 1, failure: None });
-            assert_eq!(run(&mut disk, 2, vec![write(3, b"new")]).failure, None);
-            disk.crash(Crash::Power);
-            assert_eq!(content(&disk), "oldnew");
-        }
-    }
-
-    #[test]
-    fn a_power_cut_loses_what_was_not_synced_and_a_kill_does_not() {
-        let (mut lost, mut kept) = (0, 0);
-        for seed in 0..200 {
-            let mut disk = disk(seed);
-            run(&mut disk, 1, vec![DiskOp::Create(FILE), DiskOp::Publish(FILE)]);
-            disk.submit(Lane::Log, Ticket(2), vec![write(0, b"a"), write(600, b"b")]);
-            disk.begin(Lane::Log).expect("the lane was idle");
-            let mut killed = disk.clone();
-            disk.crash(Crash::Power);
-            killed.crash(Crash::Process);
-            killed.open();
-            let before = content(&killed);
-            killed.crash(Crash::Power);
-            assert_eq!(content(&killed), before, "a start syncs what it reads");
-            lost += u64::from(content(&disk).is_empty());
-            kept += u64::from(content(&disk).len() == 601);
-        }
-        assert!(lost > 20 && kept > 20, "both ends are met: {lost} lost, {kept} kept");
-    }
-
-    #[test]
-    fn the_log_lane_gathers_and_the_bulk_lane_does_not() {
-        for (lane, newest) in [(Lane::Log, 3), (Lane::Bulk, 2)] {
-            let mut disk = disk(1);
-            disk.submit(lane, Ticket(1), vec![DiskOp::Create(FILE)]);
-            assert!(disk.begin(lane).is_some());
-            disk.submit(lane, Ticket(2), vec![write(0, b"a")]);
-            disk.submit(lane, Ticket(3), vec![write(1, b"b")]);
-            assert_eq!(disk.begin(lane), None, "it is busy");
-            assert_eq!(disk.finish(lane).ticket, 1);
-            assert!(disk.begin(lane).is_some());
-            assert_eq!(disk.finish(lane).ticket, newest);
-        }
-    }
-
-    #[test]
-    fn a_full_disk_refuses_growth_only() {
-        let mut disk = disk(1);
-        let zero = DiskOp::Zero { file: FILE, offset: 0, length: 8 };
-        run(&mut disk, 1, vec![DiskOp::Create(FILE), zero, DiskOp::Publish(FILE)]);
-        disk.condition.full = true;
-        assert_eq!(run(&mut disk, 2, vec![write(0, b"12345678")]).failure, None);
-        assert_eq!(run(&mut disk, 3, vec![write(1, b"12345678")]).failure, Some(Failure::Full));
-        disk.condition.full = false;
-        disk.condition.failing = true;
-        assert_eq!(run(&mut disk, 4, vec![write(0, b"x")]).failure, Some(Failure::Io));
-        assert_eq!(run(&mut disk, 5, vec![write(0, b"x")]).failure, None);
-    }
-
-    /// A crash between a rename, or a removal, and the sync of its directory.
-    #[test]
-    fn a_name_is_in_doubt_until_its_directory_is_synced() {
-        let (mut old, mut new) = (0, 0);
-        for seed in 0..200 {
-            let mut disk = disk(seed);
-            let ops = vec![DiskOp::Create(FILE), write(0, b"old"), DiskOp::Publish(FILE)];
-            run(&mut disk, 1, ops);
-            disk.change_name(&DiskOp::Remove(FILE));
-            assert!(disk.read(DiskRead { file: FILE, offset: 0, length: 1 }).is_err());
-            let mut synced = disk.clone();
-            disk.crash(Crash::Power);
-            match disk.open()[..] {
-                [] => new += 1,
-                _ => old += u64::from(content(&disk) == "old"),
-            }
-            synced.sync_directory(File::Segment(2));
-            synced.crash(Crash::Power);
-            assert_eq!(synced.open(), []);
-        }
-        assert!(old > 50 && new > 50, "both ends are met: {old} old, {new} new");
-    }
-
-    #[test]
-    fn the_platter_is_what_was_synced() {
-        let mut disk = disk(3);
-        run(&mut disk, 1, vec![DiskOp::Create(FILE), write(0, b"a"), DiskOp::Publish(FILE)]);
-        disk.perform(write(0, b"b"));
-        assert_eq!(content(&disk), "b");
-        assert_eq!(content(&disk.platter()), "a");
     }
 }

@@ -4,10 +4,11 @@
 //! fault at once rarely gets far enough to meet the rare ones. Some seeds draw no fault at all;
 //! there the cluster must stay perfectly quiet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorra_core::identity::MemberId;
+use quorra_core::replica::AutoCompaction;
 
 use crate::chance::Chance;
 use crate::network::Weather;
@@ -61,6 +62,10 @@ pub enum Fault {
     RecoveryCrash,
     /// A member that runs an old version is stopped, and started with the current one.
     Upgrade,
+    /// A member is at its memory limit for a while.
+    MemoryLimit,
+    /// The next member that votes, switches its WAL segment or changes a file crashes right then.
+    BadMoment,
 
     // The rest is counted but not drawn: it comes with the faults above, or at the end of a run.
     /// A power cut keeps some sectors of what was not synced, and loses others.
@@ -73,12 +78,80 @@ pub enum Fault {
     FlippedBit,
     /// The log's files are deleted.
     DeletedLog,
+    /// The end of a WAL segment is cut off.
+    TruncatedLog,
     /// A directory is lost for good, and its member replaced.
     LostDirectory,
     /// All members but one are removed, and new ones join it.
     DownToOneAndBack,
     /// A directory is started with `--force-new-cluster`.
     ForcedStart,
+}
+
+impl Fault {
+    /// All of them.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let counted = [
+            Self::TornWrite,
+            Self::LostWrite,
+            Self::MisdirectedWrite,
+            Self::FlippedBit,
+            Self::DeletedLog,
+            Self::TruncatedLog,
+            Self::LostDirectory,
+            Self::DownToOneAndBack,
+            Self::ForcedStart,
+        ];
+        let later = [Self::Upgrade, Self::MemoryLimit, Self::BadMoment];
+        FAULTS.into_iter().chain(FAULTS_OF_STARTS).chain(later).chain(counted)
+    }
+}
+
+/// What a world may have beside its faults and its plain clients. `--shrink` drops these one by one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// Clients use leases.
+    Leases,
+    /// Clients read old revisions, and they or the leader compact.
+    Compaction,
+    /// v2 authentication.
+    V2Users,
+    /// Clients of v3 authentication, locks, elections and snapshots.
+    Tenants,
+    /// Clients that watch v2 keys.
+    V2Watchers,
+    /// Clients that watch v3 keys.
+    V3Watchers,
+    /// Clients that send garbage.
+    Hostile,
+    /// A client of the maintenance RPCs.
+    Administrator,
+    /// A storage quota.
+    Quota,
+    /// Values near the request limit.
+    LargeValues,
+    /// Lost, repeated and reordered messages, and clocks that drift.
+    Weather,
+    /// The staged scenes after the faults.
+    Scenes,
+}
+
+impl Part {
+    /// All of them.
+    pub const ALL: [Self; 12] = [
+        Self::Leases,
+        Self::Compaction,
+        Self::V2Users,
+        Self::Tenants,
+        Self::V2Watchers,
+        Self::V3Watchers,
+        Self::Hostile,
+        Self::Administrator,
+        Self::Quota,
+        Self::LargeValues,
+        Self::Weather,
+        Self::Scenes,
+    ];
 }
 
 /// Faults that are drawn aside, and only where others strike as well.
@@ -140,6 +213,14 @@ pub struct Knobs {
     pub uncommitted_bytes_max: usize,
     /// How often leaders log what leases have left, if they do.
     pub lease_checkpoint_interval: Option<Duration>,
+    /// `--quota-backend-bytes`
+    pub quota_bytes: Option<u64>,
+    /// `--auto-compaction-mode` and `--auto-compaction-retention`
+    pub auto_compaction: AutoCompaction,
+    /// `--strict-reconfig-check`
+    pub strict_reconfig_check: bool,
+    /// `--peer-secret-file`
+    pub has_peer_secret: bool,
 }
 
 impl Knobs {
@@ -173,6 +254,8 @@ pub struct Swarm {
     pub clock_speed: (u64, u64),
     /// The mean time between two faults of a kind; absent kinds never strike.
     pub faults: BTreeMap<Fault, Duration>,
+    /// Faults last so many times longer than usual.
+    pub outage_factor: u32,
     /// How long faults strike.
     pub trouble: Duration,
     /// Claims in 1,000 that are checked against the platter.
@@ -181,6 +264,8 @@ pub struct Swarm {
     pub large_ranges: bool,
     /// Values in 1,000 that are as large as members take them; if any, some directories are deep.
     pub large_values: u64,
+    /// What the world has, if its seed draws it.
+    pub parts: BTreeSet<Part>,
 }
 
 /// What a narrow connection carries in a second.
@@ -205,7 +290,7 @@ impl Swarm {
         let mut aside = chance.clone().fork();
         // Snapshots must still arrive in time, part by part.
         let takes_large_values = knobs.snapshot_part_bytes >= 10_000;
-        let is_narrow = calm && takes_large_values && aside.per_mille(900);
+        let is_narrow = calm && takes_large_values && aside.per_mille(700);
         // Of two members one goes: then every word between them counts.
         let voters = if moves_members && aside.per_mille(300) { 2 } else { voters };
         // Whoever leads next may still have what the last leader has forgotten.
@@ -222,7 +307,21 @@ impl Swarm {
         if !faults.is_empty() && aside.per_mille(400) {
             faults.insert(Fault::Upgrade, aside.time(ms(150), ms(2_000)));
         }
+        for (fault, per_mille) in [(Fault::MemoryLimit, 150), (Fault::BadMoment, 400)] {
+            if !faults.is_empty() && aside.per_mille(per_mille) {
+                faults.insert(fault, aside.time(ms(150), ms(2_000)));
+            }
+        }
+        // At format level 1 a compaction does not free the values that its revision has deleted.
+        if aside.per_mille(200) && !faults.contains_key(&Fault::Upgrade) {
+            knobs.quota_bytes = Some(aside.pick(&[70_000, 200_000]));
+        }
+        if aside.per_mille(100) {
+            knobs.auto_compaction = AutoCompaction::Periodic(aside.pick(&[ms(300), ms(1_500)]));
+        }
+        knobs.has_peer_secret = aside.per_mille(300);
         Self {
+            parts: Part::ALL.into(),
             voters,
             spares,
             clients: chance.pick(&[1, 2, 4, 8]),
@@ -236,6 +335,7 @@ impl Swarm {
                 chance.pick(&[(1_000, 1_000), (950, 1_050), (800, 1_250)])
             },
             faults,
+            outage_factor: 1,
             trouble: chance.time(ms(1_500), ms(7_000)),
             claims_checked: chance.pick(&[0, 5, 20, 100]),
             large_ranges: chance.per_mille(300),
@@ -246,6 +346,66 @@ impl Swarm {
             },
             knobs,
         }
+    }
+
+    /// Whether the world may have this part.
+    #[must_use]
+    pub fn has(&self, part: Part) -> bool {
+        self.parts.contains(&part)
+    }
+
+    /// Whether this fault was drawn.
+    #[must_use]
+    pub fn draws(&self, fault: Fault) -> bool {
+        self.faults.contains_key(&fault)
+    }
+
+    /// Makes it a world without faults, with a fast network and fast disks.
+    pub(crate) fn calm_down(&mut self) {
+        self.faults.clear();
+        (self.weather, self.spares) = (fair(false), 0);
+        (self.disk_latency, self.clock_speed) = ((ms(0), ms(2)), (1_000, 1_000));
+    }
+
+    /// Makes it a small cluster in which an operator has much to do, and this fault strikes as well.
+    pub(crate) fn keep_operator_busy(&mut self, fault: Fault) {
+        (self.voters, self.spares, self.trouble) = (3, 3, ms(9_000));
+        (self.think_max, self.clients) = (ms(100), self.clients.min(2));
+        self.faults.extend([(Fault::Membership, ms(600)), (fault, ms(400))]);
+        if fault == Fault::Succession {
+            self.faults = [(Fault::Membership, ms(60_000)), (fault, ms(400))].into();
+            self.weather = fair(false);
+        }
+    }
+
+    /// Makes it a world of few faults that last for longer than a member waits for its cluster.
+    pub(crate) fn prolong_outages(&mut self) {
+        (self.voters, self.spares, self.trouble) = (3, 0, ms(16_000));
+        (self.think_max, self.outage_factor) = (ms(200), 8);
+        self.faults = [(Fault::Partition, ms(4_000)), (Fault::PowerCut, ms(6_000))].into();
+    }
+
+    /// Turns off the settings that belong to parts which the world does not have.
+    pub(crate) fn drop_missing_parts(&mut self) {
+        if !self.has(Part::Weather) {
+            (self.weather.loss, self.weather.duplicates, self.weather.reorders) = (0, 0, false);
+            self.clock_speed = (1_000, 1_000);
+        }
+        if !self.has(Part::Quota) {
+            self.knobs.quota_bytes = None;
+        }
+        if !self.has(Part::Compaction) {
+            self.knobs.auto_compaction = AutoCompaction::Off;
+        }
+        if !self.has(Part::LargeValues) {
+            self.large_values = 0;
+        }
+    }
+
+    /// Whether it is calm, and nothing is slow: then no call has a reason to time out.
+    #[must_use]
+    pub fn is_fast(&self) -> bool {
+        self.is_calm() && self.weather.bytes_per_second.is_none() && self.disk_latency.1 <= ms(2)
     }
 
     /// Whether nothing but the first start can make anyone campaign.
@@ -288,6 +448,10 @@ fn draw_knobs(chance: &mut Chance) -> Knobs {
         tail_bytes_max: chance.pick(&[2_000, 20_000, 64 << 20]),
         uncommitted_bytes_max: chance.pick(&[20_000, 128 << 20, 128 << 20]),
         lease_checkpoint_interval: None,
+        quota_bytes: None,
+        auto_compaction: AutoCompaction::Off,
+        strict_reconfig_check: false,
+        has_peer_secret: false,
     }
 }
 
@@ -320,7 +484,7 @@ mod tests {
     fn a_thousand_seeds_draw_every_fault_and_some_draw_none() {
         let mut chance = Chance::new(1);
         let swarms: Vec<Swarm> = (0..1_000).map(|_| Swarm::draw(&mut chance)).collect();
-        for fault in FAULTS.into_iter().chain(FAULTS_OF_STARTS).chain([Fault::Upgrade]) {
+        for fault in Fault::all().filter(|fault| *fault <= Fault::BadMoment) {
             assert!(swarms.iter().any(|swarm| swarm.faults.contains_key(&fault)), "{fault:?}");
         }
         assert!(swarms.iter().any(Swarm::is_calm));

@@ -25,6 +25,7 @@ pub fn is_definite(failure: Failure) -> bool {
             | Failure::TooManyRequests
             | Failure::NoSpace
             | Failure::MemoryLimit(_)
+            | Failure::Corrupt
             | Failure::Membership(_)
     )
 }
@@ -32,6 +33,8 @@ pub fn is_definite(failure: Failure) -> bool {
 /// One operation of one client.
 #[derive(Clone, Debug)]
 pub struct Operation {
+    /// Its number among all calls of the run, as the trace names it.
+    pub call: usize,
     /// Which member was asked, by its seat.
     pub seat: usize,
     /// When it was sent, in virtual nanoseconds.
@@ -59,6 +62,7 @@ impl Operation {
 #[derive(Debug, Default)]
 pub struct History {
     gated: bool,
+    calls: usize,
     operations: Vec<Operation>,
 }
 
@@ -67,14 +71,20 @@ impl History {
     /// v2's rules do not count, as far as the member knows.
     #[must_use]
     pub fn behind_gates() -> Self {
-        Self { gated: true, operations: Vec::new() }
+        Self { gated: true, ..Self::default() }
+    }
+
+    /// The number of a new call. Calls that are judged elsewhere take one too.
+    pub fn next_call(&mut self) -> usize {
+        self.calls += 1;
+        self.calls
     }
 
     /// An operation begins; its number is returned.
     pub fn begin(&mut self, seat: usize, now: u64, request: Request) -> usize {
         let (started, ended) = (now, u64::MAX);
-        let (gated, outcome) = (self.gated, Outcome::Open);
-        self.operations.push(Operation { seat, started, ended, request, gated, outcome });
+        let (call, gated, outcome) = (self.next_call(), self.gated, Outcome::Open);
+        self.operations.push(Operation { call, seat, started, ended, request, gated, outcome });
         self.operations.len() - 1
     }
 

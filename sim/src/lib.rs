@@ -14,9 +14,12 @@
 //! checkers know what a correct cluster shows.
 
 pub mod callers;
+pub mod case;
 pub mod chance;
 pub mod check;
 pub mod core_world;
+pub mod coverage;
+pub mod describe;
 pub mod disk;
 pub mod faults;
 pub mod historians;
@@ -26,13 +29,18 @@ pub mod leaseholders;
 pub mod model;
 pub mod network;
 pub mod options;
+pub mod page;
 pub mod plants;
 mod queue;
+mod remedy;
 mod restore;
 mod rollback;
 pub mod runner;
+pub mod shrink;
+pub mod story;
 mod tenants;
 pub mod timeline;
 pub mod trace;
 mod versions;
 pub mod workload;
+mod world;

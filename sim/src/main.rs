@@ -1,11 +1,14 @@
 //! `cargo sim`: lives through seeds, and tells which of them broke a rule.
 
+use std::path::Path;
 use std::process::ExitCode;
 
+use quorra_sim::coverage::Coverage;
 use quorra_sim::options::Options;
 use quorra_sim::plants::Search;
-use quorra_sim::runner;
+use quorra_sim::runner::{self, Report};
 use quorra_sim::trace::{Counts, Struck};
+use quorra_sim::{page, shrink};
 
 fn main() -> ExitCode {
     if !cfg!(madsim) {
@@ -15,78 +18,115 @@ fn main() -> ExitCode {
     if cfg!(feature = "plants") && std::env::args().skip(1).eq(["--all"]) {
         return find_plants();
     }
-    let options = match Options::parse(std::env::args().skip(1)) {
-        Ok(options) => options,
-        Err(misuse) => {
-            eprintln!("{misuse}");
-            return ExitCode::from(2);
+    match Options::parse(std::env::args().skip(1)).map_err(|it| it.to_string()).and_then(simulate) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::from(2)
         }
-    };
-    std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
-    let (mut passed, mut failed, mut struck) = (0, 0, Struck::new());
-    let mut counts = Counts::new();
-    let mut timeline = None;
-    runner::run(&options, |report| {
-        report.lines.iter().for_each(|line| println!("{line}"));
-        if options.trace {
-            println!("{} steps, trace hash {:016x}", report.steps, report.hash);
-        }
-        timeline = report.timeline.map(|timeline| {
-            let world = format!("{:?}", options.world).to_lowercase();
-            let end = report
-                .verdict
-                .as_ref()
-                .map_or_else(|broken| &*broken.0, |()| "every rule was kept");
-            timeline.into_json(&format!("seed {} of the {world} world; {end}", report.seed))
-        });
-        for (fault, times) in report.struck {
-            *struck.entry(fault).or_default() += times;
-        }
-        for (kind, times) in report.counts {
-            *counts.entry(kind).or_default() += times;
-        }
-        match report.verdict {
-            Ok(()) => passed += 1,
-            Err(violation) => {
-                failed += 1;
-                println!("seed {}: {violation}", report.seed);
-                println!("  {}", options.replay(report.seed));
-            }
-        }
-    });
-    let struck: Vec<String> =
-        struck.iter().map(|(fault, times)| format!("{fault:?} {times}")).collect();
-    println!("faults: {}", if struck.is_empty() { "none".into() } else { struck.join(", ") });
-    if !counts.is_empty() {
-        let counts: Vec<String> =
-            counts.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
-        println!("v3 services: {}", counts.join(", "));
     }
-    println!("{passed} passed, {failed} failed");
-    if let Some((file, timeline)) = options.timeline.zip(timeline)
-        && let Err(error) = std::fs::write(&file, format!("{timeline}\n"))
-    {
-        eprintln!("cannot write {}: {error}", file.display());
-        return ExitCode::from(2);
-    }
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints which seed finds each bug, in the columns of `tests/seeds.txt`, and the rule that breaks.
+/// Returns whether every seed passed, and the coverage has no gap where that is asked for.
+fn simulate(mut options: Options) -> Result<bool, String> {
+    if options.shrink {
+        std::panic::set_hook(Box::new(|_| {}));
+        let seed = options.seeds.start;
+        let smallest = shrink::shrink(seed, &options);
+        options.case =
+            smallest.ok_or(format!("seed {seed} breaks no rule: nothing to shrink"))?.case;
+        options.brief = !options.trace;
+    }
+    std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
+    let (mut passed, mut failed, mut written) = (0, 0, Ok(()));
+    let (mut struck, mut counts, mut coverage) =
+        (Struck::new(), Counts::new(), Coverage::default());
+    runner::run(&options, |report| {
+        print_run(&report, &options);
+        *(if report.verdict.is_ok() { &mut passed } else { &mut failed }) += 1;
+        report.struck.iter().for_each(|(fault, times)| *struck.entry(*fault).or_default() += times);
+        report.counts.iter().for_each(|(kind, times)| *counts.entry(kind).or_default() += times);
+        coverage.add(&report.coverage);
+        if let Some(file) = &options.timeline {
+            written = write_timeline(file, report, &options);
+        }
+    });
+    let mut gaps = 0;
+    if options.coverage {
+        let lines;
+        (lines, gaps) = coverage.details(options.world);
+        lines.iter().for_each(|line| println!("{line}"));
+    }
+    if passed + failed > 1 {
+        let struck =
+            Vec::from_iter(struck.iter().map(|(fault, times)| format!("{fault:?} {times}")));
+        println!("faults: {}", if struck.is_empty() { "none".into() } else { struck.join(", ") });
+        if !counts.is_empty() {
+            let counts =
+                Vec::from_iter(counts.iter().map(|(kind, times)| format!("{kind} {times}")));
+            println!("v3 services: {}", counts.join(", "));
+        }
+        println!("{}", coverage.summary(options.world));
+    }
+    if gaps > 0 {
+        println!(
+            "{gaps} NOT REACHED: extend the clients, or explain it in sim/tests/unreached.txt"
+        );
+    }
+    println!("{passed} passed, {failed} failed");
+    written.map(|()| failed == 0 && gaps == 0)
+}
+
+fn print_run(report: &Report, options: &Options) {
+    if options.trace {
+        println!("{:?}", report.swarm);
+        report.lines.iter().for_each(|line| println!("{line}"));
+    }
+    if options.brief {
+        report.brief().iter().for_each(|line| println!("{line}"));
+    }
+    if options.trace || options.seeds.end - options.seeds.start == 1 {
+        println!("{} steps, trace hash {:016x}", report.steps, report.hash);
+    }
+    let Err(violation) = &report.verdict else { return };
+    println!("seed {}: {}", report.seed, violation.0.replace('\n', "\n  "));
+    // Keeping the story of every seed would slow all of them down.
+    let with_story = Options { brief: true, trace: false, twice: false, ..options.clone() };
+    let calls = match report.story {
+        Some(_) => report.calls_involved(),
+        None => runner::run_seed(report.seed, &with_story).calls_involved(),
+    };
+    calls.iter().for_each(|call| println!("  {call}"));
+    println!("  {}", options.replay(report.seed));
+}
+
+fn write_timeline(file: &Path, report: Report, options: &Options) -> Result<(), String> {
+    let text = if file.extension().is_some_and(|extension| extension == "html") {
+        page::render(&report, &options.replay(report.seed))
+    } else {
+        let end = report.verdict.map_or_else(|broken| broken.0, |()| "every rule was kept".into());
+        let title = format!("seed {} of the {} world; {end}", report.seed, options.world.name());
+        format!("{}\n", report.timeline.unwrap_or_default().into_json(&title))
+    };
+    std::fs::write(file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
+}
+
+/// Prints the first seed that finds each bug, and the rule that breaks.
 fn find_plants() -> ExitCode {
     // The table tells what a panic said.
     std::panic::set_hook(Box::new(|_| {}));
     let (mut found, mut missed) = (0, 0);
-    println!("{:<26} world  seed budget", "");
+    println!("{:<20} world  seed budget", "");
     for search in Search::all() {
         let outcome = search.run();
         *(if outcome.is_some() { &mut found } else { &mut missed }) += 1;
-        let (seed, rule) = match outcome {
-            Some((seed, violation)) => (seed.to_string(), violation.0),
-            None => ("-".into(), "NOT FOUND".into()),
+        let (seed, rule) = match &outcome {
+            Some((seed, violation)) => (seed.to_string(), violation.parts().0.unwrap_or_default()),
+            None => ("-".into(), "NOT FOUND"),
         };
-        let (name, world) = (search.plant.name(), format!("{:?}", search.world).to_lowercase());
-        println!("plant {name:<20} {world} {seed:>6} {:>6}  {rule:.100}", search.budget);
+        let (name, world) = (search.plant.name(), search.world.name());
+        println!("{name:<20} {world} {seed:>6} {:>6}  {rule}", search.budget);
     }
     println!("{found} found, {missed} not found");
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -119,6 +119,18 @@ impl Network {
         !self.cut.contains(&(from, to))
     }
 
+    /// Which of the first `members` seats cannot reach each other, in words; empty if all can.
+    #[must_use]
+    pub fn describe(&self, members: usize) -> String {
+        let links = self.cut.iter().filter(|(from, to)| *from < members && *to < members);
+        let cuts = links.filter_map(|&(from, to)| match self.carries(to, from) {
+            true => Some(format!("m{from} to m{to} (one way)")),
+            false => (from < to).then(|| format!("m{from}-m{to}")),
+        });
+        let cuts = cuts.collect::<Vec<_>>().join(", ");
+        if cuts.is_empty() { cuts } else { format!("network partition, cut links: {cuts}") }
+    }
+
     /// How long a piece of a byte stream takes: what is lost is sent again, later.
     pub fn latency(&mut self, from: usize, to: usize) -> u64 {
         let (low, high) = self.weather.delay;

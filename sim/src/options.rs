@@ -6,6 +6,8 @@ use std::path::PathBuf;
 
 use quorra_core::plant::Bug;
 
+use crate::case::Case;
+
 /// Which world is lived through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum World {
@@ -13,6 +15,17 @@ pub enum World {
     Core,
     /// Whole hosts, by bytes.
     Host,
+}
+
+impl World {
+    /// What `--world` calls it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Core => "core",
+            Self::Host => "host",
+        }
+    }
 }
 
 /// A bug that the simulator puts into the cluster, to show that it would be found.
@@ -72,12 +85,20 @@ pub struct Options {
     pub world: World,
     /// Tell every step.
     pub trace: bool,
-    /// Where to write who led when, for the page.
+    /// Keep the story of the run, and print it.
+    pub brief: bool,
+    /// Where to write the timeline: a page if the name ends in `.html`, else JSON for the dashboard.
     pub timeline: Option<PathBuf>,
     /// Run every seed twice and compare.
     pub twice: bool,
     /// See there.
     pub plant: Option<Plant>,
+    /// See there.
+    pub case: Case,
+    /// Look for a smaller case that breaks the same rule.
+    pub shrink: bool,
+    /// List what was reached, and fail if there is a gap.
+    pub coverage: bool,
 }
 
 /// What is wrong with a command line.
@@ -91,48 +112,85 @@ impl fmt::Display for Misuse {
     }
 }
 
-const USAGE: &str = "usage: cargo sim --seeds A..B [--world core|host] [--twice] [--plant BUG]
-       cargo sim --seed N [--trace] [--timeline FILE] [--world core|host] [--plant BUG]
-       cargo plants ..     the same, for bugs in the members' code
-       cargo plants --all  finds a seed for every bug";
+const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
+       cargo sim --seed N [--case CASE] [--shrink] [--brief | --trace] [--timeline FILE.html]
+       cargo plants ...    the same, with bugs planted in the members' code
+       cargo plants --all  find a seed for every planted bug
+
+  --world core|host  simulate replicas and messages (default), or whole servers and bytes
+  --plant BUG        plant one of the bugs below
+  --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
+  --twice            run each seed twice, and compare the runs
+  --shrink           find a smaller case that breaks the same rule
+  --case CASE        replay a case that --shrink has printed
+  --brief            print the calls, faults, restarts and elections
+  --trace            print every step
+  --timeline FILE    write the run as a page (FILE.html), or as JSON for the dashboard
+";
 
 impl Options {
+    /// Runs these seeds, and nothing else.
+    #[must_use]
+    pub fn new(world: World, seeds: Range<u64>) -> Self {
+        Self {
+            seeds,
+            world,
+            trace: false,
+            brief: false,
+            timeline: None,
+            twice: false,
+            plant: None,
+            case: Case::default(),
+            shrink: false,
+            coverage: false,
+        }
+    }
+
     /// Reads the arguments behind the program's name.
     ///
     /// # Errors
     /// When they make no sense; the error tells the usage.
     pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, Misuse> {
-        let (mut seeds, mut timeline) = (None, None);
-        let (mut world, mut trace, mut twice, mut plant) = (World::Core, false, false, None);
+        let mut options = Self::new(World::Core, 0..0);
         let mut arguments = arguments.into_iter();
         while let Some(argument) = arguments.next() {
             let mut value =
                 || arguments.next().ok_or_else(|| Misuse(format!("{argument} needs a value")));
             match argument.as_str() {
-                "--seeds" => seeds = Some(range(&value()?)?),
+                "--seeds" => options.seeds = range(&value()?)?,
                 "--seed" => {
                     let seed = number(&value()?)?;
-                    seeds = Some(seed..seed.saturating_add(1));
+                    options.seeds = seed..seed.saturating_add(1);
                 }
-                "--world" => world = world_of(&value()?)?,
-                "--plant" => plant = Some(plant_of(&value()?)?),
-                "--trace" => trace = true,
-                "--timeline" => timeline = Some(PathBuf::from(value()?)),
-                "--twice" => twice = true,
+                "--world" => options.world = world_of(&value()?)?,
+                "--plant" => options.plant = Some(plant_of(&value()?)?),
+                "--case" => options.case = Case::parse(&value()?).map_err(Misuse)?,
+                "--timeline" => options.timeline = Some(PathBuf::from(value()?)),
+                "--trace" => options.trace = true,
+                "--brief" => options.brief = true,
+                "--twice" => options.twice = true,
+                "--shrink" => options.shrink = true,
+                "--coverage" => options.coverage = true,
                 _ => return Err(Misuse(format!("{argument} is not known"))),
             }
         }
-        let seeds = seeds.ok_or_else(|| Misuse("no seeds are given".into()))?;
-        if trace && seeds.end - seeds.start != 1 {
-            return Err(Misuse("--trace tells one seed".into()));
+        if options.seeds.is_empty() {
+            return Err(Misuse("no seeds are given".into()));
         }
-        if timeline.is_some() && seeds.end - seeds.start != 1 {
-            return Err(Misuse("--timeline tells one seed".into()));
+        let of_one_seed = [
+            ("--trace", options.trace),
+            ("--brief", options.brief),
+            ("--shrink", options.shrink),
+            ("--timeline", options.timeline.is_some()),
+        ];
+        let is_one = options.seeds.end - options.seeds.start == 1;
+        if let Some((flag, _)) = of_one_seed.iter().find(|(_, is_given)| *is_given && !is_one) {
+            return Err(Misuse(format!("{flag} needs a single seed")));
         }
-        if matches!(plant, Some(Plant::Code(_))) && !cfg!(feature = "plants") {
+        if matches!(options.plant, Some(Plant::Code(_))) && !cfg!(feature = "plants") {
             return Err(Misuse("this bug takes `cargo plants`".into()));
         }
-        Ok(Self { seeds, world, trace, timeline, twice, plant })
+        Ok(options)
     }
 
     /// The command that lives through one seed again.
@@ -141,7 +199,9 @@ impl Options {
         let world = if self.world == World::Host { " --world host" } else { "" };
         let alias = if matches!(self.plant, Some(Plant::Code(_))) { "plants" } else { "sim" };
         let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));
-        format!("cargo {alias} --seed {seed} --trace{world}{plant}")
+        let is_whole = self.case == Case::default();
+        let case = if is_whole { String::new() } else { format!(" --case {}", self.case) };
+        format!("cargo {alias} --seed {seed} --brief{world}{plant}{case}")
     }
 }
 
@@ -180,7 +240,7 @@ mod tests {
     fn lines_are_read_and_a_failure_can_be_replayed() {
         let options = parse("--seeds 3..9 --world host").expect("it is a good line");
         assert_eq!((options.seeds.clone(), options.world), (3..9, World::Host));
-        assert_eq!(options.replay(4), "cargo sim --seed 4 --trace --world host");
+        assert_eq!(options.replay(4), "cargo sim --seed 4 --brief --world host");
         let again = parse("--seed 4 --trace --world host").expect("it is a good line");
         assert_eq!(again.seeds, 4..5);
     }
@@ -191,8 +251,8 @@ mod tests {
             ("", "no seeds are given"),
             ("--seeds 5", "5 is not A..B"),
             ("--seeds 5..5", "5..5 holds no seed"),
-            ("--seeds 0..9 --trace", "--trace tells one seed"),
-            ("--seeds 0..9 --timeline file", "--timeline tells one seed"),
+            ("--seeds 0..9 --trace", "--trace needs a single seed"),
+            ("--seeds 0..9 --timeline file", "--timeline needs a single seed"),
             ("--seed", "--seed needs a value"),
             ("--seed 1 --world moon", "moon is not a world"),
             ("--seed 1 --plant tree", "tree is not a known bug"),

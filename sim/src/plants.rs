@@ -1,13 +1,16 @@
 //! The simulator's own test: each bug that can be planted is found by a seed.
 //!
-//! `tests/seeds.txt` records a seed for each. Worlds change with the members' every step, so one
-//! that finds nothing any more is no failure: then the seeds from 0 on are tried, up to a budget.
+//! Worlds change with the members' every step, so no seed is recorded. `tests/seeds.txt` names the
+//! world and the budget for each bug, and the seeds from 0 on are tried.
 //!
 //! The invariant: a seed counts only if it breaks a rule with the bug, and none without it.
 
 use crate::check::Violation;
 use crate::options::{Options, Plant, World, plant_of, world_of};
-use crate::runner::run_seed;
+use crate::runner::{run, run_seed};
+
+/// How many seeds run in parallel before the search looks at their verdicts.
+const BATCH: u64 = 10;
 
 /// Where a bug is looked for.
 #[derive(Clone, Copy, Debug)]
@@ -16,14 +19,14 @@ pub struct Search {
     pub plant: Plant,
     /// The world that shows it.
     pub world: World,
-    /// The seed that found it last.
-    pub recorded: u64,
     /// A seed below this one must find it.
     pub budget: u64,
+    /// Only seeds that end in this digit have the clients that can find it.
+    ending: Option<u64>,
 }
 
 impl Search {
-    /// One for each bug: the lines `plant NAME WORLD SEED BUDGET`.
+    /// One for each bug: the lines `plant NAME WORLD BUDGET [ENDING]`.
     pub fn all() -> impl Iterator<Item = Self> {
         let lines = include_str!("../tests/seeds.txt").lines();
         let plants = lines.filter_map(|line| line.strip_prefix("plant "));
@@ -35,23 +38,23 @@ impl Search {
         Some(Self {
             plant: plant_of(words.next()?).ok()?,
             world: world_of(words.next()?).ok()?,
-            recorded: words.next()?.parse().ok()?,
             budget: words.next()?.parse().ok()?,
+            ending: words.next().and_then(|digit| digit.parse().ok()),
         })
     }
 
     /// A seed that finds the bug, and the rule that breaks; none if the budget has no such seed.
     #[must_use]
     pub fn run(self) -> Option<(u64, Violation)> {
-        let verdict = |seed, plant| {
-            let (seeds, world) = (seed..seed + 1, self.world);
-            let options =
-                Options { seeds, world, trace: false, timeline: None, twice: false, plant };
-            run_seed(seed, &options).verdict
-        };
-        [self.recorded].into_iter().chain(0..self.budget).find_map(|seed| {
-            let violation = verdict(seed, Some(self.plant)).err()?;
-            verdict(seed, None).is_ok().then_some((seed, violation))
+        (0..self.budget.div_ceil(BATCH)).find_map(|batch| {
+            let (first, count) = self.ending.map_or((0, BATCH), |digit| (digit, 1));
+            let first = batch * BATCH + first;
+            let plain = Options::new(self.world, first..first + count);
+            let mut failures = Vec::new();
+            run(&Options { plant: Some(self.plant), ..plain.clone() }, |report| {
+                failures.extend(report.verdict.err().map(|violation| (report.seed, violation)));
+            });
+            failures.into_iter().find(|(seed, _)| run_seed(*seed, &plain).verdict.is_ok())
         })
     }
 }
@@ -66,6 +69,5 @@ mod tests {
         let is_missing = |plant: &Plant| Search::all().all(|search| search.plant != *plant);
         let missing: Vec<Plant> = Plant::all().filter(is_missing).collect();
         assert_eq!(missing, [Plant::Code(Bug::DivergentApply)]);
-        assert!(Search::all().all(|search| search.recorded < search.budget));
     }
 }

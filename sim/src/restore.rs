@@ -30,6 +30,9 @@ use crate::model::{self, v3::Change};
 /// More keys than any world has: every read is answered at once.
 const SLICE_KEYS: usize = 1 << 20;
 
+/// When a revision was made, in milliseconds, and by which user.
+pub(crate) type Authorship = (i64, Option<String>);
+
 /// What a restored state holds.
 pub(crate) struct Restored {
     /// The entry behind which the file says that it was made.
@@ -40,6 +43,8 @@ pub(crate) struct Restored {
     keys: [Vec<Record>; 2],
     /// What has changed between them.
     changes: Vec<Change>,
+    /// Of each revision among them.
+    authorships: Vec<Authorship>,
     leases: Vec<LeaseId>,
     rules: Rules,
     v2: (u64, Option<v2::NodeView>),
@@ -141,8 +146,13 @@ impl Restored {
             true => Change::removal(change.record.key(), change.revision),
             false => Change { is_removal: false, record: change.record.clone() },
         });
+        let authorships = (oldest + 1..=revision).map(|at| {
+            let made = state.v3().authorship(at).unwrap_or_default();
+            (made.time.0 / 1_000_000, state.authors().name(made.author).map(str::to_owned))
+        });
         Self {
             index,
+            authorships: authorships.collect(),
             revision,
             compact_revision,
             keys,
@@ -156,7 +166,7 @@ impl Restored {
     /// The first thing in which it differs from the models; `past` is all that v3's has changed.
     pub(crate) fn difference(
         &self,
-        (v3, past): (&model::v3::Model, &[Change]),
+        (v3, past, authorships): (&model::v3::Model, &[Change], &[Authorship]),
         rules: &Rules,
         v2: &model::v2::Model,
     ) -> Option<&'static str> {
@@ -168,6 +178,7 @@ impl Restored {
             ("compaction", self.compact_revision == v3.compact_revision()),
             ("keys", self.keys == [oldest, v3.revision()].map(|at| v3.records(at))),
             ("history", self.changes.iter().eq(changes)),
+            ("times and authors", authorships.ends_with(&self.authorships)),
             ("leases", self.leases.iter().copied().eq(v3.leases())),
             ("users and roles", self.rules == *rules),
             ("v2 store", self.v2 == (v2.index(), nodes)),

@@ -1,16 +1,20 @@
 //! Many seeds in one process: each on a fresh thread, so that nothing of one reaches another.
 
 use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
 use crate::check::memory::{self, Healed};
-use crate::check::{Verdict, Violation};
+use crate::check::{Rule, Under, Verdict, Violation};
 use crate::core_world::CoreWorld;
+use crate::coverage::Coverage;
+use crate::describe::Time;
+use crate::faults::Swarm;
 use crate::host_world::HostWorld;
 use crate::options::{Options, World};
+use crate::story::Story;
 use crate::timeline::Timeline;
 use crate::trace::{Counts, Struck, Trace};
 
@@ -33,6 +37,30 @@ pub struct Report {
     pub lines: Vec<String>,
     /// Where one was asked for; of a run that broke a rule, up to there.
     pub timeline: Option<Timeline>,
+    /// With `--brief` or a timeline.
+    pub story: Option<Story>,
+    /// When the rule was broken, or else the run ended, in virtual nanoseconds.
+    pub ended: u64,
+    /// The world that was drawn.
+    pub swarm: Swarm,
+    /// See there.
+    pub coverage: Coverage,
+}
+
+impl Report {
+    /// The brief trace, up to the broken rule. Empty without a story.
+    #[must_use]
+    pub fn brief(&self) -> Vec<String> {
+        self.story.iter().flat_map(|story| story.lines(self.ended)).collect()
+    }
+
+    /// The calls that the verdict mentions, one on each line. Empty without a story.
+    #[must_use]
+    pub fn calls_involved(&self) -> Vec<String> {
+        let (Some(story), Err(violation)) = (&self.story, &self.verdict) else { return Vec::new() };
+        let calls = story.mentioned(&violation.0).into_iter();
+        calls.map(|(number, call)| call.summary(number, self.ended)).collect()
+    }
 }
 
 /// Runs all seeds on as many threads as the machine has processors. `each` hears the reports in
@@ -77,51 +105,42 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
     let once = || {
         let options = options.clone();
         let run = thread::spawn(move || live(seed, &options));
-        run.join().unwrap_or_else(|panic| failed(seed, &*panic))
+        run.join().unwrap_or_else(|panic| resume_unwind(panic))
     };
     let mut report = once();
     if options.twice && report.verdict.is_ok() && once().hash != report.hash {
-        report.verdict = Err(Violation("two runs of the seed differ".into()));
+        report.verdict = Err(Rule::Deterministic.broken("two runs of the seed differ"));
     }
     report
 }
 
-fn failed(seed: u64, panic: &(dyn Any + Send)) -> Report {
-    let verdict = Err(Violation(told(panic)));
-    let (struck, counts) = (Struck::new(), Counts::new());
-    Report { seed, verdict, hash: 0, steps: 0, struck, counts, lines: Vec::new(), timeline: None }
-}
-
 /// What a panic says, without the place: that is on standard error.
-fn told(panic: &(dyn Any + Send)) -> String {
+fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("panic: {}", text.unwrap_or("without a message"))
+    Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
 fn live(seed: u64, options: &Options) -> Report {
-    let (report, healed) = match options.world {
-        World::Core => live_core(seed, options),
-        World::Host => live_host(seed, options),
+    let mut trace = Trace::new(options.trace);
+    trace.timeline = options.timeline.is_some().then(Timeline::default);
+    trace.story = (options.brief || options.timeline.is_some()).then(Story::default);
+    // The rest of a world is dropped here, before its members are weighed.
+    let (verdict, swarm, trace, healed) = match options.world {
+        World::Core => {
+            let mut world = CoreWorld::of_case(seed, options.plant, &options.case, trace);
+            let verdict = catch_unwind(AssertUnwindSafe(|| world.run()));
+            (verdict, world.swarm().clone(), world.trace, world.healed)
+        }
+        World::Host => {
+            let mut world = HostWorld::of_case(seed, options.plant, &options.case, trace);
+            let verdict = catch_unwind(AssertUnwindSafe(|| enclosed(seed, || world.run())));
+            (verdict, world.swarm().clone(), world.trace, world.healed)
+        }
     };
-    let verdict = report.verdict.and_then(|()| healed.into_iter().try_for_each(memory::check));
-    Report { verdict, ..report }
-}
-
-fn live_core(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
-    let mut world = CoreWorld::new(seed, options.plant, options.trace);
-    world.trace.timeline = options.timeline.is_some().then(Timeline::default);
-    let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
-    let verdict = catch_unwind(AssertUnwindSafe(|| world.run()));
-    (report(seed, verdict, swarm, world.trace), world.healed)
-}
-
-fn live_host(seed: u64, options: &Options) -> (Report, Vec<Healed>) {
-    let mut world = HostWorld::new(seed, options.plant, options.trace);
-    world.trace.timeline = options.timeline.is_some().then(Timeline::default);
-    let swarm = options.trace.then(|| format!("{:?}", world.swarm()));
-    let verdict = catch_unwind(AssertUnwindSafe(|| enclosed(seed, || world.run())));
-    (report(seed, verdict, swarm, world.trace), world.healed)
+    let weigh = |healed: Vec<Healed>| healed.into_iter().try_for_each(memory::check);
+    let verdict = verdict.unwrap_or_else(panicked).under(Rule::Protocol);
+    report(seed, verdict.and_then(|()| weigh(healed).under(Rule::Bounded)), swarm, trace)
 }
 
 /// Runs something where the system's clock and randomness are virtual, whoever asks for them: a
@@ -137,16 +156,29 @@ fn enclosed<T>(_: u64, run: impl FnOnce() -> T) -> T {
     run()
 }
 
-fn report(
-    seed: u64,
-    verdict: Result<Verdict, Box<dyn Any + Send>>,
-    swarm: Option<String>,
-    mut trace: Trace,
-) -> Report {
-    let verdict = verdict.unwrap_or_else(|panic| Err(Violation(told(&*panic))));
-    let (hash, steps, struck) = (trace.hash(), trace.steps(), trace.struck().clone());
-    let (counts, timeline) = (trace.counts().clone(), trace.timeline.take());
-    let mut lines: Vec<String> = swarm.into_iter().collect();
-    lines.extend(trace.into_lines());
-    Report { seed, verdict, hash, steps, struck, counts, lines, timeline }
+fn report(seed: u64, verdict: Verdict, swarm: Swarm, mut trace: Trace) -> Report {
+    let ended = verdict.as_ref().err().and_then(Violation::time).unwrap_or(trace.now());
+    let verdict = verdict.map_err(|violation| {
+        let (rule, observed) = violation.parts();
+        let time = violation.time().map_or(format!("At {}: ", Time(ended)), |_| String::new());
+        Violation(format!("{}\n{time}{}", rule.unwrap_or_default(), trace.with_names(observed)))
+    });
+    if let Some(mut story) = trace.story.take() {
+        story.moments.iter_mut().for_each(|moment| moment.text = trace.with_names(&moment.text));
+        trace.story = Some(story);
+    }
+    Report {
+        seed,
+        verdict,
+        hash: trace.hash(),
+        steps: trace.steps(),
+        struck: trace.struck().clone(),
+        counts: trace.counts().clone(),
+        timeline: trace.timeline.take(),
+        story: trace.story.take(),
+        coverage: std::mem::take(&mut trace.coverage),
+        ended,
+        swarm,
+        lines: trace.into_lines(),
+    }
 }

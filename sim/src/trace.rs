@@ -7,7 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::Hasher;
 
+use quorra_core::disk::{DiskRead, File};
+use quorra_core::identity::MemberId;
+
+use crate::coverage::{Coverage, Item, Rare};
 use crate::faults::Fault;
+use crate::network::Network;
+use crate::story::{Kind, Story};
 use crate::timeline::Timeline;
 
 /// How often each fault struck.
@@ -17,9 +23,12 @@ pub type Struck = BTreeMap<Fault, u64>;
 pub type Counts = BTreeMap<&'static str, u64>;
 
 /// A step of a world that is worth a line. Its fields are hashed as they stand.
-pub trait Step: std::hash::Hash + fmt::Display {}
+pub trait Step: std::hash::Hash + fmt::Display {
+    /// Adds it to the story, if it belongs there.
+    fn tell(&self, _time: u64, _story: &mut Story) {}
+}
 
-impl<T: std::hash::Hash + fmt::Display> Step for T {}
+impl Step for &str {}
 
 /// The record of one run.
 #[derive(Debug)]
@@ -31,6 +40,15 @@ pub struct Trace {
     lines: Option<Vec<String>>,
     /// Where one is wanted. It is no part of the hash.
     pub timeline: Option<Timeline>,
+    /// The same.
+    pub story: Option<Story>,
+    /// What the run has reached.
+    pub coverage: Coverage,
+    /// The seat of each member that has run.
+    seats: BTreeMap<MemberId, usize>,
+    /// The state of the network, as the story last described it.
+    cut_links: String,
+    now: u64,
 }
 
 impl Trace {
@@ -45,6 +63,11 @@ impl Trace {
             counts: Counts::new(),
             lines: told.then(Vec::new),
             timeline: None,
+            story: None,
+            coverage: Coverage::default(),
+            seats: BTreeMap::new(),
+            cut_links: String::new(),
+            now: 0,
         }
     }
 
@@ -53,6 +76,10 @@ impl Trace {
         self.hash.write_u64(time);
         step.hash(&mut self.hash);
         self.steps += 1;
+        self.now = time;
+        if let Some(story) = &mut self.story {
+            step.tell(time, story);
+        }
         if let Some(lines) = &mut self.lines {
             lines.push(format!(
                 "{:>5}.{:06} {step}",
@@ -62,9 +89,61 @@ impl Trace {
         }
     }
 
+    /// Adds a line to the story, if there is one. It is no step, and no part of the hash.
+    pub(crate) fn note(&mut self, time: u64, kind: Kind, text: impl FnOnce() -> String) {
+        if let Some(story) = &mut self.story {
+            story.note(time, kind, text());
+        }
+    }
+
+    /// Notes which links between the first `members` seats are cut, if that has changed.
+    pub(crate) fn note_network(&mut self, time: u64, network: &Network, members: usize) {
+        let Some(story) = &mut self.story else { return };
+        let cut_links = network.describe(members);
+        if cut_links != self.cut_links {
+            let text = if cut_links.is_empty() { "the network heals" } else { &cut_links };
+            story.note(time, Kind::Network, text.into());
+            self.cut_links = cut_links;
+        }
+    }
+
+    /// A member sits in this seat.
+    pub(crate) fn name(&mut self, member: MemberId, seat: usize) {
+        self.seats.insert(member, seat);
+    }
+
+    /// The text with the trace's names in the place of member IDs.
+    #[must_use]
+    pub fn with_names(&self, text: &str) -> String {
+        self.seats.iter().fold(text.to_owned(), |text, (id, seat)| {
+            let name = format!("m{seat}");
+            let text = text.replace(&format!("{id:?}"), &name);
+            text.replace(&format!("member {id}"), &name).replace(&id.to_string(), &name)
+        })
+    }
+
+    /// The time of the last step.
+    #[must_use]
+    pub fn now(&self) -> u64 {
+        self.now
+    }
+
+    /// A rare event has happened.
+    pub(crate) fn sometimes(&mut self, event: Rare) {
+        self.coverage.reach(Item::Rare(event));
+    }
+
+    /// A running member reads a file.
+    pub(crate) fn read(&mut self, read: DiskRead) {
+        if matches!(read.file, File::Segment(_)) {
+            self.sometimes(Rare::WalReadBack);
+        }
+    }
+
     /// A fault struck: it was not only drawn, but met somebody.
     pub fn strike(&mut self, fault: Fault) {
         *self.struck.entry(fault).or_default() += 1;
+        self.coverage.reach(Item::Fault(fault));
     }
 
     /// The same of several.

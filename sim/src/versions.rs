@@ -7,7 +7,7 @@ use quorra_core::format::Level;
 use quorra_core::replica::{Message, Replica};
 
 use crate::chance::Chance;
-use crate::check::{Verdict, require};
+use crate::check::{Rule, Verdict};
 
 /// The binary on each machine.
 #[derive(Debug)]
@@ -44,14 +44,20 @@ impl Versions {
     pub(crate) fn observe(&mut self, seat: usize, replica: &Replica) -> Verdict {
         let (level, supported) = (replica.state().level(), replica.levels().supported());
         self.in_use = self.in_use.max(level);
-        require(level <= supported || replica.member().is_none(), || {
+        Rule::FormatLevel.require(level <= supported || replica.member().is_none(), || {
             format!("m{seat} supports format level {supported}, and has applied level {level}")
         })
     }
 
+    /// Whether every machine has the current version, and the cluster does not use its level yet.
+    pub(crate) fn is_raise_due(&self, leader: &Replica) -> bool {
+        self.supported.iter().all(|level| *level == Level::CURRENT)
+            && leader.state().level() < Level::CURRENT
+    }
+
     /// Checks a message before it is sent.
     pub(crate) fn check_message(&self, from: usize, to: usize, message: &Message) -> Verdict {
-        require(message.level() <= self.supported[to], || {
+        Rule::FormatLevel.require(message.level() <= self.supported[to], || {
             format!("m{from} sends m{to} a message of a format level that it does not support")
         })
     }

@@ -13,14 +13,20 @@ use quorra_core::store::v3::{
 };
 
 use crate::chance::Chance;
-use crate::faults::Swarm;
+use crate::faults::{Part, Swarm};
 use crate::historians::Historians;
 use crate::leaseholders::Leaseholders;
 
 /// A value near the largest request that a simulated member takes.
 pub const LARGE_BYTES: usize = 50_000;
 /// Directories above a file that is deep in the tree.
-const DEEP: usize = 60;
+const DEEP: usize = 58;
+/// Keys in one bulk write, and how many of those a world has: enough to fill several pages of the key
+/// index and more than one block of the history.
+const BULK_KEYS: u64 = 100;
+const BULK_WRITES: u64 = 45;
+const TARGETS: [SortTarget; 4] =
+    [SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value];
 
 /// A source of requests over a small set of keys.
 #[derive(Debug)]
@@ -28,10 +34,14 @@ pub struct Workload {
     keys: u64,
     large_ranges: bool,
     large_values: u64,
+    /// How many bulk writes are still to come.
+    bulk_writes: u64,
     leaseholders: Option<Leaseholders>,
     historians: Option<Historians>,
     chance: Chance,
     made: u64,
+    /// The newest v3 revision that is known.
+    newest: i64,
 }
 
 impl Workload {
@@ -39,12 +49,32 @@ impl Workload {
     #[must_use]
     pub fn new(seed: u64, swarm: &Swarm, chance: Chance) -> Self {
         let &Swarm { keys, large_ranges, large_values, .. } = swarm;
-        let (leaseholders, historians) = (Leaseholders::of(seed), Historians::of(seed));
-        Self { keys, large_ranges, large_values, leaseholders, historians, chance, made: 0 }
+        let leaseholders = Leaseholders::of(seed).filter(|_| swarm.has(Part::Leases));
+        let historians = Historians::of(seed).filter(|_| swarm.has(Part::Compaction));
+        let (made, newest) = (0, 1);
+        let has_bulk = seed % 7 == 3
+            && swarm.has(Part::LargeValues)
+            && swarm.knobs.snapshot_part_bytes >= 10_000
+            && swarm.knobs.slice_keys >= 7
+            && swarm.knobs.quota_bytes.is_none()
+            && swarm.weather.bytes_per_second.is_none();
+        let bulk_writes = if has_bulk { BULK_WRITES } else { 0 };
+        Self {
+            keys,
+            large_ranges,
+            large_values,
+            bulk_writes,
+            leaseholders,
+            historians,
+            chance,
+            made,
+            newest,
+        }
     }
 
     /// The next request. Everybody knows that there was a v3 revision `newest`.
     pub fn draw(&mut self, newest: i64) -> Request {
+        self.newest = newest.max(1);
         let mut request = self.draw_plain();
         if let Some(leaseholders) = &mut self.leaseholders {
             request = leaseholders.hold(request);
@@ -93,8 +123,15 @@ impl Workload {
     /// A read that must show whatever was written before.
     pub fn look(&mut self) -> Request {
         let interval = Interval::From(Bytes::from_static(b"\0"));
-        let range = Range { interval, limit: 1, ..self.range() };
+        let range = Range { limit: 1, ..Range::of(interval) };
         Request::Read(Read::V3Range { range, serializable: false })
+    }
+
+    /// A read of all v3 keys.
+    #[must_use]
+    pub fn read_all(serializable: bool) -> Request {
+        let range = Range::of(Interval::From(Bytes::from_static(b"\0")));
+        Request::Read(Read::V3Range { range, serializable })
     }
 
     /// A write to the v2 store whose success shows that the cluster works.
@@ -148,12 +185,26 @@ impl Workload {
             limit: self.chance.pick(&[0, 0, 1, 3]),
             revision: 0,
             order: self.chance.pick(&[SortOrder::None, SortOrder::Ascend, SortOrder::Descend]),
-            target: SortTarget::Key,
+            target: if self.chance.per_mille(700) {
+                SortTarget::Key
+            } else {
+                self.chance.pick(&TARGETS)
+            },
             keys_only: self.chance.per_mille(100),
             count_only: self.chance.per_mille(100),
-            mod_revisions: (0, 0),
-            create_revisions: (0, 0),
+            mod_revisions: self.revision_filter(),
+            create_revisions: self.revision_filter(),
         }
+    }
+
+    /// A revision that some key may have.
+    fn recent_revision(&mut self) -> i64 {
+        (self.newest - self.chance.between(0, 2 * self.keys).cast_signed()).max(1)
+    }
+
+    fn revision_filter(&mut self) -> (i64, i64) {
+        let mut bound = || if self.chance.per_mille(70) { self.recent_revision() } else { 0 };
+        (bound(), bound())
     }
 
     fn put(&mut self) -> Put {
@@ -166,11 +217,16 @@ impl Workload {
     }
 
     fn compare(&mut self) -> Compare {
-        let target = match self.chance.between(0, 3) {
-            0 => CompareTarget::Version(1),
-            1 => CompareTarget::Create(0),
-            2 => CompareTarget::Mod(20),
-            _ => CompareTarget::Value(Bytes::from_static(b"#5#")),
+        let target = match self.chance.between(0, 6) {
+            0 | 1 => CompareTarget::Version(self.chance.pick(&[0, 1, 2, 3])),
+            2 => CompareTarget::Create(0),
+            3 => CompareTarget::Create(self.recent_revision()),
+            4 => CompareTarget::Mod(self.recent_revision()),
+            5 => CompareTarget::Lease(self.chance.pick(&[0, 1, 2])),
+            _ => {
+                let recent = self.made.saturating_sub(self.chance.between(1, 8));
+                CompareTarget::Value(format!("#{recent}#").into())
+            }
         };
         let result = self.chance.pick(&[
             CompareResult::Equal,
@@ -181,16 +237,51 @@ impl Workload {
         Compare { interval: self.interval(), target, result }
     }
 
+    /// Many small keys below one key: ascending, descending or scattered.
+    fn bulk_write(&mut self) -> Write {
+        self.bulk_writes -= 1;
+        let (parent, first) = (self.key(), self.chance.between(0, 996));
+        let step = self.chance.pick(&[1, 996, 331]);
+        let puts = (0..BULK_KEYS).map(|place| {
+            let key =
+                [&parent[..], format!("/{:03}", (first + place * step) % 997).as_bytes()].concat();
+            let (value, lease) = (Some(self.padded(0)), Some(None));
+            Op::Put(Put { key: key.into(), value, lease, previous: false })
+        });
+        Write::Txn(Txn { compares: Vec::new(), success: puts.collect(), failure: Vec::new() })
+    }
+
     fn v3_write(&mut self) -> Write {
-        match self.chance.between(0, 9) {
-            0..6 => Write::Put(self.put()),
-            6 | 7 => Write::DeleteRange(self.delete_range()),
-            _ => {
+        if self.bulk_writes > 0 && self.chance.per_mille(300) {
+            return self.bulk_write();
+        }
+        match self.chance.between(0, 23) {
+            0..12 => Write::Put(self.put()),
+            12 => Write::Put(Put { value: None, ..self.put() }),
+            13 => Write::Put(Put { lease: None, ..self.put() }),
+            14..18 => Write::DeleteRange(self.delete_range()),
+            18..21 => {
                 let success = vec![Op::Range(self.range()), Op::Put(self.put())];
                 let failure = vec![Op::DeleteRange(self.delete_range()), Op::Range(self.range())];
                 Write::Txn(Txn { compares: vec![self.compare()], success, failure })
             }
+            _ => Write::Txn(self.long_txn()),
         }
+    }
+
+    /// Several writes in one revision, reads of them, and a nested transaction.
+    fn long_txn(&mut self) -> Txn {
+        // A transaction must not write a key twice.
+        let put = |workload: &mut Self, suffix: &str| {
+            let key = [&workload.key()[..], suffix.as_bytes()].concat().into();
+            Op::Put(Put { key, value: Some(workload.padded(0)), ..workload.put() })
+        };
+        let (success, failure) = (vec![put(self, "a")], vec![Op::Range(self.range())]);
+        let nested = Op::Txn(Txn { compares: vec![self.compare()], success, failure });
+        let success = vec![put(self, "b"), put(self, ""), nested, Op::Range(self.range())];
+        let failure = [(); 2].map(|()| Op::DeleteRange(self.delete_range())).into();
+        let compares = (0..self.chance.pick(&[0, 0, 2])).map(|_| self.compare()).collect();
+        Txn { compares, success, failure }
     }
 
     fn directory(&mut self) -> v2::Path {
@@ -216,7 +307,8 @@ impl Workload {
     fn v2_write(&mut self) -> v2::Write {
         let ttl = if self.chance.per_mille(200) { Some(self.chance.between(0, 3)) } else { None };
         let (path, value) = (self.file(), self.value());
-        match self.chance.between(0, 9) {
+        match self.chance.between(0, 10) {
+            10 => self.rare_v2_write(path, ttl),
             0..4 => v2::Write::Set { path, value, directory: false, ttl, refresh: false },
             4 => v2::Write::Create { path, value, directory: false, ttl, in_order: false },
             5 => {
@@ -237,6 +329,31 @@ impl Workload {
             _ => {
                 let condition = v2::Condition { value: Some(value), index: None };
                 v2::Write::CompareAndDelete { path, condition }
+            }
+        }
+    }
+
+    /// Refreshes, directories, and a file in the place of a directory.
+    fn rare_v2_write(&mut self, file: v2::Path, ttl: Option<u64>) -> v2::Write {
+        let (value, renewed) = (Bytes::new(), Some(self.chance.between(1, 3)));
+        let path = self.directory_or_file();
+        match self.chance.between(0, 5) {
+            0 => {
+                v2::Write::Set { path: file, value, directory: false, ttl: renewed, refresh: true }
+            }
+            1 => v2::Write::Update { path: file, value, ttl: renewed, refresh: true },
+            2 => v2::Write::Set { path, value, directory: true, ttl, refresh: false },
+            3 => v2::Write::Create { path, value, directory: true, ttl, in_order: false },
+            4 => v2::Write::Delete { path, directory: true, recursive: false },
+            _ => {
+                let path = v2::Path::clean(&[file.as_bytes(), b"/below"].concat());
+                v2::Write::Set {
+                    path,
+                    value: self.padded(0),
+                    directory: false,
+                    ttl,
+                    refresh: false,
+                }
             }
         }
     }

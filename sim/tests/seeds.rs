@@ -3,9 +3,10 @@
 use quorra_sim::options::{Options, Plant, World};
 use quorra_sim::plants::Search;
 use quorra_sim::runner::{self, Report};
+use quorra_sim::{page, shrink};
 
 fn options(world: World, plant: Option<Plant>) -> Options {
-    Options { seeds: 0..1, world, trace: false, timeline: None, twice: false, plant }
+    Options { plant, ..Options::new(world, 0..1) }
 }
 
 fn passes(report: &Report, options: &Options) {
@@ -114,4 +115,23 @@ fn bugs_planted_around_the_members_are_found() {
     for search in Search::all().filter(|search| !matches!(search.plant, Plant::Code(_))) {
         assert!(search.run().is_some(), "{search:?} finds nothing");
     }
+}
+
+#[test]
+fn a_failure_shrinks_to_a_case_that_replays_and_is_explained() {
+    let planted = Options { brief: true, ..options(World::Core, Some(Plant::AckBeforeSync)) };
+    let mut reports = (0..20).map(|seed| runner::run_seed(seed, &planted));
+    let whole = reports.find(|report| report.verdict.is_err()).expect("the bug is found");
+    let smallest = shrink::shrink(whole.seed, &planted).expect("the seed fails");
+    let command = smallest.replay(whole.seed);
+    let replay = Options::parse(command.split(' ').skip(2).map(String::from)).expect("it is valid");
+    let small = runner::run_seed(whole.seed, &replay);
+    assert!(small.brief().len() <= whole.brief().len().min(200));
+
+    let [before, after] = [&whole, &small].map(|it| it.verdict.clone().expect_err("it fails"));
+    let (rule, observed) = after.parts();
+    assert_eq!(rule, before.parts().0);
+    assert!(observed.starts_with("At ") && observed.contains(" m"), "{observed}");
+    let page = page::render(&small, &command);
+    assert!(page.contains(rule.expect("it names a rule")) && page.contains("rule broken"));
 }

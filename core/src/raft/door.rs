@@ -162,6 +162,8 @@ pub enum Notice {
     },
     /// A new leader found nobody who could tell it the cluster's time: its wall clock counts.
     TimeForgotten,
+    /// A self-repair is complete: the member has fetched its data, and votes and serves again.
+    Repaired,
 }
 
 /// Why a proposal was not taken.

@@ -1,7 +1,8 @@
 //! What a member shows of its consensus state. Nothing here changes it.
 
+use super::quorum::majority;
 use super::role::Role;
-use super::{HardState, Index, Position, Raft, RoleName, Term};
+use super::{Configuration, HardState, Index, Position, Raft, RoleName, Term};
 use crate::identity::MemberId;
 use crate::time::Instant;
 
@@ -28,6 +29,21 @@ impl Raft {
     #[must_use]
     pub fn role(&self) -> RoleName {
         self.role.name()
+    }
+
+    /// The voters and learners that are in force.
+    #[must_use]
+    pub fn configuration(&self) -> &Configuration {
+        &self.state.configuration
+    }
+
+    /// Whether this member has all its data, and the other voters are a quorum without it.
+    #[must_use]
+    pub fn is_dispensable(&self) -> bool {
+        let (configuration, id) = (self.configuration(), self.state.id());
+        let others = configuration.voters.len() - usize::from(configuration.is_voter(id));
+        let is_complete = self.state.mark.is_none();
+        is_complete && configuration.contains(id) && others >= majority(configuration.voters.len())
     }
 
     /// What is known to be committed.

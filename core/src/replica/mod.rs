@@ -73,6 +73,7 @@ use life::ending::Farewells;
 use life::learners::Promoter;
 use life::origin::Life;
 use life::peers::Peers;
+use life::repair::Repair;
 use life::reports::Reports;
 use machine::Machine;
 use snapshots::inbound::Installed;
@@ -113,6 +114,7 @@ pub struct Replica {
     compactor: Compactor,
     /// None once the log holds a command that was made in it.
     life: Option<Life>,
+    repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
     leader_changed_at: Option<Instant>,
@@ -150,6 +152,7 @@ impl Replica {
         if state.membership().removed.contains(&identity.member) {
             raft.removed();
         }
+        let repair = parts.is_repairing.then(|| Repair::begin(now.monotonic, &mut raft));
         Self {
             member: identity.member,
             now,
@@ -171,6 +174,7 @@ impl Replica {
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
+            repair,
             clock,
             reports: Reports::default(),
             leader_changed_at: None,
@@ -445,7 +449,7 @@ impl Replica {
         effects: &mut Effects,
     ) {
         let (now, state) = (self.now.monotonic, self.machine.state_mut());
-        if !self.storage.failed(now, (lane, ticket), failure, state, effects) {
+        if !self.storage.failed(now, (lane, ticket), failure, (&self.raft, state), effects) {
             self.stop(StopReason::Disk(lane, failure), effects);
         }
     }
@@ -538,6 +542,7 @@ impl Replica {
             self.raft.has_everything();
             self.storage.forget_origin(effects);
         }
+        self.advance_repair(effects);
         if self.early.len() > 0 && self.shows_state() {
             for read in self.early.release() {
                 self.answer_read(read, effects);

@@ -337,6 +337,8 @@ pub struct Loader {
     v3: Option<v3::Loader>,
     v2: Option<v2::Loader>,
     trailer: Option<Trailer>,
+    /// A chunk with a valid checksum could not be loaded.
+    is_misunderstood: bool,
 }
 
 #[derive(Debug)]
@@ -364,6 +366,7 @@ impl Loader {
             v3: None,
             v2: None,
             trailer: None,
+            is_misunderstood: false,
         }
     }
 
@@ -374,7 +377,9 @@ impl Loader {
     pub fn feed(&mut self, bytes: Bytes) -> Result<(), DecodeError> {
         self.fed.extend_from_slice(&bytes);
         while let Some(payload) = self.take_chunk()? {
-            self.load(payload)?;
+            // Zeros pass for an empty chunk, which no version writes.
+            let is_written = !payload.is_empty();
+            self.load(payload).inspect_err(|_| self.is_misunderstood = is_written)?;
             self.chunks += 1;
         }
         Ok(())
@@ -393,6 +398,12 @@ impl Loader {
     #[must_use]
     pub fn unread(&self) -> usize {
         self.fed.len()
+    }
+
+    /// After the last byte or an error: whether the bytes are not those that were written. If a
+    /// checkpoint fails to load without that, a newer version may have written it.
+    pub(crate) fn is_garbled(&self) -> bool {
+        !self.is_misunderstood && (self.trailer.is_none() || !self.fed.is_empty())
     }
 
     /// The next whole chunk's payload.

@@ -1,6 +1,7 @@
 //! Everything that commands have made, and the one place where they are applied.
 
 mod application;
+pub(super) mod difference;
 mod judgement;
 mod outcome;
 mod particulars;

@@ -42,8 +42,10 @@
 //! ([`Mark`]). Records are numbered once and for all, whatever terms and indexes are replaced, so a
 //! log that ends before its mark has lost something.
 //!
-//! Deliberately absent: reads and writes themselves (drivers do them), the content of entries,
-//! and repair from peers.
+//! **A segment knows how long it was.** Its prepared length ([`Extent`]) is stored with the mark before
+//! a record is written there. A shorter file was truncated, even within the second that the mark lags.
+//!
+//! Deliberately absent: reads and writes themselves (drivers do them), and the content of entries.
 
 mod cursor;
 mod error;
@@ -53,11 +55,13 @@ mod record;
 mod recovery;
 mod replay;
 mod segments;
+mod survey;
 mod writer;
 
 pub use error::RecoveryError;
 pub use hostile::{recover_from_bytes, reseal};
 pub use recovery::{Recovered, Recovery, Step, Tail};
+pub(crate) use survey::{Survey, Surveyed};
 pub use writer::Wal;
 
 use crate::disk::File;
@@ -84,6 +88,15 @@ pub struct Mark {
     pub segment: u64,
     /// The log's last entry at that time.
     pub last: Index,
+}
+
+/// The prepared length of a segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// Which segment; zero is none.
+    pub segment: u64,
+    /// In bytes, zeros included.
+    pub length: u64,
 }
 
 impl Identity {

@@ -453,10 +453,10 @@ impl Recovery {
     }
 }
 
-fn segment_of(found: &Found) -> Option<(u64, u64)> {
+pub(super) fn segment_of(found: &Found) -> Option<(u64, u64)> {
     match found.file {
         File::Segment(sequence) => Some((sequence, found.length)),
-        File::Checkpoint(_) | File::Origin | File::Mark => None,
+        File::Checkpoint(_) | File::Origin | File::Mark | File::Repair => None,
     }
 }
 

@@ -14,8 +14,8 @@ use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::Identity;
 use super::record::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::{Extent, Identity};
 use crate::disk::{DiskOp, File};
 use crate::limits::ZEROS_AHEAD_BYTES;
 use crate::raft::Index;
@@ -178,6 +178,14 @@ impl Segments {
             DiskOp::Publish(file),
         ]);
         operations
+    }
+
+    /// The segment that is being prepared, and the length that it gets.
+    pub(super) fn preparing(&self) -> Option<Extent> {
+        self.under_way.map(|preparation| match preparation {
+            Preparation::Extend { segment, length } => Extent { segment, length },
+            Preparation::Create { length } => Extent { segment: self.next_sequence, length },
+        })
     }
 
     pub(super) fn prepared(&mut self) {

@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 
 use super::places::{Places, Written};
-use super::record::{self, RECORD_HEADER_BYTES, RecordHeader, wide};
+use super::record::{self, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader, wide};
 use super::segments::Segments;
-use super::{Identity, Mark};
+use super::{Extent, Identity, Mark};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::raft::{Entry, HardState, Index, LogBatch, Position};
@@ -83,6 +83,16 @@ impl Wal {
         Self::resume(segments, Places::default(), Newest::default())
     }
 
+    /// The first segment of a log that holds nothing but a term and a vote.
+    pub(crate) fn first_segment(identity: Identity, hard_state: HardState) -> Bytes {
+        let mut bytes = BytesMut::from(SegmentHeader { identity, sequence: 1 }.encode());
+        let offset = wide(bytes.len());
+        let header =
+            RecordHeader { segment: 1, offset, sequence: 1, hard_state, ..RecordHeader::default() };
+        record::encode(&mut bytes, header, &[]);
+        bytes.freeze()
+    }
+
     /// A writer that goes on behind what recovery found.
     pub(super) fn resume(segments: Segments, places: Places, newest: Newest) -> Self {
         let (record, last) = (newest.durable, newest.last_index);
@@ -119,6 +129,12 @@ impl Wal {
     /// [`Self::prepare_failed`] when the disk was full.
     pub fn prepare(&mut self, wanted: u64) -> Vec<DiskOp> {
         self.segments.prepare(wanted)
+    }
+
+    /// The segment and the length that the outstanding [`Self::prepare`] is for.
+    #[must_use]
+    pub fn preparing(&self) -> Option<Extent> {
+        self.segments.preparing()
     }
 
     /// The operations of the outstanding [`Self::prepare`] are durable.

@@ -367,7 +367,7 @@ impl Node {
                     self.put(file, offset, &vec![0; usize::try_from(length).expect("small")]);
                 }
                 DiskOp::Publish(_) | DiskOp::Room(_) => {}
-                DiskOp::Remove(file) => drop(self.files.remove(&file)),
+                DiskOp::Remove(file) | DiskOp::SetAside(file) => drop(self.files.remove(&file)),
             }
         }
     }

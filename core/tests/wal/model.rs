@@ -37,7 +37,7 @@ impl Disk {
                     let content = self.temporary.remove(&file).expect("it was created");
                     self.files.insert(file, content);
                 }
-                DiskOp::Remove(file) => drop(self.files.remove(&file)),
+                DiskOp::Remove(file) | DiskOp::SetAside(file) => drop(self.files.remove(&file)),
                 DiskOp::Room(_) => {}
             }
         }

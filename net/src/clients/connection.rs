@@ -183,6 +183,13 @@ impl<C> Connection<C> {
         }
     }
 
+    /// Panics if an invariant of its protocol is broken.
+    pub(crate) fn check(&self) {
+        if let Spoken::Http2(connection) = &self.state {
+            connection.check();
+        }
+    }
+
     pub(crate) fn output(&mut self) -> &[u8] {
         match self.protocol() {
             Some(protocol) => protocol.output(),

@@ -10,6 +10,7 @@ impl Host {
         let deadline = self.deadline.get();
         assert!(deadline.is_none_or(|it| *it == self.earliest_deadline()), "it is not stale");
         self.replica.check();
+        self.clients.connections.values().for_each(Connection::check);
         let sum = |bytes: fn(&Connection<Box<Waiting>>) -> usize| {
             self.clients.connections.values().map(bytes).sum::<usize>()
         };

@@ -135,6 +135,8 @@ pub struct Measured {
     pub steps: Steps,
     /// `--memory-limit`; none is no limit.
     pub memory_bytes_max: Option<u64>,
+    /// How many files that a self-repair has set aside still exist.
+    pub damaged_files: u64,
 }
 
 impl Default for Measured {
@@ -151,6 +153,7 @@ impl Default for Measured {
             bulk_syncs: Histogram::of_disk(),
             steps: Steps::default(),
             memory_bytes_max: None,
+            damaged_files: 0,
         }
     }
 }

@@ -205,7 +205,7 @@ impl Member {
             DiskOp::Zero { file, offset, length } => {
                 self.put(file, offset, &vec![0; usize::try_from(length).expect("small")]);
             }
-            DiskOp::Publish(_) | DiskOp::Room(_) => {}
+            DiskOp::Publish(_) | DiskOp::Room(_) | DiskOp::SetAside(_) => {}
             DiskOp::Remove(file) => drop(self.files.remove(&file)),
         }
     }

@@ -157,7 +157,7 @@ impl Member {
                 content[start..start + bytes.len()].copy_from_slice(&bytes);
             }
             // Files read as zeros behind what was written.
-            DiskOp::Zero { .. } | DiskOp::Publish(_) | DiskOp::Room(_) => {}
+            DiskOp::Zero { .. } | DiskOp::Publish(_) | DiskOp::Room(_) | DiskOp::SetAside(_) => {}
             DiskOp::Remove(file) => drop(self.files.remove(&file)),
         }
     }

@@ -43,6 +43,14 @@ impl Layout {
 
     /// Reads the file in a directory, if there is one.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, DataDirError> {
+        // With the WAL in its default place, the `owner` file there holds all that is needed.
+        let wal = Paths::flat(directory).wal;
+        let id = owner(&wal).filter(|_| has_segments(&wal).unwrap_or(false));
+        Self::read_or(directory, id.map(|id| Self { id, wal_dir: None }))
+    }
+
+    /// The same, with what takes the place of a corrupt file.
+    fn read_or(directory: &Path, substitute: Option<Self>) -> Result<Option<Self>, DataDirError> {
         let path = directory.join(LAYOUT);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -57,6 +65,7 @@ impl Layout {
             (Some(version), _) if version > VERSION => {
                 "was written by a newer version of Quorra. Start that version, or restore a snapshot"
             }
+            _ if substitute.is_some() => return Ok(substitute),
             _ => {
                 "is corrupt. If the WAL is in member/wal, delete this file, and the next start \
                   writes it again. Otherwise first move the WAL segments there"
@@ -92,7 +101,7 @@ impl Layout {
         }
         durable::make(&paths.snap())?;
         let layout = self.with_wal_of(paths);
-        if Self::read(&paths.member)?.as_ref() != Some(&layout) {
+        if Self::read_or(&paths.member, None).ok().flatten().as_ref() != Some(&layout) {
             layout.write(&paths.member)?;
         }
         layout.claim(&paths.wal)

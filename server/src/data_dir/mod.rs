@@ -9,6 +9,7 @@
 //!     incarnation    the number of the last start
 //!     origin         how the member was bootstrapped, until its WAL says more
 //!     mark           the newest WAL record that is known to be durable
+//!     repair         exists while a self-repair renames files to *.damaged
 //!     removed        the cluster has removed this member
 //!     etcd/          etcd's files after a takeover, unchanged
 //!   fixtures/        self-signed certificates
@@ -35,10 +36,10 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorra_core::disk::{DiskFailure, DiskOp, DiskRead};
+use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File};
 use quorra_core::identity::Incarnation;
 use quorra_core::time::WallTime;
-use quorra_core::wal::Found;
+use quorra_core::wal::{Found, Identity};
 
 pub use self::contents::Contents;
 pub(crate) use self::contents::choice;
@@ -50,7 +51,7 @@ use self::layout::Layout;
 pub(crate) use self::lock::{Access, Lock};
 use self::paths::INCARNATION;
 pub use self::paths::Paths;
-pub(crate) use self::paths::{ETCD_GUARD, has_etcd_segments};
+pub(crate) use self::paths::{DAMAGED, ETCD_GUARD, has_etcd_segments};
 use crate::disk::failure_of;
 
 const REMOVED: &str = "removed";
@@ -201,6 +202,11 @@ impl DataDir {
         sync_directory(&self.root)
     }
 
+    /// Deletes the files that an earlier self-repair has set aside.
+    pub(crate) fn remove_damaged(&self) -> Result<(), DataDirError> {
+        self.paths.damaged().iter().try_for_each(|path| durable::remove(path))
+    }
+
     /// Moves `member/snap/db` out of the way, or deletes it if it is `is_empty`. Returns its new path.
     pub(crate) fn set_db_aside(&self, is_empty: bool) -> Result<Option<PathBuf>, DataDirError> {
         let db = self.paths.snap().join("db");
@@ -269,13 +275,27 @@ impl DataDir {
     /// The operating system's, or a damaged file.
     pub fn next_incarnation(&self, now: WallTime) -> Result<Incarnation, DataDirError> {
         let path = self.paths.member.join(INCARNATION);
-        let previous = match fs::read_to_string(&path) {
-            Ok(text) => text.trim().parse().ok(),
+        let previous = match fs::read(&path) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse().ok().or_else(|| {
+                let previous = self.incarnation_of_wal()?;
+                log::warn!("{} is corrupt, and is restored from the WAL", path.display());
+                Some(previous.0)
+            }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0_u64),
             Err(error) => return Err(DataDirError::Io(path, error)),
         };
         let next = previous.and_then(|previous| Incarnation::following(Incarnation(previous), now));
         next.ok_or(DataDirError::Incarnation(path))
+    }
+
+    /// The start that created the newest WAL segment. Every start creates one before it votes or
+    /// proposes anything.
+    fn incarnation_of_wal(&self) -> Option<Incarnation> {
+        let files = self.paths.list().ok()?.into_iter().map(|found| found.file);
+        let file = files.filter(|file| matches!(file, File::Segment(_))).max()?;
+        let header =
+            self.read(DiskRead { file, offset: 0, length: Identity::HEADER_BYTES }).ok()?;
+        Identity::of_segment(&header).map(|identity| identity.incarnation)
     }
 
     /// Counts a start. That is durable when this returns, and so are the places for data.

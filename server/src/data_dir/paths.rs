@@ -15,6 +15,9 @@ pub(super) const INCARNATION: &str = "incarnation";
 /// parse the names of those that it finds. This file stands in a WAL directory without segments.
 pub(crate) const ETCD_GUARD: &str = "quorra-data-not-for-etcd.wal";
 
+/// The extension of the files that a self-repair has set aside.
+pub(crate) const DAMAGED: &str = "damaged";
+
 /// The directories of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Paths {
@@ -81,9 +84,25 @@ impl Paths {
         }
     }
 
+    /// The files that a self-repair has set aside. A directory that cannot be listed has none.
+    #[must_use]
+    pub fn damaged(&self) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        for directory in [&self.member, &self.wal, &self.snap()] {
+            let names = names(directory).unwrap_or_default().into_iter().filter(|name| {
+                let own = name.with_extension("");
+                let is_own = own == Path::new(&File::Mark.to_string())
+                    || segment(&own).or_else(|| checkpoint(&own)).is_some();
+                is_own && name.extension().is_some_and(|extension| extension == DAMAGED)
+            });
+            files.extend(names.map(|name| directory.join(name)));
+        }
+        files
+    }
+
     /// The core's files, in order. Nothing is synced or changed.
     pub(crate) fn list(&self) -> Result<Vec<Found>, DataDirError> {
-        let mut files = vec![File::Origin, File::Mark];
+        let mut files = vec![File::Origin, File::Mark, File::Repair];
         files.retain(|file| self.of(*file).exists());
         files.extend(names(&self.wal)?.iter().filter_map(|name| segment(name)));
         files.extend(names(&self.snap())?.iter().filter_map(|name| checkpoint(name)));

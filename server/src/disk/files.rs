@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf, absolute};
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskRead, File};
 
-use crate::data_dir::{ETCD_GUARD, Paths};
+use crate::data_dir::{DAMAGED, ETCD_GUARD, Paths};
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -179,6 +179,14 @@ impl Files {
             }
         }
         self.sync_directory(file)
+    }
+
+    pub(super) fn set_aside(&mut self, file: File) -> io::Result<()> {
+        let aside = self.published(file).with_added_extension(DAMAGED);
+        if !aside.exists() {
+            fs::rename(self.published(file), aside)?;
+        }
+        self.remove(file)
     }
 
     fn directory(&self, file: File) -> PathBuf {

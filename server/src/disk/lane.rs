@@ -86,6 +86,7 @@ fn perform(files: &mut Files, operation: &DiskOp) -> io::Result<()> {
         DiskOp::Publish(file) => files.publish(file),
         DiskOp::Remove(file) => files.remove(file),
         DiskOp::Room(bytes) => files.require(bytes),
+        DiskOp::SetAside(file) => files.set_aside(file),
     }
 }
 
@@ -191,6 +192,7 @@ impl BulkLane {
                 DiskOp::Room(bytes) => {
                     self.files.require(bytes).map_err(|error| failure_of(&error))?;
                 }
+                DiskOp::SetAside(_) => unreachable!("only recovery sets files aside"),
             }
         }
         self.sync()

@@ -391,6 +391,7 @@ impl<M: Machine> Reactor<M> {
         let measured = Measured {
             steps: self.meter.steps,
             memory_bytes_max: self.memory.as_ref().map(Memory::bytes_max),
+            damaged_files: self.disk.as_ref().map_or(0, Disk::damaged_files),
             ..process::measure()
         };
         match self.disk.as_ref().map(Disk::done) {
@@ -469,6 +470,10 @@ impl<M: Machine> Driver for Reactor<M> {
         }
         if let Some(expiry) = self.expiry.as_ref().and_then(|told| told.try_recv().ok()) {
             self.host.input(now, Input::Expiry(Box::new(expiry)));
+        }
+        if self.disk.as_mut().is_some_and(|disk| disk.is_count_due(now.monotonic)) {
+            let measured = Box::new(self.measure());
+            self.host.input(now, Input::Measured(measured));
         }
         let measured = self.memory.as_mut().and_then(|memory| memory.measure(now.monotonic));
         if let Some((resident_bytes, bytes_max)) = measured {

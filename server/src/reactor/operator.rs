@@ -85,6 +85,10 @@ pub(super) fn notice(notice: Notice) {
             "the members have different state hashes, and no quorum agrees on one. Back up every \
              member, and compare them with \"quorractl endpoint hashkv --cluster\""
         ),
+        Notice::Repaired => log::info!(
+            "self-repair is complete: this member has fetched its data from the leader, and votes \
+             and serves again"
+        ),
         Notice::TimeForgotten => {
             log::info!(
                 "the cluster clock is not known, so TTLs continue from this member's wall clock"

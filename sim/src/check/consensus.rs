@@ -13,7 +13,7 @@ use quorra_core::store::membership::Membership as Shown;
 
 use super::membership::Membership;
 use super::view::View;
-use super::{Verdict, Violation, require};
+use super::{Rule, Under, Verdict, Violation};
 
 /// Everybody has heard of the first leader by then, in nanoseconds.
 const START: u64 = 1_000_000_000;
@@ -79,7 +79,7 @@ impl Consensus {
         };
         let seen = self.members.entry(from).or_default();
         if claims {
-            require(term >= seen.claimed_term, || {
+            Rule::Forward.require(term >= seen.claimed_term, || {
                 format!("member {from} speaks in term {term} after {}", seen.claimed_term)
             })?;
             seen.claimed_term = term;
@@ -90,7 +90,7 @@ impl Consensus {
     /// Raft paper, 5.2: one vote in a term.
     fn votes_once(&mut self, voter: MemberId, term: Term, candidate: MemberId) -> Verdict {
         let first = *self.votes.entry((voter, term)).or_insert(candidate);
-        require(first == candidate, || {
+        Rule::OneVote.require(first == candidate, || {
             format!("member {voter} votes for {candidate} after {first} in term {term}")
         })
     }
@@ -98,14 +98,16 @@ impl Consensus {
     /// Raft paper, 5.2: one leader in a term.
     fn leads(&mut self, member: MemberId, term: Term) -> Verdict {
         let first = *self.leaders.entry(term).or_insert(member);
-        require(first == member, || format!("members {first} and {member} lead in term {term}"))
+        Rule::OneLeader.require(first == member, || {
+            format!("members {first} and {member} lead in term {term}")
+        })
     }
 
     /// Raft paper, 5.3: an index and a term name one entry, and everything before it.
     fn append(&mut self, prev_index: Index, prev_term: Term, entries: &[Entry]) -> Verdict {
         let (mut index, mut term) = (prev_index, prev_term);
         for entry in entries {
-            require(entry.index == index.next() && entry.term >= term, || {
+            Rule::LogMatching.require(entry.index == index.next() && entry.term >= term, || {
                 format!("entry {} of term {} follows {index} of {term}", entry.index, entry.term)
             })?;
             self.matches(entry, Some(term))?;
@@ -121,7 +123,9 @@ impl Consensus {
         let same = first.0 == entry.checksum
             && (first.1.is_none() || before.is_none() || first.1 == before);
         first.1 = first.1.or(before);
-        require(same, || format!("two entries at index {} in term {}", entry.index, entry.term))
+        Rule::LogMatching.require(same, || {
+            format!("two entries at index {} in term {}", entry.index, entry.term)
+        })
     }
 
     /// A member shows this after a turn, at that true time. `entry` reads its log where that is in
@@ -139,15 +143,17 @@ impl Consensus {
         let before = self.members.entry(member).or_default().running.replace(view);
         let first = before.map_or(Index(1), |before| before.applied_index.next());
         if let Some(before) = before {
-            require(view.term >= before.term, || format!("member {member}'s term goes back"))?;
-            require(view.commit_index >= before.commit_index, || {
+            Rule::Forward.require(view.term >= before.term, || {
+                format!("member {member}'s term goes back")
+            })?;
+            Rule::Forward.require(view.commit_index >= before.commit_index, || {
                 format!("member {member}'s commit index goes back to {}", view.commit_index)
             })?;
-            require(view.applied_index >= before.applied_index, || {
+            Rule::Forward.require(view.applied_index >= before.applied_index, || {
                 format!("member {member}'s applied index goes back to {}", view.applied_index)
             })?;
         }
-        require(view.applied_index <= view.commit_index, || {
+        Rule::SameEntries.require(view.applied_index <= view.commit_index, || {
             format!("member {member} has applied {} uncommitted", view.applied_index)
         })?;
         if view.leads {
@@ -160,8 +166,10 @@ impl Consensus {
         if view.leads {
             self.leads(member, view.term)?;
             if before.is_none_or(|before| !before.leads || before.term != view.term) {
-                self.is_complete(member, view.term, &entry)?;
-                self.membership.elected(member, view.applied_index)?;
+                self.is_complete(member, view, &entry)?;
+                self.membership
+                    .elected(member, view.applied_index)
+                    .under(Rule::MembershipChange)?;
             }
         }
         let remembered = &mut self.members.entry(member).or_default().unapplied;
@@ -183,7 +191,7 @@ impl Consensus {
         for index in (view.applied_index.next().0..=view.last_index.0).map(Index) {
             unapplied.extend(entry(index).map(|entry| (index, entry.clone())));
         }
-        self.membership.log(member, view, &unapplied)?;
+        self.membership.log(member, view, &unapplied).under(Rule::MembershipChange)?;
         self.members.entry(member).or_default().unapplied = unapplied;
         self.membership.follow(&self.applied);
         view.state_hash.map_or(Ok(()), |state_hash| self.agrees(member, state_hash))
@@ -193,17 +201,21 @@ impl Consensus {
     fn is_complete<'a>(
         &self,
         member: MemberId,
-        term: Term,
+        View { term, last_index: last, .. }: View,
         entry: &impl Fn(Index) -> Option<&'a Entry>,
     ) -> Verdict {
         for (index, applied) in self.applied.iter().rev().take(20) {
             if self.known_in.get(index).is_some_and(|known| *known >= term) {
                 continue;
             }
+            Rule::CompleteLeader.require(*index <= last, || {
+                format!("new leader {member} lacks the committed entry at {index}")
+            })?;
             if let Some(own) = entry(*index) {
-                require((own.term, own.checksum) == (applied.term, applied.checksum), || {
-                    format!("new leader {member} lacks the committed entry at {index}")
-                })?;
+                Rule::CompleteLeader.require(
+                    (own.term, own.checksum) == (applied.term, applied.checksum),
+                    || format!("new leader {member} lacks the committed entry at {index}"),
+                )?;
             }
         }
         Ok(())
@@ -214,9 +226,10 @@ impl Consensus {
         self.matches(entry, None)?;
         self.known_in.entry(entry.index).or_insert(term);
         let first = self.applied.entry(entry.index).or_insert_with(|| entry.clone());
-        require((first.term, first.checksum) == (entry.term, entry.checksum), || {
-            format!("member {member} applies another entry at index {}", entry.index)
-        })
+        Rule::SameEntries
+            .require((first.term, first.checksum) == (entry.term, entry.checksum), || {
+                format!("member {member} applies another entry at index {}", entry.index)
+            })
     }
 
     fn agrees(&mut self, member: MemberId, (index, hash): (Index, u64)) -> Verdict {
@@ -225,7 +238,8 @@ impl Consensus {
             return Ok(());
         }
         let first = *self.hashes.entry(index).or_insert(hash);
-        require(first == hash, || format!("member {member}'s state differs at index {index}"))
+        Rule::SameState
+            .require(first == hash, || format!("member {member}'s state differs at index {index}"))
     }
 
     /// A member shows who the members are, after the entry at `applied`.
@@ -233,7 +247,7 @@ impl Consensus {
     /// # Errors
     /// When the ledger says otherwise.
     pub fn names(&self, member: MemberId, applied: Index, shown: &Shown) -> Verdict {
-        self.membership.shows(member, applied, shown)
+        self.membership.shows(member, applied, shown).under(Rule::MembershipChange)
     }
 
     /// A member ended because it was removed.
@@ -242,7 +256,8 @@ impl Consensus {
     /// When the ledger, which must be whole, says otherwise.
     pub fn left(&self, member: MemberId) -> Verdict {
         let removed = self.membership.removes(member);
-        require(removed, || format!("member {member} left, and was never removed"))
+        Rule::MembershipChange
+            .require(removed, || format!("member {member} left, and was never removed"))
     }
 
     /// A member told a client that the stores are this far.
@@ -253,9 +268,11 @@ impl Consensus {
         let seen = self.members.entry(member).or_default();
         let newer = revision >= seen.shown_revision && v2_index >= seen.shown_v2_index;
         let older = (seen.shown_revision, seen.shown_v2_index);
-        require(newer, || {
+        Rule::MonotonicRead.require(newer, || {
             format!(
-                "member {member} shows revision {revision}, v2 index {v2_index} after {older:?}"
+                "member {member} shows revision {revision} and v2 index {v2_index}, after it has \
+                 shown revision {} and v2 index {}",
+                older.0, older.1
             )
         })?;
         (seen.shown_revision, seen.shown_v2_index) = (revision, v2_index);
@@ -282,7 +299,20 @@ impl Consensus {
     /// When somebody did although there was a leader.
     pub fn was_quiet(&self) -> Verdict {
         let (late, last) = (self.late_terms, self.highest_term);
-        require(late == 0, || format!("{late} terms up to {last} were begun without a fault"))
+        Rule::Quiet
+            .require(late == 0, || format!("{late} terms up to {last} were begun without a fault"))
+    }
+
+    /// From when on every member of a calm world has a leader.
+    #[must_use]
+    pub fn led_from(&self) -> u64 {
+        self.led_since.map_or(u64::MAX, |since| since + START)
+    }
+
+    /// Who led a term, if anybody was seen to.
+    #[must_use]
+    pub fn leader_of(&self, term: Term) -> Option<MemberId> {
+        self.leaders.get(&term).copied()
     }
 
     /// Every applied entry, by index, as far as any member could show it.
@@ -303,7 +333,8 @@ impl Consensus {
     /// When an applied entry was never seen.
     pub fn whole_ledger(&self) -> Result<Vec<&Entry>, Violation> {
         for (position, index) in (1..).zip(self.applied.keys()) {
-            require(index.0 == position, || format!("nobody ever showed entry {position}"))?;
+            Rule::SameEntries
+                .require(index.0 == position, || format!("nobody ever showed entry {position}"))?;
         }
         Ok(self.applied.values().collect())
     }
@@ -424,7 +455,7 @@ mod tests {
         assert_eq!(consensus.shows(0, A, view(1, 0, 0, 0), |_| None), Ok(()));
         assert_eq!(consensus.shows(0, A, view(1, 1, 1, 1), |_| Some(&committed)), Ok(()));
         let other = entry(2, 1, "y");
-        let leader = View { leads: true, ..view(3, 0, 0, 0) };
+        let leader = View { leads: true, last_index: Index(1), ..view(3, 0, 0, 0) };
         broken(consensus.shows(0, B, leader, |_| Some(&other)), "lacks the committed entry at 1");
     }
 }

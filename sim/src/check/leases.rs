@@ -6,16 +6,21 @@
 
 use std::collections::BTreeMap;
 
-use quorra_core::raft::Index;
-use quorra_core::replica::{Request, Response};
+use quorra_core::raft::{Entry, Index};
+use quorra_core::replica::{Replica, Request, Response};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::LeaseId;
 
 use super::lifetimes::Times;
-use super::{Verdict, require};
-use crate::history::{History, Outcome};
+use super::models::decode;
+use super::{Rule, Verdict};
+use crate::describe::Time;
+use crate::history::{History, Operation, Outcome};
 
 /// What clocks may lose by rounding, in nanoseconds.
 const ROUNDING: u64 = 1_000;
+/// How late a lease may expire in a fast world, in nanoseconds.
+const LATE: u64 = 700_000_000;
 
 /// What was promised of each lease, and in which order it does not matter: all that had one name
 /// were granted the same time.
@@ -26,6 +31,7 @@ pub(super) struct Promises {
 
 #[derive(Clone, Copy, Debug)]
 struct Promise {
+    call: usize,
     asked: u64,
     told: u64,
     lifetime: u64,
@@ -44,7 +50,8 @@ impl Promises {
                 && promises_time
             {
                 let (asked, told) = (operation.started, operation.ended);
-                let promise = Promise { asked, told, lifetime: time.ttl * 1_000_000_000 };
+                let (call, lifetime) = (operation.call, time.ttl * 1_000_000_000);
+                let promise = Promise { call, asked, told, lifetime };
                 promises.made.entry(time.lease).or_default().push(promise);
             }
         }
@@ -61,12 +68,44 @@ impl Promises {
         let made = self.made.get(&lease).into_iter().flatten();
         for promise in made.filter(|promise| promise.told < *applied) {
             let counted = (applied - promise.asked) * times.clock_speed / 1_000;
-            require(counted + ROUNDING >= promise.lifetime, || {
-                format!("{lease:?} ended after {counted} of {} ns", promise.lifetime)
+            Rule::LeaseTtl.require_at(*applied, counted + ROUNDING >= promise.lifetime, || {
+                let (after, ttl) = (Time(counted), promise.lifetime / 1_000_000_000);
+                format!(
+                    "entry {at} expires lease {} at most {after} after call {}, which had promised \
+                     {ttl} s",
+                    lease.0, promise.call
+                )
             })?;
         }
         Ok(())
     }
+}
+
+/// In a fast world, no lease outlives the newest request that names it by much more than its TTL. And
+/// if leaders checkpoint leases, they have done so before the first one expires.
+pub(crate) fn check_timely(
+    now: u64,
+    leader: &Replica,
+    history: &History,
+    ledger: &[&Entry],
+) -> Verdict {
+    for (id, lease) in leader.state().v3().leases(None) {
+        let named = history.operations().iter().rev().find(|operation| match operation.request {
+            Request::LeaseGrant { lease, .. } => lease == Some(id),
+            Request::LeaseTime { lease, renews } => renews && lease == id,
+            _ => false,
+        });
+        let Some(Operation { call, started, .. }) = named else { continue };
+        Rule::LeaseEnds.require(now <= started + lease.ttl * 1_000_000_000 + LATE, || {
+            format!("lease {} of {} s still exists, long after call {call}", id.0, lease.ttl)
+        })?;
+    }
+    let bodies = ledger.iter().filter_map(|entry| Some(decode(entry).ok()??.body));
+    let first = bodies.into_iter().find(|body| {
+        matches!(body, Body::LeaseCheckpoint(_) | Body::LeaseRevoke { expired: Some(_), .. })
+    });
+    let is_skipped = leader.checkpoints_leases() && matches!(first, Some(Body::LeaseRevoke { .. }));
+    Rule::LeaseEnds.require(!is_skipped, || "a lease has expired without any checkpoint".into())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use quorra_core::raft::Index;
 use quorra_core::store::v2::{Event, Store, Write};
 use quorra_core::time::WallTime;
 
-use super::{Verdict, require};
+use super::{Rule, Verdict};
 
 /// What true time has to do with the log.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +74,9 @@ impl Lifetimes {
     /// # Errors
     /// When that was too early.
     pub(super) fn ended(&self, times: Times<'_>, at: Index, event: &Event) -> Verdict {
-        let given = event.previous.as_ref().and_then(|node| self.given.get(&node.modified_index));
+        // A directory keeps its index when it gets a new TTL (etcd).
+        let file = event.previous.as_ref().filter(|node| !node.directory);
+        let given = file.and_then(|node| self.given.get(&node.modified_index));
         let (Some((started, lifetime)), Some(applied)) = (given, times.applied_at.get(&at)) else {
             return Ok(());
         };
@@ -82,7 +84,8 @@ impl Lifetimes {
         let was_forgotten = times.forgotten.iter().any(|at| (started..=applied).contains(&at));
         let spread = if was_forgotten { times.clock_spread } else { 0 };
         // Leaders lean on their wall clocks by a thousandth, and each of them rounds.
-        require(counted + counted / 1_000 + ROUNDING + spread >= *lifetime, || {
+        let has_lived = counted + counted / 1_000 + ROUNDING + spread >= *lifetime;
+        Rule::KeyTtl.require_at(*applied, has_lived, || {
             let path = String::from_utf8_lossy(event.node.path.as_bytes());
             format!("{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart")
         })

@@ -5,24 +5,33 @@
 //! [`real_time`] judge the clients' histories against the committed log afterwards, in linear time,
 //! because the log is the witness of the order; [`search`] needs no witness, and is kept for small
 //! samples. [`size`] and [`memory`] look at what stays behind. `services` holds v3's rights, locks,
-//! elections and snapshots against the log.
+//! elections and snapshots against the log. `durability` compares what members say and commit with
+//! what their disks have synced, and `derived` compares their state with its source.
 
 pub mod compaction;
 pub mod consensus;
-mod leases;
+pub(crate) mod derived;
+pub(crate) mod durability;
+pub(crate) mod leases;
 pub mod lifetimes;
 pub mod membership;
 pub mod memory;
 mod models;
 pub mod past;
 pub mod real_time;
+pub(crate) mod refusals;
 pub mod replay;
+mod rule;
 pub mod search;
 pub(crate) mod services;
 pub mod size;
 pub mod view;
+pub(crate) mod watches;
 
 use std::fmt;
+
+pub use rule::Rule;
+pub(crate) use rule::Under;
 
 /// A rule that a cluster broke, and how it showed.
 #[derive(Clone, Debug, PartialEq, Eq)]

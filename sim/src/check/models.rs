@@ -53,9 +53,15 @@ impl Models {
         v2::Error { kind, cause, index: self.v2.index() }
     }
 
-    /// Whether an alarm forbids a write.
-    fn forbids(&self, write: &v3::Write) -> bool {
-        self.alarms.iter().any(|alarm| alarm.kind == Kind::Corrupt || write.has_put())
+    /// Whether an alarm forbids a command.
+    fn forbids(&self, body: &Body) -> bool {
+        let adds_data = match body {
+            Body::V3(write) => write.has_put(),
+            Body::LeaseGrant { .. } => true,
+            Body::LeaseRevoke { .. } => false,
+            _ => return false,
+        };
+        self.alarms.iter().any(|alarm| alarm.kind == Kind::Corrupt || adds_data)
     }
 
     fn write_v2(
@@ -70,7 +76,7 @@ impl Models {
     /// Applies a command about v3's keys, leases or users, if its caller may have that. None if it is
     /// about something else, or an alarm forbids it.
     pub(super) fn apply_v3(&mut self, at: Index, command: &Command) -> Option<V3Outcome> {
-        if matches!(&command.body, Body::V3(write) if self.forbids(write)) {
+        if self.forbids(&command.body) {
             return None;
         }
         let needs = model::rights::needs(&command.body);

@@ -1,28 +1,26 @@
 //! Reads of the past: what was compacted is refused, and nothing else.
 
 use quorra_core::replica::{Read, Request, Response};
-use quorra_core::store::command::Body;
-use quorra_core::store::v3::{Error, Write};
+use quorra_core::store::v3::Error;
 
-use super::{Verdict, require};
-use crate::history::{History, Operation, Outcome};
+use super::{Rule, Verdict};
+use crate::history::{History, Outcome};
+
+/// A compaction in the committed log.
+#[derive(Clone, Copy, Debug)]
+pub struct Compaction {
+    /// Reads below it fail.
+    pub revision: i64,
+    /// When the first member applied it.
+    pub applied: u64,
+}
 
 /// Holds each answer against the compactions that its member must have heard of, and those that it may have.
 /// What the past was is for the replay of the log to say.
 ///
 /// # Errors
 /// When somebody is shown what had gone, or refused what was there.
-pub fn check(history: &History) -> Verdict {
-    let compactions: Vec<(i64, &Operation)> = history
-        .operations()
-        .iter()
-        .filter_map(|operation| match &operation.request {
-            Request::Write(Body::V3(Write::Compact { revision, .. })) => {
-                Some((*revision, operation))
-            }
-            _ => None,
-        })
-        .collect();
+pub fn check(history: &History, compactions: &[Compaction]) -> Verdict {
     for read in history.operations() {
         let (Request::Read(Read::V3Range { range, serializable }), Outcome::Answered(_, response)) =
             (&read.request, &read.outcome)
@@ -32,26 +30,26 @@ pub fn check(history: &History) -> Verdict {
         if range.revision == 0 {
             continue;
         }
-        let mut reaching = compactions.iter().filter(|(revision, _)| *revision > range.revision);
-        let is_right = match &**response {
-            Response::V3(Ok(_)) => {
-                *serializable || !reaching.any(|(_, it)| is_done(it) && it.ended < read.started)
-            }
-            Response::V3(Err(Error::Compacted)) => reaching.any(|(_, it)| it.started < read.ended),
+        let compacted =
+            compactions.iter().find(|it| it.revision > range.revision).map(|it| it.applied);
+        let (is_right, how) = match &**response {
+            Response::V3(Ok(_)) => (
+                *serializable || compacted.is_none_or(|time| time >= read.started),
+                "succeeds, but it was compacted before the call began",
+            ),
+            Response::V3(Err(Error::Compacted)) => (
+                compacted.is_some_and(|time| time <= read.ended),
+                "fails, but it was not compacted",
+            ),
             // Somebody had seen that revision, but not everybody.
-            Response::V3(Err(Error::FutureRevision)) => *serializable,
-            _ => true,
+            Response::V3(Err(Error::FutureRevision)) => (*serializable, "fails, but it exists"),
+            _ => continue,
         };
-        require(is_right, || {
-            let revisions: Vec<i64> = compactions.iter().map(|(revision, _)| *revision).collect();
-            format!("{read:?}, where compactions to {revisions:?} were asked for")
+        Rule::Compaction.require_at(read.ended, is_right, || {
+            format!("call {} reads revision {} and {how}", read.call, range.revision)
         })?;
     }
     Ok(())
-}
-
-fn is_done(compaction: &Operation) -> bool {
-    matches!(&compaction.outcome, Outcome::Answered(_, answer) if matches!(**answer, Response::V3(Ok(_))))
 }
 
 #[cfg(test)]
@@ -64,13 +62,10 @@ mod tests {
         let mut history = History::default();
         let answer =
             |finished| Outcome::Answered(Header::default(), Box::new(Response::V3(finished)));
-        let compact = Request::Write(Body::V3(Write::Compact { revision: 5, physical: false }));
-        let compaction = history.begin(0, 1, compact);
-        history.end(compaction, 2, answer(Ok(Answer::Compact { revision: 9 })));
         let range = Range { revision, ..Range::of(Interval::Key("a".into())) };
         let read = history.begin(0, 3, Request::Read(Read::V3Range { range, serializable }));
         history.end(read, 4, answer(finished));
-        check(&history).is_ok()
+        check(&history, &[Compaction { revision: 5, applied: 2 }]).is_ok()
     }
 
     #[test]

@@ -4,11 +4,15 @@
 //! changes it stands. Then linearizability is one pass: no operation may stand before a position
 //! that someone had already been shown when it began (Herlihy and Wing 1990, 2.3).
 
-use super::{Verdict, require};
+use super::{Rule, Verdict};
 
 /// An operation's place in time and in the order of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Placed {
+    /// Its number, and the seat of its member.
+    pub call: (usize, usize),
+    /// What `position` counts.
+    pub unit: &'static str,
     /// When it began.
     pub started: u64,
     /// When its answer came.
@@ -31,14 +35,21 @@ pub fn check(operations: &[Placed]) -> Verdict {
     let mut by_end = operations.to_vec();
     by_end.sort_by_key(|operation| operation.ended);
     let mut ended = by_end.into_iter().peekable();
-    let mut shown = 0;
+    let mut newest: Option<Placed> = None;
     for operation in by_start.iter().filter(|operation| operation.fresh || operation.changes) {
         while let Some(earlier) = ended.next_if(|earlier| earlier.ended < operation.started) {
-            shown = shown.max(earlier.position);
+            newest = newest.filter(|it| it.position >= earlier.position).or(Some(earlier));
         }
-        let least = if operation.changes { shown + 1 } else { shown };
-        require(operation.position >= least, || {
-            format!("an operation at {} began when {shown} was known", operation.position)
+        let Some(newest) = newest else { continue };
+        let least = newest.position + u64::from(operation.changes);
+        Rule::Linearizable.require_at(operation.ended, operation.position >= least, || {
+            let (Placed { call: (call, seat), unit, position, .. }, (first, other)) =
+                (operation, newest.call);
+            format!(
+                "m{seat} answers call {call} at {unit} {position}, but m{other} had answered call \
+                 {first} at {unit} {} before call {call} began",
+                newest.position
+            )
         })?;
     }
     Ok(())
@@ -49,7 +60,7 @@ mod tests {
     use super::*;
 
     fn placed(started: u64, ended: u64, position: u64, changes: bool) -> Placed {
-        Placed { started, ended, position, changes, fresh: true }
+        Placed { call: (0, 0), unit: "revision", started, ended, position, changes, fresh: true }
     }
 
     #[test]

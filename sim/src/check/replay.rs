@@ -8,6 +8,7 @@
 //! node expires before its time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use quorra_core::raft::{Entry, Index};
 use quorra_core::replica::{Job, JobResult, Read, Request, Response};
@@ -20,8 +21,10 @@ use quorra_core::store::{v2, v3};
 use super::leases::Promises;
 use super::lifetimes::{Lifetimes, Times};
 use super::models::{Made, Models, decode};
+use super::past::{self, Compaction};
 use super::real_time::{self, Placed};
-use super::{Verdict, Violation, past, require};
+use super::{Rule, Verdict, Violation};
+use crate::describe::{Describe, shortened};
 use crate::history::{History, Operation, Outcome, is_definite};
 use crate::model;
 
@@ -69,7 +72,7 @@ struct Claims<'a> {
     /// Who was denied over HTTP, where no index tells when.
     denied: Vec<&'a Operation>,
     /// v3 writes that made no revision by which to find them, and what came of them.
-    unnumbered: Vec<(&'a v3::Write, &'a v3::Finished)>,
+    unnumbered: Vec<(&'a Operation, (&'a v3::Write, &'a v3::Finished))>,
     placed_v3: Vec<Placed>,
     placed_v2: Vec<Placed>,
     lifetimes: Lifetimes,
@@ -84,19 +87,22 @@ impl<'a> Claims<'a> {
                 Response::V3(
                     finished @ (Ok(v3::Answer::Compact { .. })
                     | Err(
-                        Error::LeaseNotFound | Error::Compacted | Error::FutureRevision,
+                        Error::LeaseNotFound
+                        | Error::KeyNotFound
+                        | Error::Compacted
+                        | Error::FutureRevision,
                     )),
                 ) => {
                     if let Request::Write(Body::V3(write)) = &operation.request {
-                        claims.unnumbered.push((write, finished));
+                        claims.unnumbered.push((operation, (write, finished)));
                     }
                 }
                 Response::V3(Ok(answer)) => {
                     claims.v3.entry(answer.revision()).or_default().push((operation, answer));
                 }
                 Response::V3(Err(Error::LeaseExists)) => {}
-                Response::V3(Err(error)) => {
-                    return Err(Violation(format!("{:?} fails: {error:?}", operation.request)));
+                Response::V3(Err(_)) => {
+                    unexplained(Rule::Refusal, Some(operation), "is a valid request")?
                 }
                 Response::V2(Ok(event)) => {
                     let claim = (operation, Ok(&**event));
@@ -134,12 +140,19 @@ impl<'a> Claims<'a> {
                     Request::Write(Body::V3(write)) => state.v3.apply(write),
                     _ => continue,
                 };
-                require(expected.as_ref().map(shown_v3) == Ok(shown_v3(answer)), || {
-                    let asked = &operation.request;
-                    format!("{asked:?} is answered {answer:?}, the model says {expected:?}")
+                let expected = expected.as_ref().map(shown_v3);
+                Rule::Explained.require_at(operation.ended, expected == Ok(shown_v3(answer)), || {
+                    let (call, seat) = (operation.call, operation.seat);
+                    let is_write = matches!(operation.request, Request::Write(_));
+                    let (shown, model) = contrast(&Ok(shown_v3(answer)), &expected);
+                    let other = if is_write { ", where the log has no such write," } else { "," };
+                    format!(
+                        "m{seat} answers call {call} at revision {revision}{other} with ...{shown}, \
+                         but the log gives ...{model}"
+                    )
                 })?;
             }
-            self.placed_v3.push(place(operation, u64::try_from(revision).unwrap_or(0), own));
+            self.placed_v3.push(place(operation, ("revision", revision.unsigned_abs()), own));
         }
         Ok(())
     }
@@ -183,15 +196,35 @@ impl<'a> Claims<'a> {
                     Ok(event) => Ok(v2::Event { at: None, ..event.clone() }),
                     Err(error) => Err(error.clone()),
                 };
-                require(expected == answer, || {
-                    let asked = &operation.request;
-                    format!("{asked:?} is answered {answer:?}, the model says {expected:?}")
+                Rule::Explained.require_at(operation.ended, expected == answer, || {
+                    let (call, seat) = (operation.call, operation.seat);
+                    let (shown, model) = contrast(&answer, &expected);
+                    format!(
+                        "m{seat} answers call {call} at v2 index {index} with ...{shown}, but the \
+                         log gives ...{model}"
+                    )
                 })?;
             }
-            self.placed_v2.push(place(operation, index, own));
+            self.placed_v2.push(place(operation, ("v2 index", index), own));
         }
         Ok(())
     }
+}
+
+/// The `Debug` output of two values, from shortly before their first difference.
+fn contrast<T: Debug>(one: &T, other: &T) -> (String, String) {
+    let (one, other) = (format!("{one:?}"), format!("{other:?}"));
+    let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b).count();
+    let part = |text: String| text.chars().skip(same.saturating_sub(40)).take(100).collect();
+    (part(one), part(other))
+}
+
+/// Fails if there is such an operation.
+fn unexplained(rule: Rule, operation: Option<&Operation>, why: &str) -> Verdict {
+    let Some(Operation { call, seat, ended, outcome, .. }) = operation else { return Ok(()) };
+    rule.require_at(*ended, false, || {
+        format!("m{seat} answers call {call} with \"{}\", but that call {why}", outcome.describe())
+    })
 }
 
 /// An answer as a client sees it: values that were not asked for are not there.
@@ -204,7 +237,13 @@ fn shown_v3(answer: &v3::Answer) -> v3::Answer {
             range.records = range.records.iter().map(without_value).collect();
         }
         v3::Answer::Txn { answers, .. } => {
-            answers.iter_mut().for_each(|answer| *answer = shown_v3(answer));
+            for answer in answers {
+                *answer = shown_v3(answer);
+                // A nested transaction has an empty header (etcd).
+                if let v3::Answer::Txn { revision, .. } = answer {
+                    *revision = 0;
+                }
+            }
         }
         _ => {}
     }
@@ -217,10 +256,12 @@ fn without_value(record: &v3::Record, has_lease: bool) -> v3::Record {
     v3::Record::new(create, modified, record.version(), lease, record.key(), b"")
 }
 
-/// A change as its writer sees it: over HTTP the leader's stamp does not show.
+/// A change as its writer sees it: over HTTP neither the leader's stamp nor a refresh shows.
 fn shown_v2(made: &v2::Event, answer: &v2::Event) -> v2::Event {
-    let at = if answer.at.is_none() { None } else { made.at };
-    v2::Event { at, ..made.clone() }
+    match answer.at {
+        None => v2::Event { at: None, refresh: false, ..made.clone() },
+        Some(_) => made.clone(),
+    }
 }
 
 /// Every event of the v2 store that the log makes, in order.
@@ -233,7 +274,8 @@ pub fn v2_events(ledger: &[&Entry]) -> Result<Vec<v2::Event>, Violation> {
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
         if let Some(Made::V2(_, _, event)) = state.apply(entry.index, &command) {
-            events.push(*event);
+            // No watcher hears of a refresh.
+            events.extend(Some(*event).filter(|event| !event.refresh));
         }
         if command.body == Body::V2Sync {
             events.extend(std::iter::from_fn(|| state.v2.expire(state.clock)));
@@ -282,10 +324,18 @@ pub fn v2_rules(ledger: &[&Entry]) -> Result<Vec<(u64, model::auth::Model)>, Vio
     Ok(rules)
 }
 
-fn place(operation: &Operation, position: u64, changes: bool) -> Placed {
+fn place(operation: &Operation, (unit, position): (&'static str, u64), changes: bool) -> Placed {
     let (started, ended) = (operation.started, operation.ended);
     let fresh = is_fresh(operation.request.asked()) && !is_denied(operation);
-    Placed { started, ended, position, changes, fresh }
+    Placed {
+        call: (operation.call, operation.seat),
+        unit,
+        started,
+        ended,
+        position,
+        changes,
+        fresh,
+    }
 }
 
 /// Whether its caller was found to have no permission, perhaps by a member that lags.
@@ -323,9 +373,8 @@ fn judge_administration(mut made: Vec<Administered>, history: &History) -> Verdi
                 claim.as_ref() == said && *made == change && came_to == outcome
             })
         });
-        require(place.is_some(), || {
-            format!("{change:?}, which came to {outcome:?}, is not in the log")
-        })?;
+        let missing = place.is_none().then_some(operation);
+        unexplained(Rule::KeptWrite, missing, "has no entry with that result in the log")?;
         place.map(|place| made.swap_remove(place));
     }
     Ok(())
@@ -355,27 +404,34 @@ pub fn check(
     let mut claims = Claims::of(history)?;
     let (refused, promises) = (refused_writes(history), Promises::of(history));
     let mut identities = BTreeSet::new();
-    let mut administered = Vec::new();
+    let (mut administered, mut compactions) = (Vec::new(), Vec::new());
     claims.judge_v3(&mut state, None)?;
     claims.judge_v2(&mut state, None)?;
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
         let Command { identity, .. } = command;
-        require(identities.insert(identity), || {
-            format!("the command at index {} was applied before: {identity:?}", entry.index)
+        let applied = times.applied_at.get(&entry.index).copied().unwrap_or(0);
+        Rule::AppliedOnce.require_at(applied, identities.insert(identity), || {
+            format!("entry {} repeats the command {}", entry.index, shortened(&identity))
         })?;
-        if let Body::V3(write) = &command.body {
-            require(!refused.contains(&write), || {
-                format!("a refused write is committed at index {}", entry.index)
-            })?;
-        }
         let (revision, index) = (state.v3.revision(), state.v2.index());
-        if let Body::LeaseRevoke { lease, expired: Some(granted_at) } = command.body
-            && state.v3.granted_at(lease) == Some(granted_at)
-        {
+        let expiring = match command.body {
+            Body::LeaseRevoke { lease, expired: Some(_) } => {
+                state.v3.granted_at(lease).map(|_| lease)
+            }
+            _ => None,
+        };
+        let made = state.apply(entry.index, &command);
+        if let Some(lease) = expiring.filter(|lease| state.v3.granted_at(*lease).is_none()) {
             promises.expired(times, entry.index, lease)?;
         }
-        let made = state.apply(entry.index, &command);
+        if let Some(Made::V3(write, _)) = &made {
+            let rejected = refused.iter().find(|(_, refused)| *refused == write);
+            unexplained(Rule::AppliedOnce, rejected.map(|(it, _)| *it), "has taken effect")?;
+        }
+        if let Some(Made::Unnumbered(v3::Write::Compact { revision, .. }, Ok(_))) = made {
+            compactions.push(Compaction { revision, applied });
+        }
         if state.v3.revision() > revision {
             claims.judge_v3(&mut state, made.as_ref())?;
         }
@@ -383,7 +439,7 @@ pub fn check(
             claims.judge_v2(&mut state, made.as_ref())?;
         }
         if let Some(Made::Unnumbered(write, finished)) = &made {
-            let place = claims.unnumbered.iter().position(|told| *told == (write, finished));
+            let place = claims.unnumbered.iter().position(|(_, told)| *told == (write, finished));
             place.map(|place| claims.unnumbered.swap_remove(place));
         }
         if let Some(Made::Auth(claim, change, outcome)) = made {
@@ -394,32 +450,27 @@ pub fn check(
             claims.judge_expiry(&mut state, entry.index, times)?;
         }
     }
-    let at = (state.v3.revision(), state.v2.index());
-    require(claims.v3.is_empty() && claims.v2.is_empty(), || {
-        let (v3, v2) = (claims.v3.last_key_value(), claims.v2.last_key_value());
-        format!("answers show what the log does not hold, beyond {at:?}: {v3:?} {v2:?}")
-    })?;
-    require(claims.unnumbered.is_empty(), || {
-        format!("the log does not make it so: {:?}", claims.unnumbered.first())
-    })?;
-    require(claims.denied.is_empty(), || {
-        format!("denied in no state: {:?}", claims.denied.first())
-    })?;
+    let v3 = claims.v3.values().flatten().map(|(operation, _)| *operation);
+    let beyond = v3.chain(claims.v2.values().flatten().map(|(operation, _)| *operation)).next();
+    unexplained(Rule::KeptWrite, beyond, "shows a state that the committed log never reaches")?;
+    let unnumbered = claims.unnumbered.first().map(|(operation, _)| *operation);
+    unexplained(Rule::Explained, unnumbered, "has no entry with that result in the log")?;
+    unexplained(Rule::Refusal, claims.denied.first().copied(), "was permitted in every state")?;
     judge_administration(administered, history)?;
-    past::check(history)?;
+    past::check(history, &compactions)?;
     real_time::check(&claims.placed_v3)?;
     real_time::check(&claims.placed_v2)
 }
 
 /// The v3 writes that members said would never happen; their values are unique.
-fn refused_writes(history: &History) -> Vec<&v3::Write> {
+fn refused_writes(history: &History) -> Vec<(&Operation, &v3::Write)> {
     let operations = history.operations().iter();
     operations
         .filter_map(|operation| match (&operation.outcome, &operation.request) {
-            (Outcome::Refused(failure), Request::Write(Body::V3(write @ v3::Write::Put(_))))
-                if is_definite(*failure) =>
+            (Outcome::Refused(failure), Request::Write(Body::V3(write @ v3::Write::Put(put))))
+                if is_definite(*failure) && put.value.is_some() =>
             {
-                Some(write)
+                Some((operation, write))
             }
             _ => None,
         })

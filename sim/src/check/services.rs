@@ -11,14 +11,20 @@ use quorra_core::store::v3::auth::{Access, Caller, Refusal};
 use quorra_core::store::v3::{Answer, Error, LeaseId};
 
 use super::models::{Models, V3Outcome, decode};
-use super::{Verdict, Violation};
+use super::{Rule, Verdict};
+use crate::describe::Describe;
 use crate::model::rights::{Need, needs, needs_of_txn};
 use crate::model::{contest, v3::Change};
+use crate::restore::Authorship;
 use crate::tenants::{Ask, Told, hash};
 
 /// Something that a tenant was told, and when.
 #[derive(Debug)]
 pub(crate) struct Observation {
+    /// The call's number and the seat of its member.
+    pub(crate) call: (usize, usize),
+    /// When the response arrived.
+    pub(crate) time: u64,
     pub(crate) ask: Ask,
     pub(crate) token: Option<String>,
     pub(crate) told: Told,
@@ -39,6 +45,8 @@ struct Pending<'a> {
     callers: Vec<Caller>,
     /// In what a snapshot differs from the state that it says it is of.
     difference: Option<&'static str>,
+    /// The last state that explains it, and that was outdated when the call began.
+    stale_at: Option<Index>,
 }
 
 /// The models behind one entry.
@@ -47,6 +55,8 @@ struct State {
     models: Models,
     queues: contest::Model,
     past: Vec<Change>,
+    /// Of each revision.
+    authorships: Vec<Authorship>,
     /// The newest entry that has changed users, roles or the switch.
     rules_changed: Index,
     /// The entry's command and what came of it, until it has explained an answer.
@@ -58,7 +68,7 @@ struct State {
 /// # Errors
 /// At the first answer that nothing explains.
 pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict {
-    let begin = |seen| Pending { seen, callers: Vec::new(), difference: None };
+    let begin = |seen| Pending { seen, callers: Vec::new(), difference: None, stale_at: None };
     // Of two equal writes, the one that ended first gets the first entry.
     let mut pending: Vec<Pending<'_>> = observations.iter().map(begin).collect();
     pending.sort_by_key(|it| it.seen.last);
@@ -68,6 +78,7 @@ pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict 
         models,
         queues,
         past: Vec::new(),
+        authorships: Vec::new(),
         rules_changed: Index(0),
         unclaimed: None,
     };
@@ -84,15 +95,29 @@ pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict 
             pending.retain_mut(|it| !state.explains(it));
         }
     }
-    match pending.first() {
-        None => Ok(()),
-        Some(Pending { seen, difference: Some(part), .. }) => {
-            Err(Violation(format!("a snapshot differs from the log in its {part}: {seen:?}")))
-        }
-        Some(Pending { seen, callers, .. }) => {
-            Err(Violation(format!("no state explains {seen:?}, asked by one of {callers:?}")))
-        }
-    }
+    let Some(Pending { seen, difference, stale_at, .. }) = pending.first() else { return Ok(()) };
+    let (rule, why) = match (difference, stale_at) {
+        (Some(part), _) => (Rule::Checkpoint, format!("It differs from the log in its {part}")),
+        (None, Some(index)) => (
+            Rule::Linearizable,
+            format!(
+                "That was right up to entry {index}, but entry {} had been applied before the call \
+                 began",
+                seen.fresh
+            ),
+        ),
+        (None, None) => (
+            Rule::Explained,
+            format!(
+                "No state that the member had during the call, from entry {} on, gives that",
+                seen.first
+            ),
+        ),
+    };
+    let (call, seat) = seen.call;
+    rule.require_at(seen.time, false, || {
+        format!("m{seat} answers call {call} with \"{}\". {why}", seen.told.describe())
+    })
 }
 
 impl State {
@@ -100,6 +125,8 @@ impl State {
         (self.index, self.unclaimed) = (index, None);
         let Some(command) = command else { return };
         let before = self.models.v3.revision();
+        let user = Caller::decode(&command.user).name().map(str::to_owned);
+        let authorship = ((command.stamp.0 / 1_000_000).max(0), user);
         match self.models.apply_v3(index, &command) {
             Some(outcome) => self.unclaimed = Some((command, outcome)),
             None => drop(self.models.apply(index, &command)),
@@ -108,6 +135,7 @@ impl State {
             self.rules_changed = index;
         }
         if self.models.v3.revision() > before {
+            self.authorships.push(authorship);
             self.past.extend(self.models.v3.newest_changes());
             self.models.v3.newest_changes().for_each(|change| self.queues.follow(change));
         }
@@ -129,12 +157,21 @@ impl State {
             pending.callers.push(caller);
         }
         if self.index < seen.fresh && is_linearizable(&seen.ask) {
+            if self.explains_now(pending) {
+                pending.stale_at = Some(self.index);
+            }
             return false;
         }
         if self.index > seen.fresh && self.unclaimed.take_if(|made| is_own(made, pending)).is_some()
         {
             return true;
         }
+        self.explains_now(pending)
+    }
+
+    /// Whether this state gives the answer without an entry of the call's own.
+    fn explains_now(&self, pending: &mut Pending<'_>) -> bool {
+        let seen = pending.seen;
         let Models { rights, v3, v2, .. } = &self.models;
         let needs = needs_of(&seen.ask);
         let is_judged = |judgement| {
@@ -161,7 +198,8 @@ impl State {
             (_, Told::Refused(Error::Auth(refusal))) => is_judged(Err(*refusal)),
             _ if !is_judged(Ok(())) => false,
             (_, Told::Restored(restored)) if restored.index == self.index => {
-                pending.difference = restored.difference((v3, &self.past), &rights.rules, v2);
+                pending.difference =
+                    restored.difference((v3, &self.past, &self.authorships), &rights.rules, v2);
                 pending.difference.is_none()
             }
             (ask, told) => self.explains_read(ask, told) || self.explains_contest(ask, told),

@@ -10,8 +10,8 @@ use quorra_core::raft::{HardState, Index, Message, Term};
 use quorra_core::replica::Replica;
 
 use super::CoreWorld;
-use super::member;
-use crate::check::{Verdict, Violation, require};
+use crate::check::{Rule, Verdict};
+use crate::world::disks;
 
 /// What a message promises about its sender's disk.
 enum Claim {
@@ -57,10 +57,10 @@ impl CoreWorld {
         {
             return Ok(());
         }
-        let recovered = self.recover_copy(seat)?;
+        let recovered = disks::recover_copy(self, seat)?;
         let hard_state = recovered.raft().hard_state();
         let last = recovered.raft().last();
-        require(claim.holds(&recovered), || {
+        Rule::DurableClaim.require(claim.holds(&recovered), || {
             format!("m{seat} promises {message:?}, its disk holds {hard_state:?} up to {last:?}")
         })
     }
@@ -74,24 +74,11 @@ impl CoreWorld {
         {
             return Ok(());
         }
-        let last = self.recover_copy(seat)?.raft().last().index;
-        require(last >= applied, || {
+        let last = disks::recover_copy(self, seat)?.raft().last().index;
+        Rule::DurableApply.require(last >= applied, || {
             format!(
                 "m{seat} answers from a state at {applied}, its disk holds the log up to {last}"
             )
-        })
-    }
-
-    /// Recovers a member from a copy of its platter.
-    pub(super) fn recover_copy(&self, seat: usize) -> Result<Box<Replica>, Violation> {
-        let member = &self.members[seat];
-        let mut copy = member.disk.platter();
-        let options = member::options(&self.swarm.knobs, member.id(), member.incarnation + 1, 0);
-        let first = self.first_members(seat);
-        let bootstrap = member::bootstrap(self.cluster, member.id(), first);
-        let now = member.clock.read(self.now);
-        member::recover(&mut copy, options, (Some(bootstrap), false), now).map_err(|error| {
-            Violation(format!("a copy of m{seat}'s disk cannot be recovered: {error}"))
         })
     }
 }

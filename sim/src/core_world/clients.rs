@@ -3,10 +3,10 @@
 use quorra_core::replica::{Input, Reply, Request, RequestId};
 
 use super::event::Event;
-use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::history::Outcome;
+use crate::world::{Step, World};
 
 /// A client that stays with its member while that runs.
 #[derive(Debug, Default)]
@@ -54,7 +54,8 @@ impl CoreWorld {
         waiting: impl FnOnce(usize) -> Waiting,
     ) -> usize {
         let operation = self.history.begin(seat, self.now, request.clone());
-        self.trace.record(self.now, &Step::Asked { seat, operation, request: &request });
+        let call = self.history.operations()[operation].call;
+        self.trace.record(self.now, &Step::Asked { seat, call, request: &request });
         self.ask(seat, request, waiting(operation));
         operation
     }
@@ -69,12 +70,13 @@ impl CoreWorld {
         self.tell(seat, incarnation, |inbox| &mut inbox.clients, input);
     }
 
-    pub(super) fn end_operation(&mut self, seat: usize, operation: usize, reply: Reply) {
-        self.trace.record(self.now, &Step::Told { seat, operation, reply: &reply });
+    pub(super) fn end_operation(&mut self, operation: usize, reply: Reply) {
         let outcome = match reply.outcome {
             Ok(response) => Outcome::Answered(reply.header, Box::new(response)),
             Err(failure) => Outcome::Refused(failure),
         };
+        let call = self.history.operations()[operation].call;
+        self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
         self.history.end(operation, self.now, outcome);
     }
 

@@ -2,12 +2,12 @@
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, EntryKind};
-use quorra_core::replica::{Input, Message};
+use quorra_core::replica::{Input, Message, Replica};
 
 use super::CoreWorld;
 use super::event::Event;
 use super::figure_8::Heard;
-use super::step::{Step, Summary};
+use super::step::{Summary, Traffic};
 use crate::check::{Verdict, Violation};
 
 /// How often connections are looked after.
@@ -24,6 +24,8 @@ impl CoreWorld {
         self.versions.check_message(from, to_seat, &message)?;
         if let Message::Raft(message) = &message {
             self.consensus.sent(self.members[from].id(), to, message)?;
+            let receiver = self.members[to_seat].replica().map(Replica::raft);
+            self.shared.durability.sent((self.members[from].id(), to), message, receiver)?;
             self.check_claim(from, to, message)?;
         }
         let heard = self.overhear(from, to_seat, &message);
@@ -34,7 +36,7 @@ impl CoreWorld {
             if entries.iter().any(|entry| entry.kind == EntryKind::Configuration));
         let arrivals = self.network.deliveries(self.now, from, to_seat, repeatable);
         let copies = arrivals.len();
-        let step = Step::Sent { from, to: to_seat, message: Summary::of(&message), copies };
+        let step = Traffic::Sent { from, to: to_seat, message: Summary::of(&message), copies };
         self.trace.record(self.now, &step);
         let incarnation = self.members[to_seat].incarnation;
         let sender = (from, self.members[from].id());
@@ -65,7 +67,7 @@ impl CoreWorld {
         incarnation: u64,
         message: Message,
     ) {
-        let step = Step::Arrived { from, to, message: Summary::of(&message) };
+        let step = Traffic::Arrived { from, to, message: Summary::of(&message) };
         self.trace.record(self.now, &step);
         let input = Input::Peer(id, message);
         self.tell(to, incarnation, |inbox| &mut inbox.peers, input);
@@ -94,6 +96,7 @@ impl CoreWorld {
         self.start_added();
         self.advance_figure_8();
         self.replace_wiped();
+        self.free_space();
         Ok(())
     }
 
@@ -110,7 +113,7 @@ impl CoreWorld {
         if !self.network.connect(a, b, up) {
             return;
         }
-        self.trace.record(self.now, &Step::Connected { a, b, up });
+        self.trace.record(self.now, &Traffic::Connected { a, b, up });
         for (seat, other) in [(a, b), (b, a)] {
             let (id, peer) = (self.members[seat].id(), self.members[other].id());
             let remembered = self.members[other].replica().map(|peer| peer.acknowledged_by(id));

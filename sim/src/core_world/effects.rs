@@ -1,21 +1,18 @@
 //! What members want done: on their disks, to their peers, and for their clients.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use quorra_core::disk::Lane;
 use quorra_core::raft::{Notice, RoleName};
-use quorra_core::replica::{Effect, Effects, Input, Reply, RequestId, Response, StopReason};
+use quorra_core::replica::{Effect, Effects, Input, Reply, Request, RequestId, Response};
 use quorra_core::store::v2::{Action, Assembly, Event as Told, Progress};
 
 use super::event::Event;
-use super::member::Standing;
-use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
-use crate::check::{Verdict, Violation, require};
+use crate::check::{Rule, Verdict, Violation, require};
 use crate::disk::Crash;
-use crate::options::Plant;
+use crate::world::{World, disks, processes};
 
 /// How soon a write is tried again that a member had no room for.
 const PROBE_INTERVAL: u64 = 100_000_000;
@@ -43,10 +40,11 @@ impl CoreWorld {
         }
         if dies_after.is_some() {
             self.crash(seat, Crash::Process);
-            let delay = self.chance.time(Duration::from_millis(1), Duration::from_secs(3));
-            self.queue.push(self.now + nanos(delay), Event::Start(seat));
+            self.start_within(seat, 3_000);
         }
-        require(performed < EFFECTS_MAX, || format!("m{seat} wants {performed} things in a turn"))
+        Rule::Bounded.require(performed < EFFECTS_MAX, || {
+            format!("m{seat} wants {performed} things in a turn")
+        })
     }
 
     pub(super) fn perform_one(&mut self, seat: usize, effect: Effect) -> Verdict {
@@ -58,22 +56,15 @@ impl CoreWorld {
         }
         match effect {
             Effect::Disk(lane, ticket, ops) => {
-                let operations = ops.len();
-                let step = Step::Submitted { seat, lane, ticket: ticket.0, operations };
-                self.trace.record(self.now, &step);
-                if self.plant == Some(Plant::AckBeforeSync) && lane == Lane::Log {
-                    let lie = Input::Durable(lane, ticket);
-                    self.tell(seat, incarnation, |inbox| &mut inbox.disk, lie);
-                }
                 let member = &mut self.members[seat];
                 if lane == Lane::Log {
                     let votes = member.process.as_ref().is_some_and(|process| process.votes);
                     member.note_vote(&ops, votes);
                 }
-                member.disk.submit(lane, ticket, ops);
-                self.begin_lane(seat, lane);
+                disks::submit(self, seat, (lane, ticket, ops));
             }
             Effect::Read(id, read) => {
+                self.trace.read(read);
                 let (low, high) = self.swarm.disk_latency;
                 let done = self.now + nanos(self.chance.time(low, high));
                 self.queue.push(done, Event::ReadDone(seat, incarnation, id, read));
@@ -86,83 +77,20 @@ impl CoreWorld {
             }
             Effect::Members => self.on_change_applied(seat),
             Effect::Notice(notice) => {
-                self.trace.record(self.now, &Step::Notice { seat, notice });
+                processes::on_notice(self, seat, notice)?;
                 match notice {
                     Notice::Role { role: RoleName::Leader, .. } => self.on_coronation(seat),
                     Notice::TimeForgotten => {
                         let process = self.members[seat].process.as_ref();
                         let knows = process.is_some_and(|process| process.knows_time);
                         require(!knows, || format!("m{seat} was told the time, and forgets it"))?;
-                        self.skew.counts(self.now);
-                    }
-                    Notice::Incomplete => {
-                        let is_right = self.members[seat].disk.has_suffered();
-                        require(is_right, || format!("m{seat} takes its disk for damaged"))?;
                     }
                     _ => {}
                 }
             }
-            Effect::Stop(reason) => self.on_stop(seat, reason)?,
+            Effect::Stop(reason) => processes::on_stop(self, seat, reason)?,
         }
         Ok(())
-    }
-
-    pub(super) fn on_stop(&mut self, seat: usize, reason: StopReason) -> Verdict {
-        self.trace.record(self.now, &Step::Stopped { seat, reason });
-        match reason {
-            StopReason::Removed => {
-                self.members[seat].standing = Standing::Removed;
-                self.crash(seat, Crash::Process);
-            }
-            StopReason::Disk(..) => {
-                let how = self.chance.pick(&[Crash::Process, Crash::Power]);
-                self.crash(seat, how);
-                let delay = self.chance.between(1_000_000, 2_000_000_000);
-                self.queue.push(self.now + delay, Event::Start(seat));
-            }
-            StopReason::Asked => {
-                self.crash(seat, Crash::Process);
-                self.queue.push(self.now + 1_000_000, Event::Start(seat));
-            }
-            StopReason::Superseded => {
-                return Err(Violation(format!("m{seat} runs once, and hears of a later start")));
-            }
-            StopReason::UnknownCommand(index) => {
-                return Err(Violation(format!("m{seat} does not understand entry {index}")));
-            }
-            StopReason::Overruled(index) => {
-                let text = format!("m{seat} has committed another entry {index} than its leader");
-                return Err(Violation(text));
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn begin_lane(&mut self, seat: usize, lane: Lane) {
-        let member = &mut self.members[seat];
-        if let Some(duration) = member.disk.begin(lane) {
-            let done = self.now + nanos(duration).max(1);
-            self.queue.push(done, Event::LaneDone(seat, member.incarnation, lane));
-        }
-    }
-
-    pub(super) fn on_lane_done(&mut self, seat: usize, incarnation: u64, lane: Lane) {
-        let member = &mut self.members[seat];
-        if member.incarnation != incarnation || member.process.is_none() {
-            return;
-        }
-        let answer = member.disk.finish(lane);
-        self.trace.record(self.now, &Step::Disk { seat, lane, answer });
-        let ticket = quorra_core::disk::Ticket(answer.ticket);
-        let input = match answer.failure {
-            None => Input::Durable(lane, ticket),
-            Some(failure) => Input::Failed(lane, ticket, failure.into()),
-        };
-        let lied = self.plant == Some(Plant::AckBeforeSync) && lane == Lane::Log;
-        if !(lied && answer.failure.is_none()) {
-            self.tell(seat, incarnation, |inbox| &mut inbox.disk, input);
-        }
-        self.begin_lane(seat, lane);
     }
 
     pub(super) fn on_reply(&mut self, seat: usize, id: RequestId, reply: Reply) -> Verdict {
@@ -171,32 +99,45 @@ impl CoreWorld {
         };
         assert_eq!(asked, seat, "requests are named once in a world");
         let reply = self.read_whole(seat, id, reply);
-        let member = self.members[seat].id();
-        if matches!(reply.outcome, Ok(Response::V2(_) | Response::V3(_))) {
-            self.consensus.tells(member, reply.header.revision, reply.header.v2_index)?;
-            self.check_shown(seat)?;
-        }
+        self.check_limit(seat, id, &reply)?;
+        self.check_checkpoint(seat, &waiting, &reply)?;
+        let shown =
+            matches!(reply.outcome, Ok(Response::V2(_) | Response::V3(_))).then_some(reply.header);
         match waiting {
-            Waiting::Nemesis => Ok(()),
-            Waiting::Witness { operation } => {
-                self.end_operation(seat, operation, reply);
-                Ok(())
-            }
+            Waiting::Nemesis => {}
+            Waiting::Witness { operation } => self.end_operation(operation, reply),
             Waiting::Client { client, operation } => {
-                self.end_operation(seat, operation, reply);
+                self.end_operation(operation, reply);
                 self.rest(client);
-                Ok(())
             }
             Waiting::Probe { operation } => {
-                let refused = reply.outcome.is_err();
-                self.end_operation(seat, operation, reply);
-                if refused {
+                if reply.outcome.is_err() {
                     self.queue.push(self.now + PROBE_INTERVAL, Event::Probe(seat));
                 }
-                Ok(())
+                self.end_operation(operation, reply);
             }
         }
+        let Some(header) = shown else { return Ok(()) };
+        self.consensus.tells(self.members[seat].id(), header.revision, header.v2_index)?;
+        self.check_shown(seat)
     }
+
+    /// A new leader would give a lease only the time of its checkpoint, so a renewal must clear that.
+    fn check_checkpoint(&self, seat: usize, waiting: &Waiting, reply: &Reply) -> Verdict {
+        let (Waiting::Client { operation, .. }, Ok(Response::Lease(Some(time)))) =
+            (waiting, &reply.outcome)
+        else {
+            return Ok(());
+        };
+        let (operation, member) = (&self.history.operations()[*operation], &self.members[seat]);
+        let is_renewal = matches!(operation.request, Request::LeaseTime { renews: true, .. });
+        let leader = member.replica().filter(|_| is_renewal && member.leads());
+        let lease = leader.and_then(|leader| leader.state().v3().lease(time.lease));
+        Rule::LeaseTtl.require(lease.is_none_or(|lease| lease.remaining == 0), || {
+            format!("m{seat} confirms call {}, but the log has less time left", operation.call)
+        })
+    }
+
     /// A large read is told node by node, of the moment when it was answered. What was applied
     /// since, in the same turn, must not show.
     fn read_whole(&mut self, seat: usize, id: RequestId, reply: Reply) -> Reply {

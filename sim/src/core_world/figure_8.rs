@@ -18,6 +18,7 @@ use quorra_core::replica::{Message, Request};
 
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
+use crate::world::World;
 
 /// How long an answer to what was just sent takes at most, beside the slowest way.
 const ANSWER_TIME: Duration = Duration::from_millis(60);

@@ -10,18 +10,19 @@ use quorra_core::store::membership::Change;
 
 use super::member::{Member, Standing};
 use super::membership::by_operator;
-use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::check::compaction::kept_value;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
+use crate::check::refusals::{self, Causes};
 use crate::check::size::{check_chunks, overgrown};
-use crate::check::{Verdict, Violation, replay, require};
-use crate::disk::{Condition, Crash};
-use crate::faults::Fault;
+use crate::check::{Rule, Under, Verdict, Violation, leases, replay, require};
+use crate::disk::Crash;
+use crate::faults::{Fault, Part};
 use crate::history::{Operation, Outcome};
 use crate::workload::LARGE_BYTES;
+use crate::world::{Step, World, idle, nemesis, processes};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -35,20 +36,26 @@ impl CoreWorld {
         if self.swarm.is_calm() {
             self.consensus.was_quiet()?;
         }
-        self.end_trouble();
+        if let Some(leader) = self.leader().filter(|_| self.swarm.is_fast())
+            && let Some(leader) = self.members[leader].replica()
+        {
+            leases::check_timely(self.now, leader, &self.history, &self.consensus.whole_ledger()?)?;
+        }
+        let causes = Causes { raised: None, led_from: self.consensus.led_from() };
+        refusals::check(&self.history, &self.swarm, causes)?;
+        (self.troubled, self.figure_8) = (false, None);
+        nemesis::end(self);
         self.hold_minority_down();
-        self.settle("a majority is healed")?;
+        self.settle("a majority is healed").under(Rule::Recovers)?;
         self.members.iter_mut().for_each(|member| member.held_down = false);
-        self.settle("everyone is healed")?;
-        self.grow()?;
-        self.depose()?;
-        self.outvote()?;
-        self.shrink()?;
-        self.compact_all()?;
-        self.force_copy()?;
-        self.apply_slowly()?;
+        self.settle("everyone is healed").under(Rule::Recovers)?;
+        self.stay_idle()?;
+        if self.swarm.has(Part::Scenes) {
+            self.play_scenes().under(Rule::Recovers)?;
+        }
+        processes::check_states(self)?;
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
-            check_chunks(&member.disk, &self.swarm.knobs)?;
+            check_chunks(&member.disk, &self.swarm.knobs).under(Rule::Bounded)?;
         }
         let found = self.members.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
         for seat in 0..self.members.len() {
@@ -63,7 +70,7 @@ impl CoreWorld {
             }
             self.crash(seat, Crash::Power);
         }
-        self.settle("everyone lost power")?;
+        self.settle("everyone lost power").under(Rule::Recovers)?;
         for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
             self.consensus.left(member.id())?;
         }
@@ -74,19 +81,30 @@ impl CoreWorld {
         replay::check(&self.consensus.whole_ledger()?, &founders, &self.history, times)
     }
 
-    fn end_trouble(&mut self) {
-        self.trace.record(self.now, &Step::Phase("the trouble is over"));
-        self.troubled = false;
-        self.figure_8 = None;
-        self.network.calm();
-        for member in &mut self.members {
-            let latency = (Duration::ZERO, Duration::from_millis(2));
-            member.disk.condition = Condition::good(latency);
-            if let Some(process) = &mut member.process {
-                process.paused = 0;
-                process.dies_after = None;
-            }
+    /// In some worlds, the settled cluster is left alone for a while.
+    fn stay_idle(&mut self) -> Verdict {
+        if !self.chance.per_mille(300) {
+            return Ok(());
         }
+        let (settled, rest) = (idle::sample(self), self.now + idle::SETTLING);
+        self.run_until(|world| world.now >= rest)?;
+        let rested = idle::sample(self);
+        self.run_until(|world| world.now >= rest + idle::WATCHED)?;
+        idle::check(self, &settled, &rested)
+    }
+
+    fn play_scenes(&mut self) -> Verdict {
+        if self.swarm.is_fast() {
+            self.answer_promptly()?;
+        }
+        self.grow()?;
+        self.depose()?;
+        self.repair()?;
+        self.outvote()?;
+        self.shrink()?;
+        self.compact_all()?;
+        self.force_copy()?;
+        self.apply_slowly()
     }
 
     /// The membership as the member knows it that is furthest ahead.
@@ -117,8 +135,8 @@ impl CoreWorld {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
         let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
-        let gone =
-            self.members.iter().filter(is_gone).count() + usize::from(self.rolled_back.is_some());
+        let gone = self.members.iter().filter(is_gone).count()
+            + usize::from(self.shared.rolled_back.is_some());
         self.chance.shuffle(&mut voters);
         if self.chance.per_mille(500) {
             for seat in voters.iter().take(may_miss.saturating_sub(gone)) {
@@ -286,10 +304,13 @@ impl CoreWorld {
         if !self.waiting.is_empty() {
             return format!("{} requests are open", self.waiting.len());
         }
+        if self.next_remedy().is_some() {
+            return "the store is full, or an alarm is active".into();
+        }
         if self.is_replacing() && !self.members.iter().any(|member| member.held_down) {
             return "a member that lost its disk is not replaced".into();
         }
-        for member in &self.members {
+        for (seat, member) in self.members.iter().enumerate() {
             if !replica.membership().members.contains_key(&member.id()) {
                 continue;
             }
@@ -302,6 +323,12 @@ impl CoreWorld {
                 }
                 return format!("{} does not run", member.id());
             };
+            if self.shared.is_stopping(seat) {
+                return format!("m{seat} was asked to stop, and has not");
+            }
+            if follower.is_repairing() {
+                return format!("{} has not completed its self-repair", member.id());
+            }
             let shown = follower.status();
             let follows = follower.raft().leader() == Some(self.members[leader].id());
             if !follows || shown.applied_index != lead.applied_index {
@@ -312,6 +339,10 @@ impl CoreWorld {
                     lead.commit_index
                 );
             }
+        }
+        let is_whole = self.members.iter().all(|it| !it.held_down && !it.standing.leaves_a_gap());
+        if is_whole && self.versions.is_raise_due(replica) {
+            return "the format level has not risen".into();
         }
         if let Some((lease, _)) = replica.state().v3().leases(None).next() {
             return format!("nobody keeps {lease:?} alive, and it is still there");

@@ -7,8 +7,7 @@ use quorra_core::disk::{DiskOp, DiskRead};
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::raft::{self, Index};
 use quorra_core::replica::{
-    AutoCompaction, Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica,
-    needs_bootstrap,
+    Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica, needs_bootstrap,
 };
 use quorra_core::store::membership::Member as Identity;
 use quorra_core::time::{Duration, Now};
@@ -17,6 +16,7 @@ use super::clock::Clock;
 use crate::check::view::View;
 use crate::disk::Disk;
 use crate::faults::Knobs;
+use crate::world::Handicap;
 
 /// What waits for a member's next turn, by the order in which a driver takes it.
 #[derive(Debug, Default)]
@@ -32,18 +32,15 @@ pub(crate) struct Process {
     pub(crate) inbox: Inbox,
     /// When its next turn is due.
     pub(crate) turn: Option<u64>,
-    /// It stands still until then.
-    pub(crate) paused: u64,
+    pub(crate) handicap: Handicap,
+    /// It is at its memory limit.
+    pub(crate) is_short: bool,
     /// How long a turn takes while a write blocks apply, in nanoseconds.
     pub(crate) busy_turn: u64,
-    /// The newest index whose state was compared.
-    pub(crate) compared: Option<Index>,
     /// Its present turn changed term and vote, and no entry.
     pub(crate) votes: bool,
     /// Another member told it the cluster's time in an earlier turn.
     pub(crate) knows_time: bool,
-    /// It dies in its next turn, after so many effects.
-    pub(crate) dies_after: Option<usize>,
 }
 
 /// Whether a member is meant to run.
@@ -148,11 +145,11 @@ pub(crate) fn options(knobs: &Knobs, id: MemberId, incarnation: u64, seed: u64) 
         v2_history_events: knobs.v2_history_events,
         slice_keys: knobs.slice_keys,
         request_bytes_max: 64 << 10,
-        quota_bytes: None,
-        auto_compaction: AutoCompaction::Off,
+        quota_bytes: knobs.quota_bytes,
+        auto_compaction: knobs.auto_compaction,
         learners: Default::default(),
         lease_checkpoint_interval: knobs.lease_checkpoint_interval,
-        strict_reconfig_check: false,
+        strict_reconfig_check: knobs.strict_reconfig_check,
         token_ttl: Some(Duration::from_secs(300)),
         version: "3.7.4".into(),
     }
@@ -214,9 +211,7 @@ pub(crate) fn recover(
         (!found.is_empty()).then(|| without_flags(options.raft.id))
     };
     let mut recovery = Recovery::start(options, found, bootstrap, now);
-    if is_forced {
-        recovery = recovery.forcing_new_cluster();
-    }
+    recovery = if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() };
     let mut bytes: Option<Bytes> = None;
     loop {
         match recovery.next(bytes.take()) {

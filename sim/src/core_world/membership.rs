@@ -10,14 +10,10 @@ use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member as Identity, Membership};
 use quorra_core::store::v3::auth::Caller;
 
-use super::event::Event;
-use super::member::{Standing, StartError};
-use super::step::Step;
+use super::member::Standing;
 use super::{CoreWorld, Waiting};
-use crate::check::{Verdict, require};
-use crate::disk::{Condition, Crash, Damage, Disk};
-use crate::faults::Fault;
-use crate::options::Plant;
+use crate::describe::Describe;
+use crate::world::{Planned, Step, World, disks};
 
 /// A disk may be lost while this many vote, whatever is under way: one that was lost, and one more
 /// that a change may take, leave a majority of those that remain.
@@ -47,11 +43,14 @@ impl CoreWorld {
                 let removed = leader.map(|seat| self.members[seat].id());
                 Change::Remove(removed.unwrap_or_else(|| self.chance.pick(&members)))
             }
-            11..14 => return self.lose_disk(victim),
+            11..14 => return disks::lose(self, victim),
             14.. => return self.renew_removed().is_some(),
             _ => return false,
         };
         let asked = self.leader().filter(|_| draw.is_multiple_of(2)).unwrap_or(victim);
+        self.note_fault(asked, || {
+            format!("m{asked} is asked for a membership change: {}", change.describe())
+        });
         self.ask(asked, by_operator(change), Waiting::Nemesis);
         true
     }
@@ -76,7 +75,7 @@ impl CoreWorld {
                 && self.any_shows(|membership| membership.members.contains_key(&id));
             if added {
                 self.members[seat].standing = Standing::Member;
-                self.queue.push(self.now + 1, Event::Start(seat));
+                self.schedule(self.now + 1, Planned::Start(seat));
             }
         }
     }
@@ -84,9 +83,9 @@ impl CoreWorld {
     // --- Disks that are lost.
 
     /// Whether the cluster can spare nobody for now: somebody's disk is lost, damaged or rolled back.
-    fn is_impaired(&self) -> bool {
+    pub(super) fn is_impaired(&self) -> bool {
         self.is_replacing()
-            || self.rolled_back.is_some()
+            || self.shared.rolled_back.is_some()
             || self.members.iter().any(|member| member.disk.is_damaged())
     }
 
@@ -97,7 +96,7 @@ impl CoreWorld {
 
     /// Whether the cluster can do without this member's disk, whatever is under way. No more than
     /// one is lost or damaged at a time.
-    fn can_spare(&self, seat: usize) -> bool {
+    pub(super) fn is_dispensable(&self, seat: usize) -> bool {
         let Some(replica) = self.members[seat].replica() else { return false };
         let members = &replica.membership().members;
         let voters = members.values().filter(|member| !member.is_learner).count();
@@ -107,65 +106,6 @@ impl CoreWorld {
         enough && is_member && !changes && !self.is_impaired()
     }
 
-    /// Whether this member's directory may go back in time.
-    pub(super) fn can_roll_back(&self, seat: usize) -> bool {
-        let stay = !self.swarm.faults.contains_key(&Fault::Membership);
-        let is_spare = self.rolled_back == Some(seat) || stay && !self.is_impaired();
-        self.figure_8.is_none() && (is_spare || self.can_spare(seat))
-    }
-
-    /// A disk goes bad. Its member may learn of it at once, when it starts next, or never. Where the
-    /// cluster could not do without it, only that is lost which a member can write again.
-    pub(super) fn damage_disk(&mut self, seat: usize) -> bool {
-        if !self.can_spare(seat) {
-            self.members[seat].disk.condition.forgetful = true;
-            return true;
-        }
-        let damage = Damage::draw(&mut self.chance);
-        if damage.is_found_late {
-            self.crash(seat, Crash::Power);
-            let back = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            self.queue.push(back, Event::Start(seat));
-        }
-        self.members[seat].disk.suffer(damage);
-        self.trace.strike_all(self.members[seat].disk.take_struck());
-        self.members[seat].disk.is_damaged()
-    }
-
-    /// A member does not start from what its disk holds. That is right if the disk is to blame.
-    pub(super) fn on_refusal(&mut self, seat: usize, refusal: StartError) -> Verdict {
-        self.trace.record(self.now, &Step::Refused { seat, refusal });
-        let member = &mut self.members[seat];
-        if refusal.passes(&member.disk) {
-            member.disk.crash(self.chance.pick(&[Crash::Process, Crash::Power]));
-            let again = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            self.queue.push(again, Event::Start(seat));
-            return Ok(());
-        }
-        require(member.disk.is_damaged(), || format!("m{seat} cannot start: {refusal}"))?;
-        member.standing = Standing::Wiped;
-        self.empty_disk(seat);
-        Ok(())
-    }
-
-    /// A machine burns down with its disk, unless the cluster could not do without it.
-    fn lose_disk(&mut self, seat: usize) -> bool {
-        if !self.can_spare(seat) {
-            return false;
-        }
-        self.crash(seat, Crash::Power);
-        self.empty_disk(seat);
-        self.trace.record(self.now, &Step::Wiped { seat });
-        self.trace.strike(Fault::LostDirectory);
-        if self.plant == Some(Plant::WipedReturns) {
-            let back = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            self.queue.push(back, Event::Start(seat));
-            return true;
-        }
-        self.members[seat].standing = Standing::Wiped;
-        true
-    }
-
     /// Whether every member runs, and no log holds a change that may still come.
     fn is_quiet(&self) -> bool {
         self.members.iter().filter(|member| member.standing == Standing::Member).all(|member| {
@@ -173,13 +113,6 @@ impl CoreWorld {
                 replica.raft().last().index == replica.status().applied_index
             })
         })
-    }
-
-    fn empty_disk(&mut self, seat: usize) {
-        let condition = Condition::good(self.members[seat].disk.condition.latency);
-        let member = &mut self.members[seat];
-        member.disk = Disk::new(condition, self.chance.fork());
-        member.newest_vote = None;
     }
 
     /// Operators remove who lost its disk, and put a new member in its place.
@@ -206,7 +139,7 @@ impl CoreWorld {
     /// The machine of somebody who was removed is used again: which.
     pub(super) fn renew_removed(&mut self) -> Option<usize> {
         let seat = self.members.iter().position(|m| m.standing == Standing::Removed)?;
-        self.empty_disk(seat);
+        disks::empty(self, seat);
         self.renew(seat);
         Some(seat)
     }
@@ -219,7 +152,8 @@ impl CoreWorld {
         member.standing = Standing::Spare;
         member.founder = false;
         self.seats.insert(member.identity.id, seat);
-        self.trace.record(self.now, &Step::Renewed { seat });
+        self.trace.name(member.identity.id, seat);
+        self.trace.record(self.now, &Step::Joins { seat });
     }
 }
 

@@ -21,6 +21,7 @@ mod effects;
 mod event;
 mod figure_8;
 mod finale;
+mod limits;
 pub(crate) mod member;
 mod membership;
 mod moments;
@@ -30,19 +31,20 @@ mod scenes;
 mod slow_apply;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::{Input, RequestId};
 use quorra_core::store::membership::Member as Identity;
 
 use crate::callers::Callers;
+use crate::case::Case;
 use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
-use crate::disk::{Condition, Crash, Disk};
-use crate::faults::{Fault, Swarm};
+use crate::disk::{Condition, Disk};
+use crate::faults::{Fault, Part, Swarm};
 use crate::history::History;
 use crate::network::Network;
 use crate::options::Plant;
@@ -50,12 +52,13 @@ use crate::queue::Queue;
 use crate::trace::Trace;
 use crate::versions::Versions;
 use crate::workload::Workload;
+use crate::world::{self, Shared, World};
 use clients::Client;
 use clock::{Clock, Skew};
 use event::Event;
 use figure_8::Figure8;
 use member::{Member, Standing};
-use step::Step;
+use step::Traffic;
 
 /// Who waits for a reply.
 #[derive(Clone, Copy, Debug)]
@@ -95,8 +98,11 @@ pub struct CoreWorld {
     jinx: bool,
     /// Other faults wait while it is on.
     figure_8: Option<Figure8>,
-    /// Whose directory may go back in time: the cluster cannot count on its vote.
-    rolled_back: Option<usize>,
+    /// The operator's last call to free space.
+    remedy: Option<usize>,
+    /// Puts that arrived while their member was at its quota or memory limit.
+    doomed: BTreeSet<RequestId>,
+    shared: Shared,
     /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
     pub healed: Vec<Healed>,
     /// The record of the run.
@@ -107,8 +113,13 @@ impl CoreWorld {
     /// The world of a seed.
     #[must_use]
     pub fn new(seed: u64, plant: Option<Plant>, told: bool) -> Self {
-        let mut chance = Chance::new(seed);
-        let swarm = Swarm::draw(&mut chance);
+        Self::of_case(seed, plant, &Case::default(), Trace::new(told))
+    }
+
+    /// The world of a seed, changed as the case says.
+    #[must_use]
+    pub fn of_case(seed: u64, plant: Option<Plant>, case: &Case, trace: Trace) -> Self {
+        let (swarm, mut chance) = case.draw(seed, |_| {});
         let identities: Vec<Identity> = (0..swarm.voters + swarm.spares).map(identity).collect();
         let founders = identities[..swarm.voters].to_vec();
         let ids: Vec<MemberId> = founders.iter().map(|m| m.id).collect();
@@ -130,7 +141,7 @@ impl CoreWorld {
             network: Network::new(swarm.weather.clone(), chance.fork()),
             clients: (0..swarm.clients).map(|_| Client::default()).collect(),
             workload: Workload::new(seed, &swarm, chance.fork()),
-            callers: Callers::of(seed),
+            callers: Callers::of(seed).filter(|_| swarm.has(Part::V2Users)),
             waiting: BTreeMap::new(),
             next_request: 0,
             history: History::default(),
@@ -145,9 +156,11 @@ impl CoreWorld {
             troubled: true,
             jinx: false,
             figure_8: None,
-            rolled_back: None,
+            remedy: None,
+            doomed: BTreeSet::new(),
+            shared: Shared::default(),
             healed: Vec::new(),
-            trace: Trace::new(told),
+            trace,
             swarm,
         }
     }
@@ -168,7 +181,7 @@ impl CoreWorld {
         }
         (0..self.clients.len()).for_each(|client| self.rest(client));
         self.queue.push(0, Event::Dial);
-        self.plan_faults();
+        world::nemesis::begin(self);
         let end = nanos(self.swarm.trouble);
         self.run_until(|world| world.now >= end)?;
         self.finish()
@@ -182,6 +195,7 @@ impl CoreWorld {
             };
             self.now = time;
             self.happen(event)?;
+            self.trace.note_network(time, &self.network, self.members.len());
         }
         Ok(())
     }
@@ -193,43 +207,15 @@ impl CoreWorld {
                 self.on_delivery(sender, to, incarnation, message);
                 Ok(())
             }
-            Event::LaneDone(seat, incarnation, lane) => {
-                self.on_lane_done(seat, incarnation, lane);
-                Ok(())
-            }
+            Event::Shared(event) => world::happen(self, event),
             Event::ReadDone(seat, incarnation, id, read) => {
                 let bytes = self.members[seat].disk.read(read);
-                self.trace.record(self.now, &Step::Read { seat, bytes: read.length });
+                self.trace.record(self.now, &Traffic::Read { seat, bytes: read.length });
                 self.tell(seat, incarnation, |inbox| &mut inbox.disk, Input::Read(id, bytes));
                 Ok(())
             }
             Event::Client(client) => {
                 self.on_client(client);
-                Ok(())
-            }
-            Event::Strike(fault) => self.on_strike(fault),
-            Event::Rollback(rollback) => self.on_rollback(rollback),
-            Event::Heal => {
-                if self.figure_8.is_none() {
-                    self.network.heal();
-                }
-                Ok(())
-            }
-            Event::DiskWell(seat) => {
-                self.members[seat].disk.condition.heal(self.swarm.disk_latency);
-                Ok(())
-            }
-            Event::ClockRight(seat) => {
-                self.skew.around(&mut self.members[seat].clock, self.now, Clock::correct);
-                Ok(())
-            }
-            Event::Start(seat) => self.start(seat),
-            Event::Die(seat, incarnation) => {
-                if self.troubled && self.members[seat].incarnation == incarnation {
-                    self.crash(seat, Crash::Process);
-                    let back = self.for_a_while();
-                    self.queue.push(back, Event::Start(seat));
-                }
                 Ok(())
             }
             Event::Probe(seat) => {
@@ -244,23 +230,6 @@ impl CoreWorld {
             }
             Event::Dial => self.on_dial(),
         }
-    }
-
-    /// What a member's log begins with: the first configuration, if it belongs to it.
-    fn first_members(&self, seat: usize) -> Vec<Identity> {
-        if self.members[seat].founder { self.founders.clone() } else { Vec::new() }
-    }
-
-    fn running(&self) -> Vec<usize> {
-        let seats = 0..self.members.len();
-        seats.filter(|seat| self.members[*seat].process.is_some()).collect()
-    }
-
-    fn leader(&self) -> Option<usize> {
-        self.running()
-            .into_iter()
-            .filter(|seat| self.members[*seat].leads())
-            .max_by_key(|seat| self.members[*seat].replica().map(|replica| replica.raft().term()))
     }
 }
 

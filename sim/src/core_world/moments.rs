@@ -15,6 +15,7 @@ use super::event::Event;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::faults::Fault;
+use crate::world::{Planned, World, nemesis};
 
 /// How often a leader is doubted.
 const DOUBT_INTERVAL: u64 = 20_000_000;
@@ -37,13 +38,12 @@ impl CoreWorld {
             return;
         }
         match self.chance.between(0, 9) {
-            0..4 => self.kill_within(seat, 60),
+            0..4 => nemesis::kill_within(self, seat, 60),
             4..8 => {
                 let companion = self.chance.index(self.members.len());
                 let companion = Some(companion).filter(|_| self.chance.per_mille(600));
                 self.network.isolate(seat, companion, self.members.len());
-                let end = self.for_a_while();
-                self.queue.push(end, Event::Heal);
+                self.after_a_while(Planned::Heal);
             }
             _ => {}
         }
@@ -63,7 +63,7 @@ impl CoreWorld {
     /// Links are whole again after so many election timeouts.
     fn heal_after(&mut self, timeouts: u32) {
         let end = self.now + nanos(self.swarm.knobs.election_timeout * timeouts);
-        self.queue.push(end, Event::Heal);
+        self.schedule(end, Planned::Heal);
     }
 
     /// Whether a moment is to be a bad one: so many of 1,000 are, where there is this fault.
@@ -86,7 +86,7 @@ impl CoreWorld {
     /// A leader has sent a part of a snapshot: the rest may have to come from another, or never.
     pub(super) fn on_chunk_sent(&mut self, seat: usize) {
         if self.is_bad_moment(None, 150) {
-            self.kill_within(seat, 12);
+            nemesis::kill_within(self, seat, 12);
             self.trace.strike(Fault::Regicide);
         }
     }
@@ -109,7 +109,7 @@ impl CoreWorld {
             self.network.isolate(seat, None, self.members.len());
             self.heal_after(2);
             let end = self.now + self.chance.between(0, CHANGE_SETTLES);
-            self.queue.push(end, Event::Die(seat, self.members[seat].incarnation));
+            self.schedule(end, Planned::Crash(seat, self.members[seat].incarnation));
         }
     }
 
@@ -138,7 +138,7 @@ impl CoreWorld {
     pub(super) fn on_change_applied(&mut self, seat: usize) {
         if self.is_bad_moment(Some(Fault::Kill), 300) {
             let end = self.now + self.chance.between(0, CHANGE_SETTLES);
-            self.queue.push(end, Event::Die(seat, self.members[seat].incarnation));
+            self.schedule(end, Planned::Crash(seat, self.members[seat].incarnation));
         }
     }
 }

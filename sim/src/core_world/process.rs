@@ -6,12 +6,13 @@ use quorra_core::replica::{Effects, Input, Message};
 
 use super::CoreWorld;
 use super::event::Event;
-use super::member::{self, Inbox, Process, Standing, view};
-use super::step::Step;
+use super::member::{Inbox, Process, Standing};
+use super::step::Traffic;
 use crate::check::Verdict;
 use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::options::Plant;
+use crate::world::{Handicap, nemesis, processes};
 
 /// Who tells the cluster's time, if this does.
 fn tells_time(input: &Input) -> Option<MemberId> {
@@ -26,68 +27,48 @@ pub(super) const TURN: u64 = 50_000;
 
 impl CoreWorld {
     /// Starts a member from what its disk holds.
-    pub(super) fn start(&mut self, seat: usize) -> Verdict {
-        let first = self.first_members(seat);
-        let seed = self.chance.bits();
+    pub(super) fn start_process(&mut self, seat: usize) -> Verdict {
         let member = &mut self.members[seat];
         if member.process.is_some() || member.held_down || member.standing != Standing::Member {
             return Ok(());
         }
         member.incarnation += 1;
-        let bootstrap = member::bootstrap(self.cluster, member.id(), first);
-        let options = member::options(&self.swarm.knobs, member.id(), member.incarnation, seed);
-        let may_fail = self.troubled && self.swarm.faults.contains_key(&Fault::FailedSync);
-        member.disk.condition.failing |= may_fail && self.chance.per_mille(100);
-        let now = member.clock.read(self.now);
-        let recovered = member::recover(&mut member.disk, options, (Some(bootstrap), false), now);
-        let mut replica = match recovered {
-            Ok(replica) => replica,
-            Err(refusal) => return self.on_refusal(seat, refusal),
-        };
-        self.versions.start(seat, &mut replica);
-        let (incarnation, applied) = (member.incarnation, replica.status().applied_index.0);
-        self.trace.record(self.now, &Step::Started { seat, incarnation, applied });
-        let inbox = Inbox::default();
-        let dies = self.troubled && self.swarm.faults.contains_key(&Fault::Kill);
-        let dies = dies && self.chance.per_mille(100);
-        member.process = Some(Process {
+        let Some(replica) = processes::recover(self, seat, |_| {})? else { return Ok(()) };
+        self.members[seat].process = Some(Process {
             replica,
-            inbox,
+            inbox: Inbox::default(),
             turn: None,
-            paused: 0,
+            handicap: Handicap::default(),
+            is_short: false,
             busy_turn: TURN,
-            compared: None,
             votes: false,
             knows_time: false,
-            // In the middle of what a start writes.
-            dies_after: dies.then(|| self.chance.index(4)),
         });
-        self.observe(seat)?;
+        if self.troubled && self.swarm.draws(Fault::Kill) && self.chance.per_mille(100) {
+            // In the middle of what a start writes.
+            nemesis::kill_within(self, seat, 4);
+        }
+        processes::observe(self, seat)?;
         self.wake(seat, self.now);
         Ok(())
     }
 
     /// Ends a member's process.
-    pub(super) fn crash(&mut self, seat: usize, how: Crash) {
+    pub(super) fn end_process(&mut self, seat: usize, how: Crash) {
         let member = &mut self.members[seat];
         if member.process.take().is_none() && how == Crash::Process {
             return;
         }
-        member.disk.crash(how);
-        self.trace.strike_all(member.disk.take_struck());
+        processes::crashed(self, seat, how);
+        let member = &mut self.members[seat];
         let vote = member.newest_vote.take();
         if let Some(vote) = vote.filter(|_| self.plant == Some(Plant::VoteNotPersisted)) {
             member.disk.take_back(vote);
         }
         let id = member.id();
-        self.trace.record(self.now, &Step::Crashed { seat, how });
-        if let Some(timeline) = &mut self.trace.timeline {
-            timeline.crashed(self.now, seat, how);
-        }
-        self.consensus.ended(id);
         for other in (0..self.members.len()).filter(|other| *other != seat) {
             if self.network.connect(seat, other, false) {
-                self.trace.record(self.now, &Step::Connected { a: seat, b: other, up: false });
+                self.trace.record(self.now, &Traffic::Connected { a: seat, b: other, up: false });
                 let gone = Input::Disconnected(id);
                 let incarnation = self.members[other].incarnation;
                 self.tell(other, incarnation, |inbox| &mut inbox.peers, gone);
@@ -119,7 +100,7 @@ impl CoreWorld {
     pub(super) fn wake(&mut self, seat: usize, time: u64) {
         let member = &mut self.members[seat];
         let Some(process) = &mut member.process else { return };
-        let time = time.max(process.paused);
+        let time = time.max(process.handicap.paused);
         if process.turn.is_none_or(|turn| turn > time) {
             process.turn = Some(time);
             self.queue.push(time, Event::Turn(seat, member.incarnation));
@@ -133,8 +114,8 @@ impl CoreWorld {
             return Ok(());
         }
         process.turn = None;
-        if process.paused > self.now {
-            let paused = process.paused;
+        if process.handicap.paused > self.now {
+            let paused = process.handicap.paused;
             self.wake(seat, paused);
             return Ok(());
         }
@@ -154,6 +135,7 @@ impl CoreWorld {
             if let Some(timeline) = &mut self.trace.timeline {
                 timeline.input(self.now, seat, process.replica.id(), &input);
             }
+            self.doomed.extend(process.dooms(&input, self.swarm.knobs.quota_bytes));
             process.replica.step(now, input, &mut effects);
         }
         let tells_time = told_by.iter().any(|by| {
@@ -166,7 +148,7 @@ impl CoreWorld {
         if self.chance.per_mille(20) {
             process.replica.check();
         }
-        let dies_after = process.dies_after.take();
+        let dies_after = process.handicap.dies_after.take();
         self.perform(seat, effects, dies_after)?;
         if is_older {
             self.on_replacement(seat);
@@ -175,7 +157,7 @@ impl CoreWorld {
         }
         if let Some(process) = &mut self.members[seat].process {
             process.knows_time |= tells_time;
-            self.observe(seat)?;
+            processes::observe(self, seat)?;
             self.wake_at_deadline(seat);
         }
         Ok(())
@@ -188,33 +170,5 @@ impl CoreWorld {
             let turn = if replica.state().is_blocked() { *busy_turn } else { TURN };
             self.wake(seat, due.max(self.now + turn));
         }
-    }
-
-    /// Compares what a member shows with what any member ever showed.
-    pub(super) fn observe(&mut self, seat: usize) -> Verdict {
-        let member = &mut self.members[seat];
-        let id = member.id();
-        let Some(process) = &mut member.process else { return Ok(()) };
-        if let Some(timeline) = &mut self.trace.timeline {
-            timeline.runs(self.now, seat, id);
-        }
-        self.versions.observe(seat, &process.replica)?;
-        let view = view(&process.replica, process.compared);
-        process.compared = view.state_hash.map(|(index, _)| index).or(process.compared);
-        let raft = process.replica.raft();
-        self.consensus.shows(self.now, id, view, |index| raft.entry(index))?;
-        if view.state_hash.is_some() {
-            self.consensus.names(id, view.applied_index, process.replica.membership())?;
-        }
-        let step = Step::Shows {
-            seat,
-            term: view.term.0,
-            leads: view.leads,
-            commit: view.commit_index.0,
-            applied: view.applied_index.0,
-            hash: view.state_hash.map_or(0, |(_, hash)| hash),
-        };
-        self.trace.record(self.now, &step);
-        Ok(())
     }
 }

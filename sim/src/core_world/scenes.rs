@@ -4,20 +4,26 @@
 //! Each begins and ends with a cluster at rest. Nothing is forced on a member: links are cut,
 //! processes end, clients ask, and the checkers judge as ever.
 
-use quorra_core::replica::{Effect, Effects, Input, Replica, Request};
+use quorra_core::replica::{Effect, Effects, Input, Read, Replica, Request};
 use quorra_core::store::command::Body;
-use quorra_core::store::v3::{DeleteRange, Interval, Write};
+use quorra_core::store::v3::{DeleteRange, Interval, Range, Write};
 
 use super::member::{self, Member};
-use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
-use crate::check::{Verdict, Violation, require};
+use crate::check::{Rule, Verdict, Violation, require};
+use crate::describe::Time;
 use crate::disk::{Crash, Disk};
 use crate::faults::Fault;
+use crate::workload::Workload;
+use crate::world::{Step, World, disks, nemesis};
 
 /// Every member has reported to every other within this, in nanoseconds.
 const REPORTED: u64 = 2_000_000_000;
+/// Four messages of 5 ms, a few syncs of 2 ms and some turns, in nanoseconds.
+const PROMPT: u64 = 35_000_000;
+/// The mark on disk is up to date after this time without writes, in nanoseconds.
+const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
     /// In some worlds that can do without a member: the leader, and a follower.
@@ -33,6 +39,25 @@ impl CoreWorld {
         self.run_until(|world| world.now >= end)
     }
 
+    /// In a fast world, a write and a linearizable read take a few round trips at every member. They
+    /// do not wait for a heartbeat or a retry.
+    pub(super) fn answer_promptly(&mut self) -> Verdict {
+        let seats = self.settled_seats();
+        let seat = self.chance.pick(&seats);
+        let range = Range::of(Interval::Key("none".into()));
+        let read = Request::Read(Read::V3Range { range, serializable: false });
+        for request in [self.workload.v2_probe(), read] {
+            let deadline = self.now + PROMPT;
+            let operation = self.operate(seat, request, |operation| Waiting::Witness { operation });
+            self.run_until(|world| world.waiting.is_empty() || world.now >= deadline)?;
+            Rule::Prompt.require(self.waiting.is_empty(), || {
+                let call = self.history.operations()[operation].call;
+                format!("m{seat} has not answered call {call} after {}", Time(PROMPT))
+            })?;
+        }
+        self.come_to_rest("a member was asked")
+    }
+
     /// A leader hands over, and does not hear that its successor serves.
     pub(super) fn depose(&mut self) -> Verdict {
         let Some((leader, _)) = self.cast("a leader is deposed") else { return Ok(()) };
@@ -44,9 +69,12 @@ impl CoreWorld {
     }
 
     /// A bare majority takes a write. One of them is put back to before it, and left with those who
-    /// lack it too, but remember what it had: between them they must elect nobody.
+    /// lack it too, but remember what it had: between them they must elect nobody. Or it begins a
+    /// self-repair, and then they must elect nobody even if they restart and forget.
     pub(super) fn outvote(&mut self) -> Verdict {
-        let Some((leader, loser)) = self.cast("a directory is put back") else { return Ok(()) };
+        let Some((leader, loser)) = self.cast("a member of a bare quorum loses a write") else {
+            return Ok(());
+        };
         let voters = self.settled_seats();
         let others = voters.iter().copied().filter(|seat| ![leader, loser].contains(seat));
         let mut behind: Vec<usize> = others.take((voters.len() - 1) / 2).collect();
@@ -74,11 +102,46 @@ impl CoreWorld {
             let ahead: Vec<usize> =
                 voters.iter().copied().filter(|seat| !behind.contains(seat)).collect();
             self.network.separate(&ahead, &behind);
-            self.put_back(loser, Fault::RolledBackDirectory, copy)?;
+            if self.chance.per_mille(500) {
+                nemesis::put_back(self, loser, Fault::RolledBackDirectory, copy)?;
+            } else {
+                self.members[loser].disk.flip_old_bit();
+                disks::note_damage(self, loser);
+                behind.iter().for_each(|seat| self.crash(*seat, Crash::Process));
+                behind.iter().try_for_each(|seat| self.start(*seat))?;
+            }
             self.pass_timeouts(4)?;
         }
         self.network.heal();
         self.come_to_rest("a directory was put back")
+    }
+
+    /// A bit flips in an older file of a stopped follower. It must start, and repair itself.
+    pub(super) fn repair(&mut self) -> Verdict {
+        let Some((_, seat)) = self.cast("a bit flips on a follower's disk") else { return Ok(()) };
+        // The mark then vouches for the newest record, so the vote is not in doubt.
+        let marked = self.now + MARKED;
+        self.run_until(|world| world.now >= marked)?;
+        self.operate(seat, Workload::read_all(true), |operation| Waiting::Witness { operation });
+        self.come_to_rest("a follower was read")?;
+        self.crash(seat, Crash::Power);
+        self.members[seat].disk.flip_old_bit();
+        disks::note_damage(self, seat);
+        for is_last in [false, true].into_iter().skip(self.chance.index(2)) {
+            self.start(seat)?;
+            Rule::Starts.require(self.members[seat].process.is_some(), || {
+                format!("m{seat} does not start, although its newest WAL record is intact")
+            })?;
+            self.operate(seat, Workload::read_all(true), |operation| Waiting::Witness {
+                operation,
+            });
+            if !is_last {
+                let end = self.now + self.chance.between(0, 60_000_000);
+                self.run_until(|world| world.now >= end)?;
+                self.crash(seat, Crash::Power);
+            }
+        }
+        self.come_to_rest("a bit has flipped")
     }
 
     /// The v3 store is compacted up to its newest revision, which the next start must still show.
@@ -110,7 +173,7 @@ impl CoreWorld {
         if self.members[seat].disk.is_damaged() || !self.chance.per_mille(200) {
             return Ok(());
         }
-        let before = self.recover_copy(seat)?;
+        let before = disks::recover_copy(self, seat)?;
         let Member { disk, clock, incarnation, identity, .. } = &self.members[seat];
         let (mut disk, now) = (disk.platter(), clock.read(self.now));
         let start = |disk: &mut Disk, later, is_forced| {

@@ -12,11 +12,11 @@ use quorra_core::store::v3::{
 };
 
 use super::process::TURN;
-use super::step::Step;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
-use crate::check::{Verdict, require};
+use crate::check::{Rule, Verdict};
 use crate::history::Outcome;
+use crate::world::{Step, World};
 
 /// No other client uses these.
 const HELD: LeaseId = LeaseId(1_001);
@@ -57,9 +57,10 @@ impl CoreWorld {
         self.set_busy_turn(leader, TURN);
         self.run_until(|world| world.waiting.is_empty())?;
 
-        require(revoked.iter().all(|it| self.is_renewed(*it) != Some(true)), || {
-            format!("{REVOKED:?} was renewed after its revocation was acknowledged")
-        })?;
+        Rule::LeaseTtl
+            .require(revoked.iter().all(|it| self.is_renewed(*it) != Some(true)), || {
+                format!("{REVOKED:?} was renewed after its revocation was acknowledged")
+            })?;
         if is_set_up && self.leader_term() == term {
             held.into_iter().try_for_each(|renewal| self.check_renewal(renewal))?;
         }
@@ -67,13 +68,13 @@ impl CoreWorld {
     }
 
     fn check_renewal(&self, renewal: usize) -> Verdict {
-        require(self.is_renewed(renewal) != Some(false), || {
+        Rule::LeaseTtl.require(self.is_renewed(renewal) != Some(false), || {
             format!("{HELD:?} was renewed in time, and expired while apply was slow")
         })?;
         // A client gives its lease up if it gets no answer. Only a checkpoint's reset has to be applied.
         let renewal = &self.history.operations()[renewal];
         let may_wait = self.swarm.knobs.lease_checkpoint_interval.is_some();
-        require(may_wait || renewal.ended - renewal.started < nanos(TTL), || {
+        Rule::Answered.require(may_wait || renewal.ended - renewal.started < nanos(TTL), || {
             format!("a renewal of {HELD:?} waited for apply for longer than the TTL")
         })
     }

@@ -1,15 +1,11 @@
-//! The steps of a core world, as its trace tells them.
+//! The traffic of a core world, as its trace tells it.
 
 use std::fmt;
 
-use quorra_core::disk::Lane;
 use quorra_core::raft;
-use quorra_core::replica::{Message, StopReason};
+use quorra_core::replica::Message;
 
-use super::member::StartError;
-use crate::disk::{Completion, Crash};
-use crate::faults::Fault;
-use crate::network::Partition;
+use crate::trace;
 
 /// A message in a few numbers.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -94,105 +90,28 @@ impl fmt::Display for Summary {
     }
 }
 
-/// What happened.
-#[derive(Debug)]
-pub(super) enum Step<'a> {
+/// The steps that only this world has.
+#[derive(Debug, Hash)]
+pub(super) enum Traffic {
     Sent { from: usize, to: usize, message: Summary, copies: usize },
     Arrived { from: usize, to: usize, message: Summary },
-    Submitted { seat: usize, lane: Lane, ticket: u64, operations: usize },
-    Disk { seat: usize, lane: Lane, answer: Completion },
     Read { seat: usize, bytes: u64 },
-    Asked { seat: usize, operation: usize, request: &'a dyn fmt::Debug },
-    Told { seat: usize, operation: usize, reply: &'a dyn fmt::Debug },
-    Shows { seat: usize, term: u64, leads: bool, commit: u64, applied: u64, hash: u64 },
-    Notice { seat: usize, notice: raft::Notice },
-    Started { seat: usize, incarnation: u64, applied: u64 },
-    Crashed { seat: usize, how: Crash },
-    Stopped { seat: usize, reason: StopReason },
     Connected { a: usize, b: usize, up: bool },
-    Refused { seat: usize, refusal: StartError },
-    Wiped { seat: usize },
-    Renewed { seat: usize },
-    Struck(Fault),
-    Parted(Partition),
-    Phase(&'static str),
 }
 
-impl fmt::Display for Step<'_> {
+impl fmt::Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Sent { from, to, message, copies } => {
                 write!(f, "m{from} sends to m{to} x{copies}: {message}")
             }
             Self::Arrived { from, to, message } => write!(f, "m{to} hears m{from}: {message}"),
-            Self::Submitted { seat, lane, ticket, operations } => {
-                write!(f, "m{seat} submits {lane:?} ticket {ticket}: {operations} operations")
-            }
-            Self::Disk { seat, lane, answer } => match answer.failure {
-                None => write!(f, "m{seat} {lane:?} durable up to {}", answer.ticket),
-                Some(failure) => {
-                    write!(f, "m{seat} {lane:?} {} failed: {failure:?}", answer.ticket)
-                }
-            },
             Self::Read { seat, bytes } => write!(f, "m{seat} has read {bytes} bytes"),
-            Self::Asked { seat, operation, request } => {
-                write!(f, "m{seat} is asked #{operation}: {request:?}")
-            }
-            Self::Told { seat, operation, reply } => {
-                write!(f, "m{seat} answers #{operation}: {reply:?}")
-            }
-            Self::Shows { seat, term, leads, commit, applied, hash } => {
-                let role = if *leads { " leads" } else { "" };
-                write!(f, "m{seat}{role} term={term} commit={commit} applied={applied} {hash:016x}")
-            }
-            Self::Notice { seat, notice } => write!(f, "m{seat} notes {notice:?}"),
-            Self::Started { seat, incarnation, applied } => {
-                write!(f, "m{seat} starts, incarnation {incarnation}, applied {applied}")
-            }
-            Self::Crashed { seat, how } => write!(f, "m{seat} crashes: {how:?}"),
-            Self::Stopped { seat, reason } => write!(f, "m{seat} stops: {reason:?}"),
             Self::Connected { a, b, up } => {
                 write!(f, "m{a} and m{b} {}", if *up { "connect" } else { "disconnect" })
             }
-            Self::Refused { seat, refusal } => write!(f, "m{seat} does not start: {refusal}"),
-            Self::Wiped { seat } => write!(f, "m{seat} has lost its disk"),
-            Self::Renewed { seat } => write!(f, "m{seat} is a new member now"),
-            Self::Struck(fault) => write!(f, "--- fault: {fault:?}"),
-            Self::Parted(partition) => write!(f, "--- partition: {partition:?}"),
-            Self::Phase(phase) => write!(f, "=== {phase}"),
         }
     }
 }
 
-impl std::hash::Hash for Step<'_> {
-    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        std::mem::discriminant(self).hash(state);
-        match self {
-            Self::Sent { from, to, message, copies } => (from, to, message, copies).hash(state),
-            Self::Arrived { from, to, message } => (from, to, message).hash(state),
-            Self::Submitted { seat, lane, ticket, operations } => {
-                (seat, *lane == Lane::Log, ticket, operations).hash(state);
-            }
-            Self::Disk { seat, lane, answer } => (seat, *lane == Lane::Log, answer).hash(state),
-            Self::Read { seat, bytes } => (seat, bytes).hash(state),
-            Self::Asked { seat, operation, .. } | Self::Told { seat, operation, .. } => {
-                (seat, operation).hash(state);
-            }
-            Self::Shows { seat, term, leads, commit, applied, hash } => {
-                (seat, term, leads, commit, applied, hash).hash(state);
-            }
-            Self::Notice { seat, .. } | Self::Stopped { seat, .. } | Self::Refused { seat, .. } => {
-                seat.hash(state);
-            }
-            Self::Started { seat, incarnation, applied } => {
-                (seat, incarnation, applied).hash(state);
-            }
-            Self::Crashed { seat, how } => (seat, how).hash(state),
-            Self::Connected { a, b, up } => (a, b, up).hash(state),
-            Self::Wiped { seat } | Self::Renewed { seat } => seat.hash(state),
-            Self::Struck(fault) => fault.hash(state),
-            Self::Parted(partition) => partition.hash(state),
-            Self::Phase(phase) => phase.hash(state),
-        }
-    }
-}
+impl trace::Step for Traffic {}

@@ -175,6 +175,23 @@ impl Image {
         })
     }
 
+    /// Flips one bit of this byte on the platter.
+    pub(super) fn flip(&mut self, at: usize, chance: &mut Chance) {
+        self.synced[at] ^= 1 << chance.index(8);
+        self.is_rotten = true;
+    }
+
+    /// Cuts the file to this length.
+    pub(super) fn truncate(&mut self, length: usize) {
+        self.synced.truncate(length);
+        self.is_rotten = true;
+    }
+
+    /// What the platter holds.
+    pub(super) fn synced(&self) -> &[u8] {
+        &self.synced
+    }
+
     /// Whether the platter may hold something else than what was written.
     pub(super) fn is_rotten(&self) -> bool {
         self.is_rotten

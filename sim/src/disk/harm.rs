@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorra_core::disk::{DiskOp, File};
 
 use super::file::Image;
+use super::records::{self, FIRST_OFFSET};
 use super::{Condition, Disk};
 use crate::chance::{Chance, SHORT};
 use crate::faults::Fault;
@@ -34,6 +35,7 @@ pub struct Damage {
     /// While its machine has no power: whoever starts there next finds it.
     pub is_found_late: bool,
     loses_log: bool,
+    truncates_log: bool,
 }
 
 impl Damage {
@@ -41,7 +43,8 @@ impl Damage {
     #[must_use]
     pub fn draw(chance: &mut Chance) -> Self {
         let is_found_late = chance.per_mille(700);
-        Self { is_found_late, loses_log: is_found_late && chance.per_mille(600) }
+        let kind = if is_found_late { chance.between(0, 9) } else { 9 };
+        Self { is_found_late, loses_log: kind < 3, truncates_log: (3..5).contains(&kind) }
     }
 }
 
@@ -49,17 +52,85 @@ impl Disk {
     /// It goes bad, unless it holds nothing yet.
     pub fn suffer(&mut self, damage: Damage) {
         self.has_suffered = true;
-        if !(damage.loses_log && self.lose_log()) {
+        if !(damage.loses_log && self.lose_log() || damage.truncates_log && self.truncate_log()) {
+            self.may_have_lost = true;
             self.rot();
         }
     }
 
+    /// Whether the next start may lack synced records without any way to notice that.
+    pub(crate) fn may_have_lost(&self) -> bool {
+        self.may_have_lost
+    }
+
+    /// A member has started from it.
+    pub(crate) fn started(&mut self) {
+        self.may_have_lost &= self.is_damaged();
+    }
+
+    fn is_noted(&self) -> bool {
+        self.files.get(&File::Mark).is_some_and(|slot| slot.published.is_some())
+    }
+
+    /// The WAL records on the platter, oldest first.
+    fn records(&self) -> Vec<(File, records::Record)> {
+        let segments = self.files.iter().filter(|(file, _)| matches!(file, File::Segment(_)));
+        let images = segments.filter_map(|(file, slot)| Some((*file, slot.published.as_ref()?)));
+        let first = usize::try_from(FIRST_OFFSET).expect("it is small");
+        let records = |(file, image): (File, &Image)| {
+            Vec::from_iter(records::read(image.synced(), first).map(|record| (file, record)))
+        };
+        images.flat_map(records).collect()
+    }
+
+    /// Cuts off the newest records while nobody runs. False, and nothing happens, if the member has not
+    /// noted yet that there is a log.
+    fn truncate_log(&mut self) -> bool {
+        let mut records = self.records();
+        records.truncate(records.len().saturating_sub(self.chance.index(3)));
+        let Some((file, record)) = records.pop().filter(|_| self.is_noted()) else { return false };
+        if let Some(image) = self.files.get_mut(&file).and_then(|slot| slot.published.as_mut()) {
+            image.truncate(record.place.start + self.chance.pick(&[0, 0, 50]));
+        }
+        self.struck.push(Fault::TruncatedLog);
+        true
+    }
+
+    /// While nobody runs, flips a bit that a member can repair: in a checkpoint, in a segment's header,
+    /// or in a WAL record that the newest one vouches for.
+    pub(crate) fn flip_old_bit(&mut self) {
+        let records = self.records();
+        let vouched = records.last().map_or(0, |(_, newest)| newest.durable_before);
+        let old = records.iter().filter(|(_, record)| record.sequence <= vouched);
+        let old: Vec<_> = old.map(|(file, record)| (*file, record.place.clone())).collect();
+        let mut places = Vec::from_iter(old.get(self.chance.index(old.len().max(1))).cloned());
+        places.extend(old.last().map(|(file, _)| (*file, 0..64)));
+        for (file, slot) in &self.files {
+            if let (File::Checkpoint(_), Some(image)) = (file, &slot.published) {
+                places.push((*file, 0..image.synced().len()));
+            }
+        }
+        let Some((file, place)) = places.get(self.chance.index(places.len().max(1))) else {
+            return;
+        };
+        if let Some(image) = self.files.get_mut(file).and_then(|slot| slot.published.as_mut()) {
+            image.flip(place.start + self.chance.index(place.len()), &mut self.chance);
+        }
+        self.has_suffered = true;
+        self.struck.push(Fault::FlippedBit);
+    }
+
     /// Whether something is not there that was written, or is something else: its member may
-    /// refuse to start. That is over when the file has gone.
+    /// refuse to start. That is over when the file has gone, and a self-repair is complete.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
-        let images = self.files.values().filter_map(|slot| slot.published.as_ref());
-        self.lacks_log || images.into_iter().any(Image::is_rotten)
+        self.is_repairing || self.is_rotten()
+    }
+
+    /// Whether a file that it holds now is damaged, or its log is missing.
+    pub(crate) fn is_rotten(&self) -> bool {
+        let mut images = self.files.values().filter_map(|slot| slot.published.as_ref());
+        self.lacks_log || images.any(Image::is_rotten)
     }
 
     /// Whether it ever went bad: its member may have lost what it had acknowledged.
@@ -76,6 +147,7 @@ impl Disk {
     /// While nobody runs, the files of another disk take the place of its own.
     pub fn put_back(&mut self, copy: Self) {
         (self.files, self.has_run, self.has_suffered) = (copy.files, copy.has_run, true);
+        self.may_have_lost = true;
     }
 
     /// Damages a file at rest, if that holds anything.
@@ -113,14 +185,14 @@ impl Disk {
     /// The log is deleted while nobody runs, alone, with the checkpoints, or with every file but the
     /// count of starts. False, and nothing happens, if its member has not noted yet that there is one.
     fn lose_log(&mut self) -> bool {
-        let is_noted = self.files.get(&File::Mark).is_some_and(|slot| slot.published.is_some());
+        let is_noted = self.is_noted();
         if is_noted {
             let keeps_checkpoints = self.chance.per_mille(500);
             let keeps_notes = keeps_checkpoints || self.chance.per_mille(500);
             self.files.retain(|file, _| match file {
                 File::Segment(_) => false,
                 File::Checkpoint(_) => keeps_checkpoints,
-                File::Origin | File::Mark => keeps_notes,
+                File::Origin | File::Mark | File::Repair => keeps_notes,
             });
             self.lacks_log = true;
             self.struck.push(Fault::DeletedLog);

@@ -9,15 +9,19 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v2::ErrorKind;
 use quorra_net::host::Listener;
 
+use super::liveness::FAST_SILENCE;
 use super::protocol::{Exchanged, Talk};
-use super::step::Step;
+use super::step::Traffic;
 use super::talk::{Call, Fields, Heard, Token};
 use super::wires::{Owner, WireId};
 use super::{Event, Guest, HostWorld, http1, http2, leases, v2, v3 as words};
 use crate::callers;
 use crate::chance::{Chance, nanos};
-use crate::check::{Verdict, require};
-use crate::history::Outcome;
+use crate::check::{Rule, Verdict};
+use crate::coverage::Rare;
+use crate::history::{Operation, Outcome};
+use crate::remedy;
+use crate::world::{Step, World};
 
 /// Which API a client speaks, and over which protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +63,9 @@ impl Dialect {
 struct Open {
     operation: usize,
     request: Request,
-    /// The client gives up then.
-    until: u64,
+    /// The client gives up then. Without faults it waits for as long as the connection is not silent.
+    until: Option<u64>,
+    is_streamed: bool,
     /// What the member had told anyone before.
     told: (i64, u64),
     status: u16,
@@ -77,6 +82,8 @@ pub(super) struct Line {
     /// The member takes no more calls.
     last: bool,
     calls: BTreeMap<Token, Open>,
+    /// When a byte last went either way, or a call began on the idle connection.
+    active_at: u64,
 }
 
 /// A client of one dialect.
@@ -90,6 +97,8 @@ pub(super) struct Client {
     pub(super) line: Option<Line>,
     /// It stays with this member, and asks only what must succeed.
     pub(super) probes: Option<usize>,
+    /// It asks the leader only what a full store or an alarm needs.
+    frees_space: bool,
     asked: Token,
 }
 
@@ -97,12 +106,17 @@ impl Client {
     pub(super) fn draw(chance: &mut Chance) -> Self {
         let dialects = [Dialect::V2, Dialect::V2, Dialect::V3, Dialect::V3, Dialect::Gateway];
         let (dialect, depth) = (chance.pick(&dialects), chance.pick(&[1, 1, 2, 5]));
-        Self { dialect, served: 0, depth, line: None, probes: None, asked: 0 }
+        Self { dialect, served: 0, depth, line: None, probes: None, frees_space: false, asked: 0 }
     }
 
     /// One that shows whether a member works.
     pub(super) fn probing(seat: usize, dialect: Dialect) -> Self {
-        Self { dialect, served: 0, depth: 1, line: None, probes: Some(seat), asked: 0 }
+        let (probes, frees_space) = (Some(seat), false);
+        Self { dialect, served: 0, depth: 1, line: None, probes, frees_space, asked: 0 }
+    }
+
+    pub(super) fn freeing_space() -> Self {
+        Self { probes: None, frees_space: true, ..Self::probing(0, Dialect::V3) }
     }
 }
 
@@ -126,6 +140,7 @@ impl HostWorld {
             Guest::Watcher(_) => self.on_watcher(guest),
             Guest::V3Watcher(_) => self.on_v3_watcher(guest),
             Guest::Tenant(_) => self.on_tenant(guest),
+            Guest::Administrator(_) => self.on_administrator(guest),
             Guest::Hostile(_) => {
                 self.on_hostile(guest);
                 Ok(())
@@ -146,7 +161,7 @@ impl HostWorld {
                 }
                 Ok(())
             }
-            Guest::Watcher(_) | Guest::V3Watcher(_) => self.listen(guest),
+            Guest::Watcher(_) | Guest::V3Watcher(_) | Guest::Administrator(_) => self.listen(guest),
             Guest::Tenant(_) => self.on_tenant_wire(guest),
             Guest::Hostile(_) => {
                 self.on_hostile_wire(guest, wire);
@@ -164,7 +179,7 @@ impl HostWorld {
         let place = self.members.len() + guest;
         let owner = Owner::Client(guest);
         let wire = self.wires.dial((place, owner), (seat, Owner::Member(seat, 0)), listener);
-        self.trace.record(self.now, &Step::Calls { client: guest, seat, wire });
+        self.trace.record(self.now, &Traffic::Calls { client: guest, seat, wire });
         wire
     }
 
@@ -175,8 +190,27 @@ impl HostWorld {
         }
     }
 
+    /// What the operator has to do about a full store or an alarm, and the leader's seat.
+    pub(super) fn next_remedy(&self) -> Option<(usize, Request)> {
+        let leader = self.leader().filter(|_| self.tenants.is_none())?;
+        let step =
+            remedy::next_step(self.members[leader].replica()?, self.swarm.knobs.quota_bytes)?;
+        Some((leader, step))
+    }
+
     fn on_client(&mut self, guest: usize) -> Verdict {
         let now = self.now;
+        self.check_line(guest)?;
+        let frees_space = self.client(guest).frees_space;
+        // While faults strike, the operator is slow, so that stores stay full.
+        if frees_space && self.open_calls(guest) == 0 {
+            self.leave(guest);
+            if self.next_remedy().is_none() || self.troubled && self.chance.per_mille(700) {
+                self.rest(guest, Duration::from_millis(300));
+                return Ok(());
+            }
+            self.open_line(guest);
+        }
         let client = self.client(guest);
         if client.line.is_none() {
             if !self.troubled && self.client(guest).probes.is_none() {
@@ -190,7 +224,7 @@ impl HostWorld {
             .line
             .iter()
             .flat_map(|line| &line.calls)
-            .filter(|(_, open)| open.until <= now)
+            .filter(|(_, open)| open.until.is_some_and(|until| until <= now))
             .map(|(token, _)| *token)
             .collect();
         for token in late {
@@ -205,33 +239,55 @@ impl HostWorld {
         Ok(())
     }
 
+    /// A silent connection is a failure if its member still serves it. Otherwise the client leaves.
+    fn check_line(&mut self, guest: usize) -> Verdict {
+        let Some((operation, seat, wire, since)) = self.patient_call(guest) else { return Ok(()) };
+        self.check_silence((self.history.operations()[operation].call, seat, wire), since)?;
+        if self.now >= self.silence_ends(since) {
+            self.leave(guest);
+        }
+        Ok(())
+    }
+
+    /// The oldest call that the client does not give up, and the state of its connection.
+    fn patient_call(&mut self, guest: usize) -> Option<(usize, usize, WireId, u64)> {
+        let line = self.client(guest).line.as_ref()?;
+        let open = line.calls.values().find(|open| open.until.is_none())?;
+        Some((open.operation, line.seat, line.wire, line.active_at))
+    }
+
     /// When the client looks up next.
     fn plan(&mut self, guest: usize) {
         let think = self.now + self.chance.between(1, nanos(self.swarm.think_max));
+        let look = self.now + FAST_SILENCE / 4;
         let client = self.client(guest);
         let full = client.line.as_ref().filter(|line| line.calls.len() >= client.depth);
-        let due = full.and_then(|line| line.calls.values().map(|open| open.until).min());
+        let due =
+            full.and_then(|line| line.calls.values().map(|it| it.until.unwrap_or(look)).min());
         self.wait(guest, due.unwrap_or(think).max(self.now + 1));
     }
 
     fn open_line(&mut self, guest: usize) {
-        let seat = self.client(guest).probes;
+        let seat =
+            if self.client(guest).frees_space { self.leader() } else { self.client(guest).probes };
         let seat = seat.unwrap_or_else(|| self.chance.index(self.members.len()));
         let wire = self.call_up(guest, seat, Listener::Client);
-        let granted = self.chance.pick(&[1_000, 65_535]);
+        let (habits, active_at) = (http2::Habits::draw(&mut self.chance), self.now);
         let client = self.client(guest);
         let talk = match client.dialect {
-            Dialect::V3 => Talk::Http2(http2::Talk::new(granted)),
+            Dialect::V3 => Talk::http2(habits),
             _ => Talk::Http1(http1::Talk::default()),
         };
-        client.line = Some(Line { seat, wire, talk, last: false, calls: BTreeMap::new() });
+        client.line =
+            Some(Line { seat, wire, talk, last: false, calls: BTreeMap::new(), active_at });
     }
 
     /// Puts as many calls on the line as the client keeps open.
     fn ask_more(&mut self, guest: usize) {
         loop {
             let probes = self.client(guest).probes.is_some();
-            if !self.troubled && !probes {
+            let frees_space = self.client(guest).frees_space;
+            if !self.troubled && !probes && !frees_space {
                 return;
             }
             let client = self.client(guest);
@@ -245,22 +301,35 @@ impl HostWorld {
             }
             let (seat, token) = (line.seat, client.asked);
             client.asked += 1;
-            let (request, call) = self.question(dialect, probes);
+            let (request, call) = match self.next_remedy().filter(|_| frees_space) {
+                Some((_, request)) => (request.clone(), words::call(&request)),
+                None if frees_space => return,
+                None => self.question(dialect, probes),
+            };
+            if matches!(request, Request::Write(Body::Alarm(_))) {
+                self.trace.sometimes(Rare::QuotaFreed);
+            }
+            let stream = words::stream_call(&request)
+                .filter(|_| dialect == Dialect::V3 && self.chance.per_mille(400));
+            let (is_streamed, call) = (stream.is_some(), stream.unwrap_or(call));
             let operation = self.history.begin(seat, self.now, request.clone());
-            let asked = Step::Asked { client: guest, operation, request: &request };
-            self.trace.record(self.now, &asked);
-            let patience = self.chance.between(300_000_000, 12_000_000_000);
-            let patience = if probes { 15_000_000_000 } else { patience };
+            let number = self.history.operations()[operation].call;
+            self.trace.record(self.now, &Step::Asked { seat, call: number, request: &request });
+            let (now, patience) = (self.now, self.chance.between(300_000_000, 12_000_000_000));
             let open = Open {
                 operation,
                 request,
-                until: self.now + patience,
+                until: (!self.is_undisturbed()).then_some(now + patience),
+                is_streamed,
                 told: self.members[seat].told,
                 status: 0,
                 fields: Vec::new(),
                 body: BytesMut::new(),
             };
             if let Some(line) = &mut self.client(guest).line {
+                if line.calls.is_empty() {
+                    line.active_at = now;
+                }
                 line.talk.ask(token, &call);
                 line.calls.insert(token, open);
             }
@@ -296,14 +365,23 @@ impl HostWorld {
     /// Writes and reads what there is.
     fn converse(&mut self, guest: usize) -> Verdict {
         while let Guest::Client(Client { line: Some(line), .. }) = &mut self.guests[guest] {
-            match line.talk.exchange(line.wire, &mut self.wires)? {
+            let unsent = line.talk.output().len();
+            let exchanged =
+                line.talk.exchange(line.wire, &mut self.wires, &mut self.trace.coverage)?;
+            if matches!(exchanged, Exchanged::Heard(_)) || line.talk.output().len() < unsent {
+                line.active_at = self.now;
+            }
+            match exchanged {
                 Exchanged::Heard(parts) => {
                     for heard in parts {
                         self.on_heard(guest, heard)?;
                     }
                 }
                 Exchanged::Nothing => return Ok(()),
-                Exchanged::Over => self.hang_up(guest),
+                Exchanged::Over => {
+                    self.check_dropped(guest, None)?;
+                    self.hang_up(guest);
+                }
             }
         }
         Ok(())
@@ -323,7 +401,10 @@ impl HostWorld {
                 }
             }
             Heard::End(token, trailers) => return self.on_answer(guest, token, &trailers),
-            Heard::Cancelled(token) => self.give_up(guest, token),
+            Heard::Cancelled(token) => {
+                self.check_dropped(guest, Some(token))?;
+                self.give_up(guest, token);
+            }
             Heard::Last => line.last = true,
         }
         Ok(())
@@ -335,19 +416,22 @@ impl HostWorld {
         let Some(line) = &mut client.line else { return Ok(()) };
         let Some(open) = line.calls.remove(&token) else { return Ok(()) };
         let seat = line.seat;
-        let body = open.body.freeze();
+        let fields = if trailers.is_empty() { &open.fields } else { trailers };
         let outcome = match dialect {
-            Dialect::V2 => v2::outcome(&open.request, open.status, &open.fields, &body),
-            Dialect::Gateway => words::gateway_outcome(&open.request, open.status, &body),
-            Dialect::V3 => {
-                let fields = if trailers.is_empty() { &open.fields } else { trailers };
-                words::outcome(&open.request, &body, fields)
+            Dialect::V2 => v2::outcome(&open.request, open.status, &open.fields, &open.body)?,
+            Dialect::Gateway => words::gateway_outcome(&open.request, open.status, &open.body)?,
+            Dialect::V3 if open.is_streamed => {
+                let (outcome, messages) = words::stream_outcome(&open.request, open.body, fields)?;
+                if messages > 1 {
+                    self.trace.sometimes(Rare::LongRangeStream);
+                }
+                outcome
             }
-        }?;
-        self.keeps_up(seat, open.told, &outcome)?;
-        let operation = open.operation;
-        let told = Step::Told { client: guest, operation, outcome: &outcome };
-        self.trace.record(self.now, &told);
+            Dialect::V3 => words::outcome(&open.request, &open.body.freeze(), fields)?,
+        };
+        let (operation, call) = (open.operation, self.history.operations()[open.operation].call);
+        self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
+        self.keeps_up((call, seat), open.told, &outcome)?;
         self.client(guest).served += usize::from(Self::serves(&outcome));
         self.history.end(operation, self.now, outcome);
         if self.epochs[guest] > 0 {
@@ -357,7 +441,12 @@ impl HostWorld {
     }
 
     /// A member never shows less than it had shown to anyone before, restarts included.
-    fn keeps_up(&mut self, seat: usize, before: (i64, u64), outcome: &Outcome) -> Verdict {
+    fn keeps_up(
+        &mut self,
+        (call, seat): (usize, usize),
+        before: (i64, u64),
+        outcome: &Outcome,
+    ) -> Verdict {
         let Outcome::Answered(_, response) = outcome else { return Ok(()) };
         let (revision, index) = match &**response {
             Response::V3(Ok(answer)) => (answer.revision(), u64::MAX),
@@ -367,13 +456,35 @@ impl HostWorld {
             Response::V2(Err(error)) => (i64::MAX, error.index),
             _ => return Ok(()),
         };
-        require(revision >= before.0 && index >= before.1, || {
-            format!("m{seat} shows revision {revision}, v2 index {index} after {before:?}")
-        })?;
+        Rule::MonotonicRead.require(
+            revision >= before.0 && index >= before.1,
+            || match revision {
+                i64::MAX => {
+                    format!("m{seat} answers call {call} at v2 index {index}, after {}", before.1)
+                }
+                _ => format!(
+                    "m{seat} answers call {call} at revision {revision}, after {}",
+                    before.0
+                ),
+            },
+        )?;
         let told = &mut self.members[seat].told;
         told.0 = if revision < i64::MAX { told.0.max(revision) } else { told.0 };
         told.1 = if index < u64::MAX { told.1.max(index) } else { told.1 };
         Ok(())
+    }
+
+    /// A member resets a stream, or closes the connection. In a fast world no call may be open.
+    fn check_dropped(&self, guest: usize, token: Option<Token>) -> Verdict {
+        let Guest::Client(Client { line: Some(line), .. }) = &self.guests[guest] else {
+            return Ok(());
+        };
+        let dropped = line.calls.iter().find(|(own, _)| token.is_none_or(|token| token == **own));
+        let Some((_, open)) = dropped else { return Ok(()) };
+        let Operation { call, seat, started, .. } = self.history.operations()[open.operation];
+        Rule::Answered.require(!self.is_fast_since(started), || {
+            format!("m{seat} drops call {call} without a response")
+        })
     }
 
     /// The client does not wait for this answer any longer.
@@ -381,16 +492,16 @@ impl HostWorld {
         let Some(line) = &mut self.client(guest).line else { return };
         if line.talk.cancel(token) {
             if let Some(open) = line.calls.remove(&token) {
-                self.lose(guest, open.operation);
+                self.lose(open.operation);
             }
         } else if line.calls.contains_key(&token) {
             self.leave(guest);
         }
     }
 
-    fn lose(&mut self, client: usize, operation: usize) {
-        let outcome = Outcome::Lost;
-        self.trace.record(self.now, &Step::Told { client, operation, outcome: &outcome });
+    fn lose(&mut self, operation: usize) {
+        let (call, outcome) = (self.history.operations()[operation].call, Outcome::Lost);
+        self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
         self.history.end(operation, self.now, outcome);
     }
 
@@ -411,9 +522,9 @@ impl HostWorld {
 
     fn forget_line(&mut self, guest: usize, how: &'static str) {
         let Some(line) = self.client(guest).line.take() else { return };
-        self.trace.record(self.now, &Step::Leaves { client: guest, how });
+        self.trace.record(self.now, &Traffic::Leaves { client: guest, how });
         for open in line.calls.into_values() {
-            self.lose(guest, open.operation);
+            self.lose(open.operation);
         }
         self.rest(guest, self.swarm.think_max);
     }
@@ -423,6 +534,7 @@ impl HostWorld {
         match &self.guests[guest] {
             Guest::Client(client) => client.line.as_ref().map_or(0, |line| line.calls.len()),
             Guest::Tenant(tenant) => tenant.is_waiting().into(),
+            Guest::Administrator(administrator) => administrator.is_waiting().into(),
             _ => 0,
         }
     }

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorra_core::raft::Index;
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Host, Input, Listener, Machine, Security};
 use quorra_net::turn::{self, Driver, Ready};
 
-use super::step::Step;
+use super::step::Traffic;
 use super::wires::{Read, WireId, Wires, Written};
 use crate::chance::Chance;
-use crate::check::{Verdict, Violation, require};
+use crate::check::{Rule, Verdict, Violation};
 use crate::trace::Trace;
+use crate::world::Handicap;
 
 /// What one connection may read in a turn.
 const RECEIVED_BYTES_MAX: usize = 64 << 10;
@@ -46,16 +46,11 @@ struct Socket {
 /// A running member.
 pub(super) struct Process {
     pub(super) host: Host,
-    /// The index at which its state was compared with the others' last.
-    pub(super) compared: Option<Index>,
     /// Told to the host in the next turn, before clients are.
     pub(super) inputs: Vec<Input<'static>>,
     /// When its next turn is due.
     pub(super) turn: Option<u64>,
-    /// It stands still until then.
-    pub(super) paused: u64,
-    /// It dies in its next turn, after so many actions.
-    pub(super) dies_after: Option<usize>,
+    pub(super) handicap: Handicap,
     sockets: BTreeMap<ConnectionId, Socket>,
     named: BTreeMap<WireId, ConnectionId>,
     dialing: BTreeMap<WireId, ConnectionId>,
@@ -69,11 +64,9 @@ impl Process {
     pub(super) fn new(host: Host) -> Self {
         Self {
             host,
-            compared: None,
             inputs: Vec::new(),
             turn: None,
-            paused: 0,
-            dies_after: None,
+            handicap: Handicap::default(),
             sockets: BTreeMap::new(),
             named: BTreeMap::new(),
             dialing: BTreeMap::new(),
@@ -174,7 +167,7 @@ impl Turn<'_> {
                 return Ok(());
             }
             let output = self.process.host.output(id);
-            require(output.len() <= OUTPUT_BYTES_MAX, || {
+            Rule::Bounded.require(output.len() <= OUTPUT_BYTES_MAX, || {
                 format!("m{} keeps {} bytes for one reader", self.seat, output.len())
             })?;
             if output.is_empty() {
@@ -186,7 +179,7 @@ impl Turn<'_> {
             match self.wires.write(socket.wire, socket.side, output) {
                 Written::Taken(count) => {
                     let bytes = &output[..count];
-                    let step = Step::Wrote { seat: self.seat, wire: socket.wire, bytes };
+                    let step = Traffic::Wrote { seat: self.seat, wire: socket.wire, bytes };
                     self.trace.record(self.time, &step);
                     self.process.host.written(self.now, id, count);
                 }
@@ -294,7 +287,7 @@ impl Driver for Turn<'_> {
         match self.wires.read(wire, side, RECEIVED_BYTES_MAX) {
             Read::Bytes(bytes) => {
                 count = bytes.len();
-                let step = Step::Received { seat: self.seat, wire, bytes: &bytes };
+                let step = Traffic::Received { seat: self.seat, wire, bytes: &bytes };
                 self.trace.record(self.time, &step);
                 if open {
                     self.process.host.input(self.now, Input::Received(id, &bytes));
@@ -329,7 +322,7 @@ impl Driver for Turn<'_> {
             self.process.accepted += 1;
             let peer = listener == Listener::Peer;
             self.process.add(connection, wire, 1, peer);
-            self.trace.record(self.time, &Step::Accepted { seat: self.seat, wire, peer });
+            self.trace.record(self.time, &Traffic::Accepted { seat: self.seat, wire, peer });
             let remote = "10.0.0.9:1";
             let security = Security::Plain;
             let input = Input::Accepted { connection, listener, remote, security };

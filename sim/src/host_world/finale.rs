@@ -7,18 +7,19 @@ use quorra_core::replica::Response;
 use quorra_core::store::v2::ErrorKind;
 
 use super::client::{Client, Dialect};
-use super::step::Step;
 use super::wires::WireId;
-use super::{Guest, HostWorld, Member, v3_watcher, watcher};
+use super::{Guest, HostWorld, Member, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
+use crate::check::refusals::{self, Causes};
 use crate::check::size::{check_chunks, overgrown};
-use crate::check::{Verdict, Violation, replay, require, services};
+use crate::check::{Rule, Under, Verdict, leases, replay, require, services};
 use crate::core_world::member::Standing;
-use crate::disk::{Condition, Crash};
+use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::history::Outcome;
+use crate::world::{Step, World, idle, nemesis, processes};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,10 +30,25 @@ impl HostWorld {
         if self.swarm.is_calm() {
             self.consensus.was_quiet()?;
         }
-        self.end_trouble();
+        let raised = self.raised_alarm();
+        if let Some(leader) = self
+            .leader()
+            .filter(|_| self.swarm.is_fast() && self.tenants.is_none() && raised.is_none())
+            && let Some(leader) = self.members[leader].replica()
+        {
+            leases::check_timely(self.now, leader, &self.history, &self.consensus.whole_ledger()?)?;
+        }
+        let causes = Causes { raised, led_from: self.consensus.led_from() };
+        refusals::check(&self.history, &self.swarm, causes)?;
+        self.troubled = false;
+        nemesis::end(self);
+        if self.swarm.is_calm() {
+            // A later write would wake a stream that hangs.
+            self.await_watches()?;
+        }
         self.end_succession();
         self.hold_minority_down();
-        self.settle("a majority is healed")?;
+        self.settle("a majority is healed").under(Rule::Recovers)?;
         self.members.iter_mut().for_each(|member| member.held_down = false);
         // Whoever will not start again must say so while there is somebody to replace it.
         for seat in 0..self.members.len() {
@@ -40,11 +56,13 @@ impl HostWorld {
                 self.crash(seat, Crash::Process);
             }
         }
-        self.settle("everyone is healed")?;
+        self.settle("everyone is healed").under(Rule::Recovers)?;
         self.settle_watches()?;
-        self.send_guests_home()?;
+        self.send_guests_home().under(Rule::Bounded)?;
+        self.stay_idle()?;
+        processes::check_states(self)?;
         for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
-            check_chunks(&member.disk, &self.swarm.knobs)?;
+            check_chunks(&member.disk, &self.swarm.knobs).under(Rule::Bounded)?;
         }
         // Connections give back their room when they were idle for a second.
         let idle = self.now + nanos(Duration::from_millis(1_300));
@@ -62,7 +80,7 @@ impl HostWorld {
             }
             self.crash(seat, Crash::Power);
         }
-        self.settle("everyone lost power")?;
+        self.settle("everyone lost power").under(Rule::Recovers)?;
         let ledger = self.consensus.whole_ledger()?;
         for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
             self.consensus.left(member.identity.id)?;
@@ -72,24 +90,23 @@ impl HostWorld {
         let times = self.skew.times(applied_at, self.members.iter().map(|member| &member.clock));
         services::check(&ledger, &self.observations)?;
         replay::check(&ledger, &[], &self.history, times)?;
-        v3_watcher::check(&self.v3_watched, &replay::v3_past(&ledger)?)?;
+        let (changes, compactions) = replay::v3_past(&ledger)?;
+        self.v3_watched.iter().try_for_each(|watch| watch.check(&changes, &compactions))?;
         let window = self.swarm.knobs.v2_history_events as u64;
-        watcher::check(&self.watched, &replay::v2_events(&ledger)?, window)?;
-        watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?)
+        watcher::check(&self.watched, &replay::v2_events(&ledger)?, window).under(Rule::Watch)?;
+        watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?).under(Rule::Permission)
     }
 
-    fn end_trouble(&mut self) {
-        self.trace.record(self.now, &Step::Phase("the trouble is over"));
-        self.troubled = false;
-        self.wires.network.calm();
-        for member in &mut self.members {
-            let latency = (Duration::ZERO, Duration::from_millis(2));
-            member.disk.condition = Condition::good(latency);
-            if let Some(process) = &mut member.process {
-                process.paused = 0;
-                process.dies_after = None;
-            }
+    /// In some worlds, the settled cluster is left alone for a while.
+    fn stay_idle(&mut self) -> Verdict {
+        if !self.chance.per_mille(300) {
+            return Ok(());
         }
+        let (settled, rest) = (idle::sample(self), self.now + idle::SETTLING);
+        self.run_until(|world| world.now >= rest)?;
+        let rested = idle::sample(self);
+        self.run_until(|world| world.now >= rest + idle::WATCHED)?;
+        idle::check(self, &settled, &rested)
     }
 
     /// Who votes, by seat, as the member knows it that is furthest ahead.
@@ -113,8 +130,8 @@ impl HostWorld {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
         let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
-        let gone =
-            self.members.iter().filter(is_gone).count() + usize::from(self.rolled_back.is_some());
+        let gone = self.members.iter().filter(is_gone).count()
+            + usize::from(self.shared.rolled_back.is_some());
         seats.retain(|seat| self.members[*seat].standing == Standing::Member);
         self.chance.shuffle(&mut seats);
         if self.chance.per_mille(500) {
@@ -196,17 +213,25 @@ impl HostWorld {
             let begun = self.now + nanos(Duration::from_millis(50));
             self.run_until(|world| world.now >= begun)?;
         }
+        self.await_watches()
+    }
+
+    fn await_watches(&mut self) -> Verdict {
         let ledger = self.consensus.whole_ledger()?;
         let (events, (changes, _)) = (replay::v2_events(&ledger)?, replay::v3_past(&ledger)?);
         let unaware = |world: &Self| {
-            let (watch, poll) = (world.unaware_watch(&changes), world.unanswered_poll(&events));
-            watch.map(|it| format!("{it:?}")).or_else(|| poll.map(|it| format!("{it:?}")))
+            let poll = || world.unanswered_poll(&events).map(|it| format!("the v2 {it:?}"));
+            world
+                .lagging_watch(&changes)
+                .map(|call| format!("the watch of call {call}"))
+                .or_else(poll)
         };
         // The slowest reader takes 18 KB a second, and may want a past of large values three times.
         let deadline = self.now + nanos(PATIENCE);
         self.run_until(|world| world.now >= deadline || unaware(world).is_none())?;
-        unaware(self)
-            .map_or(Ok(()), |silent| Err(Violation(format!("nothing more is told to {silent}"))))
+        let Some(silent) = unaware(self) else { return Ok(()) };
+        Err(Rule::Answered
+            .broken(&format!("{silent} lacks an event or a confirmation, and gets nothing")))
     }
 
     /// Whether a member of the cluster runs, and keeps this connection.
@@ -229,6 +254,7 @@ impl HostWorld {
                 Guest::Watcher(_) => self.end_watch(guest, true),
                 Guest::V3Watcher(_) => self.end_v3_watches(guest, true),
                 Guest::Tenant(_) => self.drop_tenant(guest),
+                Guest::Administrator(_) => self.drop_errand(guest),
                 Guest::Hostile(_) => self.drop_hostile(guest),
                 Guest::Operator(_) => self.send_operator_home(guest),
             }
@@ -244,11 +270,14 @@ impl HostWorld {
         })
     }
 
-    /// A member that still keeps a guest's connection, or requests.
+    /// A member that still keeps a guest's connection, or requests and watchers.
     fn left_behind(&self) -> Option<(usize, Option<WireId>, usize)> {
         self.running().into_iter().find_map(|seat| {
             let process = self.members[seat].process.as_ref()?;
             let (wire, requests) = (process.client(), process.host.requests_open());
+            let state = process.host.replica().state();
+            let requests =
+                requests + state.v3().watchers() + state.v2().statistics().watchers as usize;
             (wire.is_some() || requests > 0).then_some((seat, wire, requests))
         })
     }
@@ -262,8 +291,15 @@ impl HostWorld {
         if open > 0 {
             return format!("{open} calls are open");
         }
+        if self.next_remedy().is_some() {
+            return "the store is full, or an alarm is active".into();
+        }
         if self.is_replacing() && !self.members.iter().any(|member| member.held_down) {
             return "a member that lost its disk is not replaced".into();
+        }
+        let is_whole = self.members.iter().all(|it| !it.held_down && !it.standing.leaves_a_gap());
+        if is_whole && self.versions.is_raise_due(replica) {
+            return "the format level has not risen".into();
         }
         if let Some((lease, _)) = replica.state().v3().leases(None).next() {
             return format!("nobody keeps {lease:?} alive, and it is still there");
@@ -281,6 +317,12 @@ impl HostWorld {
                 }
                 return format!("m{seat} does not run");
             };
+            if self.shared.is_stopping(seat) {
+                return format!("m{seat} was asked to stop, and has not");
+            }
+            if follower.is_repairing() {
+                return format!("m{seat} has not completed its self-repair");
+            }
             let shown = follower.status();
             let follows = follower.raft().leader() == Some(self.members[leader].identity.id);
             if !follows || shown.applied_index != lead.applied_index {

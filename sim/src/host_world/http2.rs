@@ -1,6 +1,6 @@
 //! HTTP/2 from the client's side, as far as gRPC needs it (RFC 9113).
 //!
-//! Heads are literals without a table, bodies are cut into frames that fit the member's windows;
+//! Bodies are cut into frames that fit the member's windows;
 //! answers come as frames in any mixture of streams. What a member must not send is a violation.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,8 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorra_net::http2::{PREFACE, hpack};
 
-use super::talk::{Call, Fields, Heard, Token};
+use super::hpack::Encoder;
+use super::talk::{Call, Fields, Heard, PREFIX_BYTES, Token, with_prefix};
+use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
+use crate::coverage::{Coverage, Item, Rare};
 
 const FRAME_HEAD_BYTES: usize = 9;
 const FRAME_BYTES_MAX: usize = 16_384;
@@ -28,12 +31,56 @@ const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const CANCEL: u32 = 8;
+const PADDED: u8 = 8;
+const INITIAL_WINDOW_SIZE: u16 = 4;
+const PING_DATA: &[u8; 8] = b"simulate";
+
+/// How a client uses the freedom that the protocol leaves to it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Habits {
+    /// How much a member may send on a stream at first.
+    pub(super) granted: u32,
+    /// It opens a window only when nothing is left of it.
+    pub(super) is_stingy: bool,
+    /// It opens the windows of streams by a larger initial size.
+    pub(super) uses_settings: bool,
+    /// It pads DATA frames, and sends header blocks in two frames.
+    pub(super) pads: bool,
+    /// Its calls have a deadline, and fail if the member has no leader.
+    pub(super) needs_leader: bool,
+    /// The size of its HPACK table.
+    pub(super) table_bytes: usize,
+    pub(super) uses_huffman: bool,
+    /// It pings whenever data arrives, as grpc-go does to estimate the bandwidth.
+    pub(super) pings: bool,
+    /// It sends the headers of all new calls first, and then their bodies in reverse order.
+    pub(super) interleaves: bool,
+}
+
+impl Habits {
+    pub(super) fn draw(chance: &mut Chance) -> Self {
+        Self {
+            granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
+            is_stingy: chance.per_mille(400),
+            uses_settings: chance.per_mille(250),
+            pads: chance.per_mille(250),
+            needs_leader: chance.per_mille(400),
+            table_bytes: chance.pick(&[0, 150, 400, 4_096, 4_096]),
+            uses_huffman: chance.per_mille(500),
+            pings: chance.per_mille(400),
+            interleaves: chance.per_mille(400),
+        }
+    }
+}
 
 /// A call that is not over.
 #[derive(Debug)]
 struct Stream {
     token: Token,
-    unsent: Bytes,
+    path: String,
+    unsent: BytesMut,
+    /// More messages may follow.
+    stays_open: bool,
     window: i64,
     answered: bool,
     /// How much the member may still send.
@@ -44,7 +91,14 @@ struct Stream {
 #[derive(Debug)]
 pub(super) struct Talk {
     pub(super) output: BytesMut,
+    /// What it has reached since this was last taken.
+    pub(super) coverage: Coverage,
+    habits: Habits,
+    /// SETTINGS and PING frames that the member has not acknowledged.
+    unacknowledged: usize,
+    has_response: bool,
     input: BytesMut,
+    encoder: Encoder,
     decoder: hpack::Decoder,
     streams: BTreeMap<u32, Stream>,
     waiting: VecDeque<u32>,
@@ -59,18 +113,19 @@ pub(super) struct Talk {
 }
 
 impl Talk {
-    /// A new connection; members may send so much on a stream before they are told to go on.
-    pub(super) fn new(granted: u32) -> Self {
-        let mut output = BytesMut::from(PREFACE);
-        put_frame(&mut output, SETTINGS, 0, 0, &{
-            let mut settings = BytesMut::new();
-            settings.put_u16(4);
-            settings.put_u32(granted);
-            settings
-        });
+    /// A new connection.
+    pub(super) fn new(habits: Habits) -> Self {
+        let (mut output, granted) = (BytesMut::from(PREFACE), habits.granted);
+        put_settings(&mut output, granted);
+        put_frame(&mut output, PING, 0, 0, PING_DATA);
         Self {
             output,
+            coverage: Coverage::default(),
+            habits,
+            unacknowledged: 2,
+            has_response: false,
             input: BytesMut::new(),
+            encoder: Encoder::new(habits.table_bytes, habits.uses_huffman),
             decoder: hpack::Decoder::default(),
             streams: BTreeMap::new(),
             waiting: VecDeque::new(),
@@ -84,9 +139,35 @@ impl Talk {
     }
 
     pub(super) fn ask(&mut self, token: Token, call: &Call) {
+        self.coverage.request(&call.target, call.body.get(PREFIX_BYTES..).unwrap_or_default());
+        let (id, stream) = self.begin(token, call, false);
+        stream.unsent.extend_from_slice(&call.body);
+        self.waiting.push_front(id);
+        if !self.habits.interleaves {
+            self.pump();
+        }
+    }
+
+    /// Begins a call whose messages follow by [`Self::say`].
+    pub(super) fn open(&mut self, token: Token, call: &Call) {
+        self.begin(token, call, true);
+    }
+
+    pub(super) fn say(&mut self, token: Token, message: &[u8]) {
+        let Some((id, stream)) = self.streams.iter_mut().find(|(_, it)| it.token == token) else {
+            return;
+        };
+        self.coverage.request(&stream.path, message);
+        if stream.unsent.is_empty() {
+            self.waiting.push_back(*id);
+        }
+        stream.unsent.extend_from_slice(&with_prefix(message));
+        self.pump();
+    }
+
+    fn begin(&mut self, token: Token, call: &Call, stays_open: bool) -> (u32, &mut Stream) {
         let id = self.next;
         self.next += 2;
-        let mut block = BytesMut::new();
         let fields = [
             (":method", call.method),
             (":scheme", "http"),
@@ -96,16 +177,18 @@ impl Talk {
             ("te", "trailers"),
         ];
         let authorization = call.authorization.as_deref().map(|said| ("authorization", said));
-        for (name, value) in fields.into_iter().chain(authorization) {
-            block.put_u8(0);
-            put_text(&mut block, name);
-            put_text(&mut block, value);
+        let demands = [("hasleader", "true"), ("grpc-timeout", "1H")];
+        let demands = demands.into_iter().filter(|_| self.habits.needs_leader);
+        let mut block = self.encoder.encode(fields.into_iter().chain(authorization).chain(demands));
+        if self.habits.pads {
+            put_frame(&mut self.output, HEADERS, 0, id, &block.split_to(block.len() / 2));
         }
-        put_frame(&mut self.output, HEADERS, END_HEADERS, id, &block);
-        let (window, credit, unsent) = (self.first_window, self.granted, call.body.clone());
-        self.streams.insert(id, Stream { token, unsent, window, answered: false, credit });
-        self.waiting.push_back(id);
-        self.pump();
+        let kind = if self.habits.pads { CONTINUATION } else { HEADERS };
+        put_frame(&mut self.output, kind, END_HEADERS, id, &block);
+        let (window, credit, path) = (self.first_window, self.granted, call.target.clone());
+        let unsent = BytesMut::new();
+        let stream = Stream { token, path, unsent, stays_open, window, answered: false, credit };
+        (id, self.streams.entry(id).or_insert(stream))
     }
 
     pub(super) fn cancel(&mut self, token: Token) {
@@ -117,22 +200,28 @@ impl Talk {
     }
 
     /// Sends of the bodies what the windows allow.
-    fn pump(&mut self) {
+    pub(super) fn pump(&mut self) {
         for _ in 0..self.waiting.len() {
             let Some(id) = self.waiting.pop_front() else { return };
             let Some(stream) = self.streams.get_mut(&id) else { continue };
             loop {
                 let room = self.window.min(stream.window).max(0);
                 let room = usize::try_from(room).unwrap_or(0).min(FRAME_BYTES_MAX);
-                let piece = stream.unsent.split_to(room.min(stream.unsent.len()));
+                let padding = if self.habits.pads && room > 100 { 20 } else { 0 };
+                let mut piece = stream.unsent.split_to((room - padding).min(stream.unsent.len()));
                 let last = stream.unsent.is_empty();
                 if piece.is_empty() && !last {
                     self.waiting.push_back(id);
                     break;
                 }
+                let mut flags = u8::from(last && !stream.stays_open) * END_STREAM;
+                if padding > 0 {
+                    piece = [&[19], &piece[..], &[0; 19]].concat()[..].into();
+                    flags |= PADDED;
+                }
                 self.window -= piece.len() as i64;
                 stream.window -= piece.len() as i64;
-                put_frame(&mut self.output, DATA, u8::from(last) * END_STREAM, id, &piece);
+                put_frame(&mut self.output, DATA, flags, id, &piece);
                 if last {
                     break;
                 }
@@ -197,7 +286,18 @@ impl Talk {
             PING if flags & ACK == 0 => {
                 put_frame(&mut self.output, PING, ACK, 0, &content);
             }
-            GOAWAY => heard.push(Heard::Last),
+            SETTINGS | PING => {
+                let is_asked =
+                    self.unacknowledged > 0 && (kind == SETTINGS || content == PING_DATA[..]);
+                require(is_asked, || "a member acknowledges a frame that was not sent".into())?;
+                self.unacknowledged -= 1;
+            }
+            GOAWAY => {
+                require(content.get(4..8) == Some(&[0; 4]), || {
+                    format!("a member blames a correct client: {content:?}")
+                })?;
+                heard.push(Heard::Last);
+            }
             WINDOW_UPDATE => {
                 let more = i64::from(content.get_u32() & 0x7fff_ffff);
                 match self.streams.get_mut(&stream) {
@@ -215,7 +315,7 @@ impl Talk {
     fn on_settings(&mut self, mut content: Bytes) {
         while content.len() >= 6 {
             let (name, value) = (content.get_u16(), i64::from(content.get_u32()));
-            if name == 4 {
+            if name == INITIAL_WINDOW_SIZE {
                 let more = value - self.first_window;
                 self.first_window = value;
                 self.streams.values_mut().for_each(|stream| stream.window += more);
@@ -229,7 +329,15 @@ impl Talk {
         let length = content.len() as i64;
         self.credit -= length;
         require(self.credit >= 0, || "a member sends more than the connection's window".into())?;
-        if self.credit < WINDOW / 2 {
+        if self.credit == 0 {
+            self.coverage.reach(Item::Rare(Rare::ConnectionWindowExhausted));
+        }
+        if self.habits.pings && self.unacknowledged == 0 && self.streams.contains_key(&id) {
+            put_frame(&mut self.output, PING, 0, 0, PING_DATA);
+            self.unacknowledged += 1;
+        }
+        let is_low = |credit, full: i64| credit <= if self.habits.is_stingy { 0 } else { full / 2 };
+        if is_low(self.credit, WINDOW) {
             let more = WINDOW - self.credit;
             self.credit = WINDOW;
             put_frame(&mut self.output, WINDOW_UPDATE, 0, 0, &(more as u32).to_be_bytes());
@@ -240,7 +348,16 @@ impl Talk {
         stream.credit -= length;
         require(stream.credit >= 0, || "a member sends more than a stream's window".into())?;
         let token = stream.token;
-        if flags & END_STREAM == 0 && stream.credit <= granted / 2 {
+        if stream.credit == 0 {
+            self.coverage.reach(Item::Rare(Rare::StreamWindowExhausted));
+        }
+        let needs_credit = flags & END_STREAM == 0 && is_low(stream.credit, granted);
+        if needs_credit && self.habits.uses_settings && granted < 1 << 18 {
+            self.granted += granted;
+            self.streams.values_mut().for_each(|stream| stream.credit += granted);
+            put_settings(&mut self.output, self.granted as u32);
+            self.unacknowledged += 1;
+        } else if needs_credit {
             let more = granted - stream.credit;
             stream.credit = granted;
             put_frame(&mut self.output, WINDOW_UPDATE, 0, id, &(more as u32).to_be_bytes());
@@ -262,6 +379,10 @@ impl Talk {
         });
         require(decoded.is_ok(), || format!("a head cannot be read: {decoded:?}"))?;
         require(id < self.next, || format!("an answer on stream {id}, which was never opened"))?;
+        require(
+            std::mem::replace(&mut self.has_response, true) || self.unacknowledged == 0,
+            || "a member responds before it has acknowledged the first SETTINGS and PING".into(),
+        )?;
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         let token = stream.token;
         let first = !std::mem::replace(&mut stream.answered, true);
@@ -284,6 +405,11 @@ impl Talk {
     }
 }
 
+fn put_settings(out: &mut BytesMut, granted: u32) {
+    let content = [&INITIAL_WINDOW_SIZE.to_be_bytes()[..], &granted.to_be_bytes()].concat();
+    put_frame(out, SETTINGS, 0, 0, &content);
+}
+
 fn put_frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, content: &[u8]) {
     let length = u32::try_from(content.len()).expect("frames are small");
     out.put_slice(&length.to_be_bytes()[1..]);
@@ -291,13 +417,6 @@ fn put_frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, content: &[u8
     out.put_u8(flags);
     out.put_u32(stream);
     out.put_slice(content);
-}
-
-/// A text of fewer than 127 bytes, as it is (RFC 7541, 5.2).
-fn put_text(out: &mut BytesMut, text: &str) {
-    let length = u8::try_from(text.len()).ok().filter(|length| *length < 127);
-    out.put_u8(length.expect("heads of calls are short"));
-    out.put_slice(text.as_bytes());
 }
 
 #[cfg(test)]
@@ -311,7 +430,8 @@ mod tests {
     }
 
     fn talk() -> Talk {
-        let mut talk = Talk::new(100);
+        let mut talk =
+            Talk { unacknowledged: 0, ..Talk::new(Habits { granted: 100, ..Habits::default() }) };
         let call = Call {
             method: "POST",
             target: "/x".into(),

@@ -1,20 +1,27 @@
-//! The connection of a guest who asks once and then listens: what he is told comes in lines.
+//! The connection of a client that reads one response at a time, as lines or as gRPC messages.
 
 use std::collections::VecDeque;
 
-use super::http1;
+use bytes::{Bytes, BytesMut};
+
 use super::protocol::{Exchanged, Talk};
-use super::talk::{Call, Fields, Heard, Token};
+use super::talk::{Call, Fields, Heard, Token, field, take_message};
 use super::wires::{WireId, Wires};
 use super::{Guest, HostWorld};
+use super::{http1, http2};
 use crate::check::{Verdict, Violation};
+use crate::coverage::Coverage;
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Ear {
     pub(super) wire: WireId,
+    /// When it last received a part of a response.
+    pub(super) heard_at: u64,
     talk: Talk,
-    partial: Vec<u8>,
+    /// The header fields of the current response.
+    head: Fields,
+    partial: BytesMut,
     heard: VecDeque<Told>,
 }
 
@@ -23,10 +30,10 @@ pub(super) struct Ear {
 pub(super) enum Told {
     /// An answer begins: its status, and its fields.
     Head(u16, Fields),
-    /// A line of its body.
+    /// A line of its body, or a gRPC message.
     Line(Vec<u8>),
-    /// It is whole.
-    End,
+    /// It is whole: its trailers, or else its header fields.
+    End(Fields),
     /// The connection has ended.
     Over,
 }
@@ -34,7 +41,38 @@ pub(super) enum Told {
 impl Ear {
     pub(super) fn new(wire: WireId) -> Self {
         let talk = Talk::Http1(http1::Talk::default());
-        Self { wire, talk, partial: Vec::new(), heard: VecDeque::new() }
+        Self {
+            wire,
+            heard_at: 0,
+            talk,
+            head: Vec::new(),
+            partial: BytesMut::new(),
+            heard: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn over_http2(wire: WireId, habits: http2::Habits) -> Self {
+        Self { talk: Talk::http2(habits), ..Self::new(wire) }
+    }
+
+    /// Begins a gRPC call whose messages follow by [`Self::say`].
+    pub(super) fn open(&mut self, token: Token, call: &Call) {
+        if let Talk::Http2(talk) = &mut self.talk {
+            talk.open(token, call);
+        }
+    }
+
+    pub(super) fn say(&mut self, token: Token, message: &[u8]) {
+        if let Talk::Http2(talk) = &mut self.talk {
+            talk.say(token, message);
+        }
+    }
+
+    /// The rest of this response is not wanted.
+    pub(super) fn cancel(&mut self, token: Token) {
+        self.talk.cancel(token);
+        self.partial.clear();
+        self.heard.clear();
     }
 
     /// Asks something more; what it is told of it comes behind all that was asked before.
@@ -46,10 +84,17 @@ impl Ear {
     ///
     /// # Errors
     /// When no member may say so.
-    pub(super) fn next(&mut self, wires: &mut Wires) -> Result<Option<Told>, Violation> {
+    pub(super) fn next(
+        &mut self,
+        wires: &mut Wires,
+        coverage: &mut Coverage,
+    ) -> Result<Option<Told>, Violation> {
         while self.heard.is_empty() {
-            match self.talk.exchange(self.wire, wires)? {
-                Exchanged::Heard(parts) => parts.into_iter().for_each(|part| self.take(part)),
+            match self.talk.exchange(self.wire, wires, coverage)? {
+                Exchanged::Heard(parts) => {
+                    self.heard_at = wires.now();
+                    parts.into_iter().for_each(|part| self.take(part));
+                }
                 Exchanged::Nothing => return Ok(None),
                 Exchanged::Over => return Ok(Some(Told::Over)),
             }
@@ -59,20 +104,33 @@ impl Ear {
 
     fn take(&mut self, part: Heard) {
         match part {
-            Heard::Head(_, status, fields) => self.heard.push_back(Told::Head(status, fields)),
+            Heard::Head(_, status, fields) => {
+                self.head.clone_from(&fields);
+                self.heard.push_back(Told::Head(status, fields));
+            }
             Heard::Body(_, bytes) => {
                 self.partial.extend_from_slice(&bytes);
-                while let Some(end) = self.partial.iter().position(|byte| *byte == b'\n') {
-                    self.heard.push_back(Told::Line(self.partial.drain(..=end).collect()));
+                while let Some(part) = self.take_part() {
+                    self.heard.push_back(Told::Line(part.into()));
                 }
             }
-            Heard::End(..) => {
-                let rest = std::mem::take(&mut self.partial);
+            Heard::End(_, trailers) => {
+                let rest = self.partial.split().to_vec();
                 self.heard.extend(Some(rest).filter(|rest| !rest.is_empty()).map(Told::Line));
-                self.heard.push_back(Told::End);
+                let fields = if trailers.is_empty() { self.head.clone() } else { trailers };
+                self.heard.push_back(Told::End(fields));
             }
-            Heard::Cancelled(_) | Heard::Last => {}
+            Heard::Cancelled(_) => self.heard.push_back(Told::Over),
+            Heard::Last => {}
         }
+    }
+
+    fn take_part(&mut self) -> Option<Bytes> {
+        if field(&self.head, "content-type").is_some_and(|it| it.starts_with("application/grpc")) {
+            return take_message(&mut self.partial);
+        }
+        let end = self.partial.iter().position(|byte| *byte == b'\n')?;
+        Some(self.partial.split_to(end + 1).freeze())
     }
 }
 
@@ -82,6 +140,7 @@ impl Guest {
         match self {
             Self::Watcher(watcher) => watcher.ear(),
             Self::V3Watcher(watcher) => watcher.ear(),
+            Self::Administrator(administrator) => administrator.ear(),
             _ => None,
         }
     }
@@ -91,10 +150,11 @@ impl HostWorld {
     /// A guest hears what has come.
     pub(super) fn listen(&mut self, guest: usize) -> Verdict {
         while let Some(ear) = self.guests[guest].ear()
-            && let Some(told) = ear.next(&mut self.wires)?
+            && let Some(told) = ear.next(&mut self.wires, &mut self.trace.coverage)?
         {
             match &self.guests[guest] {
                 Guest::V3Watcher(_) => self.on_v3_told(guest, told)?,
+                Guest::Administrator(_) => self.on_administrator_told(guest, told)?,
                 _ => self.on_told(guest, told)?,
             }
         }

@@ -17,16 +17,20 @@
 //! everywhere, after which everything acknowledged must still be there.
 
 mod actions;
+mod administrator;
 mod client;
 mod driver;
+mod errands;
 mod event;
 mod finale;
 mod forger;
 mod hostile;
+mod hpack;
 mod http1;
 mod http2;
 mod leases;
 mod listening;
+mod liveness;
 mod nemesis;
 mod operator;
 mod process;
@@ -45,22 +49,24 @@ mod wires;
 use std::collections::BTreeSet;
 
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::raft::{Index, RoleName};
+use quorra_core::raft::Index;
 use quorra_core::replica::Replica;
 use quorra_core::store::membership::Member as Identity;
 use quorra_net::host::{Input, Listener};
 
 use crate::callers::Callers;
+use crate::case::Case;
 use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
 use crate::check::services::Observation;
+use crate::check::watches::Watch;
 use crate::check::{Verdict, Violation};
 use crate::core_world::clock::{Clock, Skew};
 use crate::core_world::identity;
 use crate::core_world::member::Standing;
 use crate::disk::{Condition, Disk};
-use crate::faults::{Fault, Swarm};
+use crate::faults::{Fault, Part, Swarm};
 use crate::history::History;
 use crate::network::Network;
 use crate::options::Plant;
@@ -69,6 +75,8 @@ use crate::tenants::Tenants;
 use crate::trace::Trace;
 use crate::versions::Versions;
 use crate::workload::Workload;
+use crate::world::{self, Shared, World};
+use administrator::Administrator;
 use client::{Client, Dialect};
 use driver::Process;
 use event::Event;
@@ -76,6 +84,7 @@ use hostile::Hostile;
 use operator::Operator;
 use succession::Succession;
 use tenant::Tenant;
+pub(crate) use v2::error_codes as v2_error_codes;
 use watcher::Watcher;
 use wires::{Owner, Wake, WireId, Wires};
 
@@ -133,6 +142,8 @@ enum Guest {
     Hostile(Hostile),
     /// Changes the members.
     Operator(Operator),
+    /// Calls the RPCs of maintenance and diagnosis.
+    Administrator(Administrator),
 }
 
 /// One cluster and everything around it.
@@ -154,7 +165,7 @@ pub struct HostWorld {
     observations: Vec<Observation>,
     history: History,
     watched: Vec<watcher::Record>,
-    v3_watched: Vec<v3_watcher::Record>,
+    v3_watched: Vec<Watch>,
     consensus: Consensus,
     skew: Skew,
     versions: Versions,
@@ -163,8 +174,7 @@ pub struct HostWorld {
     succession: Option<Succession>,
     /// Faults strike and clients ask.
     troubled: bool,
-    /// Whose directory may go back in time: the cluster cannot count on its vote.
-    rolled_back: Option<usize>,
+    shared: Shared,
     /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
     pub healed: Vec<Healed>,
     /// The record of the run.
@@ -175,9 +185,34 @@ impl HostWorld {
     /// The world of a seed.
     #[must_use]
     pub fn new(seed: u64, plant: Option<Plant>, told: bool) -> Self {
-        let mut chance = Chance::new(seed);
-        let mut swarm = Swarm::draw(&mut chance);
-        let tenants = Tenants::of(seed, &mut swarm);
+        Self::of_case(seed, plant, &Case::default(), Trace::new(told))
+    }
+
+    /// The world of a seed, changed as the case says.
+    #[must_use]
+    pub fn of_case(seed: u64, plant: Option<Plant>, case: &Case, trace: Trace) -> Self {
+        let mut tenants = None;
+        let (swarm, mut chance) = case.draw(seed, |swarm| {
+            // Only a world without faults can demand that every call is answered in time.
+            if seed % 6 == 2 {
+                swarm.calm_down();
+                if seed % 12 == 2 && swarm.knobs.snapshot_part_bytes >= 10_000 {
+                    swarm.large_values = 100;
+                }
+            }
+            match seed % 30 {
+                4 | 10 | 16 => swarm.keep_operator_busy(Fault::BitRot),
+                0 | 18 => swarm.prolong_outages(),
+                22 => swarm.keep_operator_busy(Fault::Succession),
+                28 => {
+                    swarm.keep_operator_busy(Fault::Kill);
+                    swarm.knobs.strict_reconfig_check = true;
+                }
+                _ => {}
+            }
+            tenants = Tenants::of(seed, swarm);
+        });
+        let callers = Callers::of(seed).filter(|_| tenants.is_none() && swarm.has(Part::V2Users));
         let identities: Vec<Identity> = (0..swarm.voters + swarm.spares).map(identity).collect();
         let founders = identities[..swarm.voters].to_vec();
         let ids: Vec<MemberId> = founders.iter().map(|member| member.id).collect();
@@ -186,7 +221,8 @@ impl HostWorld {
         let members = members.collect();
         let network = Network::new(swarm.weather.clone(), chance.fork());
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
-        let wires = Wires::new(network, vec![window, 65_536], chance.fork());
+        let mut wires = Wires::new(network, vec![window, 65_536], chance.fork());
+        wires.has_wide_peers = swarm.is_fast();
         let mut guests = invite(&swarm, &mut chance);
         if let Some(Tenants::Users(_)) = tenants {
             // Other guests have no token.
@@ -195,10 +231,17 @@ impl HostWorld {
                     client.dialect = Dialect::V2;
                 }
             }
-        } else {
+        } else if swarm.has(Part::V3Watchers) {
             guests.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
         }
         guests.extend(tenants.iter().flat_map(|_| Tenant::all()).map(Guest::Tenant));
+        if tenants.is_none() {
+            // It has no password.
+            if callers.is_none() && chance.per_mille(600) && swarm.has(Part::Administrator) {
+                guests.push(Guest::Administrator(Administrator::draw(&mut chance)));
+            }
+            guests.push(Guest::Client(Client::freeing_space()));
+        }
         Self {
             plant,
             now: 0,
@@ -210,7 +253,7 @@ impl HostWorld {
             epochs: vec![0; guests.len()],
             guests,
             workload: Workload::new(seed, &swarm, chance.fork()),
-            callers: Callers::of(seed).filter(|_| tenants.is_none()),
+            callers,
             tenants,
             observations: Vec::new(),
             history: History::behind_gates(),
@@ -226,9 +269,9 @@ impl HostWorld {
             ),
             succession: None,
             troubled: true,
-            rolled_back: None,
+            shared: Shared::default(),
             healed: Vec::new(),
-            trace: Trace::new(told),
+            trace,
             swarm,
         }
     }
@@ -250,7 +293,7 @@ impl HostWorld {
         for guest in 0..self.guests.len() {
             self.rest(guest, self.swarm.think_max);
         }
-        self.plan_faults();
+        world::nemesis::begin(self);
         let end = nanos(self.swarm.trouble);
         self.run_until(|world| world.now >= end)?;
         self.finish()
@@ -272,6 +315,7 @@ impl HostWorld {
             self.now = time;
             self.wires.advance(time);
             self.happen(event)?;
+            self.trace.note_network(time, &self.wires.network, self.members.len());
             self.settle_wires()?;
         }
     }
@@ -279,10 +323,7 @@ impl HostWorld {
     fn happen(&mut self, event: Event) -> Verdict {
         match event {
             Event::Turn(seat, incarnation) => self.on_turn(seat, incarnation),
-            Event::LaneDone(seat, incarnation, lane) => {
-                self.on_lane_done(seat, incarnation, lane);
-                Ok(())
-            }
+            Event::Shared(event) => world::happen(self, event),
             Event::ReadDone(seat, incarnation, id, read) => {
                 let bytes = self.members[seat].disk.read(read);
                 self.tell(seat, incarnation, Input::Read(id, bytes));
@@ -294,24 +335,6 @@ impl HostWorld {
             }
             Event::Client(guest, epoch) if self.epochs[guest] == epoch => self.on_guest(guest),
             Event::Client(..) => Ok(()),
-            Event::Strike(fault) => {
-                self.on_strike(fault);
-                Ok(())
-            }
-            Event::Rollback(rollback) => self.on_rollback(rollback),
-            Event::Heal => {
-                self.wires.network.heal();
-                Ok(())
-            }
-            Event::DiskWell(seat) => {
-                self.members[seat].disk.condition.heal(self.swarm.disk_latency);
-                Ok(())
-            }
-            Event::ClockRight(seat) => {
-                self.skew.around(&mut self.members[seat].clock, self.now, Clock::correct);
-                Ok(())
-            }
-            Event::Start(seat) => self.start(seat),
         }
     }
 
@@ -351,7 +374,7 @@ impl HostWorld {
 
     fn on_knock(&mut self, wire: WireId, listener: Listener, seat: usize) {
         let member = &mut self.members[seat];
-        let refused = self.troubled && self.chance.per_mille(10);
+        let refused = self.troubled && !self.swarm.is_calm() && self.chance.per_mille(10);
         let Some(process) = member.process.as_mut().filter(|_| !refused) else {
             return self.wires.answer_knock(wire, None);
         };
@@ -382,24 +405,6 @@ impl HostWorld {
     fn tell(&mut self, seat: usize, incarnation: u64, input: Input<'static>) {
         self.touch(seat, incarnation, |process, _| process.inputs.push(input));
     }
-
-    // --- Looking around.
-
-    fn running(&self) -> Vec<usize> {
-        let seats = 0..self.members.len();
-        seats.filter(|seat| self.members[*seat].process.is_some()).collect()
-    }
-
-    fn leader(&self) -> Option<usize> {
-        let leads = |seat: &usize| {
-            let role = self.members[*seat].replica().map(|replica| replica.raft().role());
-            role == Some(RoleName::Leader)
-        };
-        self.running()
-            .into_iter()
-            .filter(leads)
-            .max_by_key(|seat| self.members[*seat].replica().map(|replica| replica.raft().term()))
-    }
 }
 
 fn make(seat: usize, identity: Identity, swarm: &Swarm, chance: &mut Chance) -> Member {
@@ -429,10 +434,10 @@ fn invite(swarm: &Swarm, chance: &mut Chance) -> Vec<Guest> {
     for _ in 0..swarm.clients {
         guests.push(Guest::Client(Client::draw(chance)));
     }
-    for _ in 0..chance.between(0, 3) {
+    for _ in 0..chance.between(0, 3) * u64::from(swarm.has(Part::V2Watchers)) {
         guests.push(Guest::Watcher(Watcher::default()));
     }
-    for _ in 0..chance.pick(&[0, 0, 1, 3]) {
+    for _ in 0..chance.pick(&[0, 0, 1, 3]) * u64::from(swarm.has(Part::Hostile)) {
         guests.push(Guest::Hostile(Hostile::default()));
     }
     if swarm.faults.contains_key(&Fault::Membership) {

@@ -11,17 +11,14 @@ use quorra_core::identity::MemberId;
 use quorra_core::store::membership::{Member as Identity, Membership};
 use quorra_net::host::Listener;
 
-use super::event::Event;
-use super::step::Step;
+use super::step::Traffic;
 use super::wires::{Read, WireId, Written};
 use super::{Guest, HostWorld, Member};
 use crate::callers;
 use crate::chance::nanos;
-use crate::check::{Verdict, require};
-use crate::core_world::member::{Standing, StartError};
-use crate::disk::{Condition, Crash, Damage, Disk};
+use crate::core_world::member::Standing;
 use crate::faults::Fault;
-use crate::options::Plant;
+use crate::world::{Planned, Step, World, disks};
 
 /// How often the operator looks after the machines.
 const ROUND: u64 = 50_000_000;
@@ -154,7 +151,7 @@ impl HostWorld {
         let draw = self.chance.between(0, 13);
         let wish = match draw {
             10..13 => {
-                self.lose_disk(victim);
+                disks::lose(self, victim);
                 None
             }
             13 => {
@@ -252,21 +249,15 @@ impl HostWorld {
         member.told = (0, 0);
         member.standing = Standing::Member;
         self.trace.record(self.now, &Step::Joins { seat });
-        self.queue.push(self.now + 1, Event::Start(seat));
+        self.schedule(self.now + 1, Planned::Start(seat));
     }
 
     /// The machine is free for a new member.
     fn retire(&mut self, seat: usize) {
-        self.empty_disk(seat);
+        disks::empty(self, seat);
         let member = &mut self.members[seat];
         member.retired.push(member.identity.id);
         member.standing = Standing::Spare;
-    }
-
-    fn empty_disk(&mut self, seat: usize) {
-        let condition = Condition::good(self.members[seat].disk.condition.latency);
-        self.members[seat].disk = Disk::new(condition, self.chance.fork());
-        self.members[seat].voters.clear();
     }
 
     pub(super) fn use_again(&mut self) {
@@ -281,7 +272,7 @@ impl HostWorld {
     ///
     /// A change of the voters counts for each of them once it has applied it. Of two that are
     /// joined by a third, the one that has not heard of it yet still needs the vote of the other.
-    pub(super) fn can_spare(&self, seat: usize) -> bool {
+    pub(super) fn is_dispensable(&self, seat: usize) -> bool {
         let operator = self.guests.iter().find_map(|guest| match guest {
             Guest::Operator(operator) => Some(operator),
             _ => None,
@@ -295,67 +286,11 @@ impl HostWorld {
         tended && voters.len() >= VOTERS_MIN && all_know && is_member && !self.is_impaired()
     }
 
-    /// Whether this member's directory may go back in time: only where no operator is at work.
-    pub(super) fn can_roll_back(&self, seat: usize) -> bool {
-        self.members[seat].founder && !self.swarm.faults.contains_key(&Fault::Membership)
-    }
-
-    /// A disk goes bad. Its member may learn of it at once, when it starts next, or never. Where the
-    /// cluster could not do without it, only that is lost which a member can write again.
-    pub(super) fn damage_disk(&mut self, seat: usize) -> bool {
-        if !self.can_spare(seat) {
-            self.members[seat].disk.condition.forgetful = true;
-            return true;
-        }
-        let damage = Damage::draw(&mut self.chance);
-        if damage.is_found_late {
-            self.crash(seat, Crash::Power);
-            let back = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            self.queue.push(back, Event::Start(seat));
-        }
-        self.members[seat].disk.suffer(damage);
-        self.trace.strike_all(self.members[seat].disk.take_struck());
-        self.members[seat].disk.is_damaged()
-    }
-
-    /// A member does not start from what its disk holds. That is right if the disk is to blame.
-    pub(super) fn on_refusal(&mut self, seat: usize, refusal: StartError) -> Verdict {
-        self.trace.record(self.now, &Step::Refused { seat, refusal });
-        let member = &mut self.members[seat];
-        if refusal.passes(&member.disk) {
-            member.disk.crash(self.chance.pick(&[Crash::Process, Crash::Power]));
-            let again = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            self.queue.push(again, Event::Start(seat));
-            return Ok(());
-        }
-        require(member.disk.is_damaged(), || format!("m{seat} cannot start: {refusal}"))?;
-        member.standing = Standing::Wiped;
-        self.empty_disk(seat);
-        Ok(())
-    }
-
-    /// A machine burns down with its disk, unless the cluster could not do without it.
-    fn lose_disk(&mut self, seat: usize) {
-        if !self.can_spare(seat) {
-            return;
-        }
-        self.crash(seat, Crash::Power);
-        self.trace.record(self.now, &Step::Wiped { seat });
-        self.trace.strike(Fault::LostDirectory);
-        self.trace.strike(Fault::Membership);
-        self.empty_disk(seat);
-        if self.plant == Some(Plant::WipedReturns) {
-            let back = self.now + self.chance.between(1_000_000, 1_000_000_000);
-            return self.queue.push(back, Event::Start(seat));
-        }
-        self.members[seat].standing = Standing::Wiped;
-    }
-
     // --- Errands.
 
     fn send_errand(&mut self, guest: usize, seat: usize, wish: &Wish) {
         let wire = self.call_up(guest, seat, Listener::Client);
-        self.trace.record(self.now, &Step::Wishes { seat, what: &wish.path });
+        self.trace.record(self.now, &Traffic::Wishes { seat, what: &wish.path });
         self.trace.strike(Fault::Membership);
         let (removes, until) = (wish.method == "DELETE", self.now + PATIENCE);
         let authorization = self.callers.as_ref().map(|_| callers::root_authorization());
@@ -377,6 +312,8 @@ impl HostWorld {
         }
         match self.wires.read(wire, 0, 64 << 10) {
             Read::Bytes(answer) => {
+                let text = String::from_utf8_lossy(&answer);
+                text.find("etcdserver: ").inspect(|at| self.trace.coverage.error(&text[*at..]));
                 // An internal error may be that of a member that did not wait for the outcome.
                 let is_sure =
                     [&b"HTTP/1.1 2"[..], b"HTTP/1.1 4"].iter().any(|s| answer.starts_with(s));
@@ -398,13 +335,14 @@ impl HostWorld {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::Crash;
 
     /// Two voters were joined by a third, and one of the two lost its disk before the other had
     /// heard of it. That one could not be elected without the lost vote, and the world, which had
     /// counted three voters, blamed the members.
     #[test]
     fn no_disk_is_lost_before_every_voter_knows_who_votes() {
-        let mut world = HostWorld::new(210, None, false);
+        let mut world = HostWorld::new(4, None, false);
         (0..3).for_each(|seat| world.start(seat).expect("its disk is new"));
         world.crash(1, Crash::Process);
         assert!(world.can_spare(0), "the one that is away knows all three");

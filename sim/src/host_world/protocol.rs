@@ -2,16 +2,17 @@
 
 use bytes::BytesMut;
 
-use super::talk::{Call, Heard, Token};
+use super::talk::{Call, Heard, Token, field};
 use super::wires::{Read, WireId, Wires, Written};
 use super::{http1, http2};
 use crate::check::Violation;
+use crate::coverage::{Coverage, Item};
 
 /// See the module.
 #[derive(Debug)]
 pub(super) enum Talk {
     Http1(http1::Talk),
-    Http2(http2::Talk),
+    Http2(Box<http2::Talk>),
 }
 
 /// What has come of writing and reading once.
@@ -24,6 +25,10 @@ pub(super) enum Exchanged {
 }
 
 impl Talk {
+    pub(super) fn http2(habits: http2::Habits) -> Self {
+        Self::Http2(Box::new(http2::Talk::new(habits)))
+    }
+
     /// Writes what there is to say, and reads.
     ///
     /// # Errors
@@ -32,14 +37,25 @@ impl Talk {
         &mut self,
         wire: WireId,
         wires: &mut Wires,
+        coverage: &mut Coverage,
     ) -> Result<Exchanged, Violation> {
+        if let Self::Http2(talk) = self {
+            talk.pump();
+        }
         match wires.write(wire, 0, self.output()) {
             Written::Taken(count) => drop(self.output().split_to(count)),
             Written::Blocked => {}
             Written::Broken => return Ok(Exchanged::Over),
         }
         match wires.read(wire, 0, 64 << 10) {
-            Read::Bytes(bytes) => self.hear(&bytes).map(Exchanged::Heard),
+            Read::Bytes(bytes) => {
+                let parts = self.hear(&bytes)?;
+                parts.iter().for_each(|part| note_error(part, coverage));
+                if let Self::Http2(talk) = self {
+                    coverage.absorb(&mut talk.coverage);
+                }
+                Ok(Exchanged::Heard(parts))
+            }
             Read::Nothing => Ok(Exchanged::Nothing),
             Read::End | Read::Broken => Ok(Exchanged::Over),
         }
@@ -83,5 +99,19 @@ impl Talk {
                 true
             }
         }
+    }
+}
+
+fn note_error(part: &Heard, coverage: &mut Coverage) {
+    match part {
+        Heard::Head(_, _, fields) | Heard::End(_, fields) => {
+            coverage.error(field(fields, "grpc-message").unwrap_or_default());
+        }
+        Heard::Body(_, bytes) => {
+            let digits = bytes.strip_prefix(b"{\"errorCode\":").and_then(|rest| rest.get(..3));
+            let code = digits.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
+            code.into_iter().for_each(|code| coverage.reach(Item::V2Error(code)));
+        }
+        Heard::Cancelled(_) | Heard::Last => {}
     }
 }

@@ -42,7 +42,10 @@ const REFUSALS: [(&str, Error); 19] = [
 const GONE: [&str; 3] =
     ["mutex: session is expired", "election: not leader", "election: no leader"];
 /// Parts of the texts of a member that cannot answer now. Codes do not tell: `Lock` loses them.
-const UNAVAILABLE: [&str; 8] = [
+const UNAVAILABLE: [&str; 11] = [
+    "has not yet caught up",
+    "corrupt cluster",
+    "format level",
     "request timed out",
     "leader changed",
     "etcdserver: no leader",
@@ -224,7 +227,12 @@ pub(super) fn refusal(text: &str) -> Result<Option<Told>, Violation> {
     match REFUSALS.iter().find(|(end, _)| text.ends_with(end)) {
         Some((_, error)) => Ok(Some(Told::Refused(*error))),
         None if GONE.contains(&text) => Ok(Some(Told::Gone)),
-        None if UNAVAILABLE.iter().any(|part| text.contains(part)) => Ok(None),
+        None if is_unavailable(text) => Ok(None),
         None => Err(Violation(format!("a tenant's good request is refused: {text}"))),
     }
+}
+
+/// Whether an error says that the member cannot serve the request now.
+pub(super) fn is_unavailable(text: &str) -> bool {
+    UNAVAILABLE.iter().any(|part| text.contains(part))
 }

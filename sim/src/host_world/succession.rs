@@ -7,11 +7,11 @@
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 
-use super::event::Event;
 use super::operator::Wish;
 use super::{HostWorld, Member};
 use crate::disk::Crash;
 use crate::faults::Fault;
+use crate::world::{Planned, World};
 
 /// A new member may be so many entries behind when it is counted on.
 const LAG_MAX: u64 = 10;
@@ -75,7 +75,7 @@ impl HostWorld {
     pub(super) fn end_succession(&mut self) {
         if let Some(Succession { away, .. }) = self.succession.take() {
             self.members[away].held_down = false;
-            self.queue.push(self.now + 1, Event::Start(away));
+            self.schedule(self.now + 1, Planned::Start(away));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What a client and a member say to each other, whatever the protocol: calls, and answers that
 //! come in parts.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
 
 /// Names a call on one connection, in the order of their asking.
 pub(super) type Token = u64;
@@ -39,4 +39,23 @@ pub(super) enum Heard {
 pub(super) fn field<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
     let found = fields.iter().find(|(known, _)| known == name);
     found.and_then(|(_, value)| std::str::from_utf8(value).ok())
+}
+
+/// The flag and the length in front of each gRPC message.
+pub(super) const PREFIX_BYTES: usize = 5;
+
+/// A gRPC message with its prefix.
+pub(super) fn with_prefix(message: &[u8]) -> Bytes {
+    let mut body = BytesMut::new();
+    body.put_u8(0);
+    body.put_u32(u32::try_from(message.len()).expect("requests are small"));
+    body.put_slice(message);
+    body.freeze()
+}
+
+/// Takes the first gRPC message out of a body, if it is complete.
+pub(super) fn take_message(body: &mut BytesMut) -> Option<Bytes> {
+    let &[_, length @ ..] = body.first_chunk::<PREFIX_BYTES>()?;
+    let end = PREFIX_BYTES + u32::from_be_bytes(length) as usize;
+    (end <= body.len()).then(|| body.split_to(end).freeze().slice(PREFIX_BYTES..))
 }

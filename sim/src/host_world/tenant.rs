@@ -10,17 +10,15 @@ use quorra_core::store::v3::auth::Refusal;
 use quorra_net::host::Listener;
 
 use super::protocol::{Exchanged, Talk};
-use super::step::Step;
-use super::talk::{Call, Fields, Heard, Token, field};
+use super::step::Traffic;
+use super::talk::{Call, Fields, Heard, Token, field, take_message};
 use super::wires::WireId;
 use super::{Guest, HostWorld, http2, services};
 use crate::check::services::Observation;
-use crate::check::{Verdict, require};
+use crate::check::{Rule, Verdict};
 use crate::restore::restore;
 use crate::tenants::{Ask, Tenants, Told};
-
-/// The flag and the length in front of each gRPC message.
-const PREFIX_BYTES: usize = 5;
+use crate::world::{Step, World};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -29,8 +27,8 @@ pub(super) struct Tenant {
     number: usize,
     line: Option<(WireId, Talk)>,
     seat: usize,
-    /// How many calls he has made; it names the newest.
-    calls: usize,
+    /// The number of the newest call.
+    call: usize,
     open: Option<Box<Open>>,
 }
 
@@ -39,6 +37,7 @@ pub(super) struct Tenant {
 struct Open {
     ask: Ask,
     token: Option<String>,
+    asked: u64,
     /// The start of the member that `first` was read from.
     incarnation: u64,
     /// As in [`Observation`].
@@ -112,16 +111,19 @@ impl HostWorld {
         if self.tenant(guest).line.is_none() {
             let seat = self.chance.index(self.members.len());
             let wire = self.call_up(guest, seat, Listener::Client);
-            let talk = Talk::Http2(http2::Talk::new(self.chance.pick(&[8_000, 65_535])));
+            let talk = Talk::http2(http2::Habits {
+                granted: self.chance.pick(&[8_000, 65_535]),
+                ..http2::Habits::draw(&mut self.chance)
+            });
             let tenant = self.tenant(guest);
             (tenant.seat, tenant.line) = (seat, Some((wire, talk)));
         }
-        let Tenant { line: Some((_, talk)), seat, calls, .. } = self.tenant(guest) else { return };
-        *calls += 1;
-        talk.ask(*calls as Token, &Call { authorization: token.clone(), ..services::call(&ask) });
-        let (seat, operation) = (*seat, *calls);
-        self.trace
-            .record(self.now, &Step::Asked { client: guest, operation, request: &(&ask, &token) });
+        let number = self.history.next_call();
+        let Tenant { line: Some((_, talk)), seat, call, .. } = self.tenant(guest) else { return };
+        *call = number;
+        talk.ask(number as Token, &Call { authorization: token.clone(), ..services::call(&ask) });
+        let seat = *seat;
+        self.trace.record(self.now, &Step::Asked { seat, call: number, request: &(&ask, &token) });
         let member = &self.members[seat];
         // An entry that is still being worked off does not show yet.
         let first = member.replica().map_or(0, |replica| {
@@ -130,6 +132,7 @@ impl HostWorld {
         let open = Open {
             ask,
             token,
+            asked: self.now,
             incarnation: member.incarnation,
             first: Index(first),
             fresh: self.consensus.ledger().last_key_value().map_or(Index(0), |(index, _)| *index),
@@ -145,9 +148,9 @@ impl HostWorld {
 
     /// Cancels what is left of his call.
     fn end_call(&mut self, guest: usize) {
-        let Tenant { line, calls, open, .. } = self.tenant(guest);
+        let Tenant { line, call, open, .. } = self.tenant(guest);
         if let (Some(_), Some((_, talk))) = (open.take(), line) {
-            talk.cancel(*calls as Token);
+            talk.cancel(*call as Token);
         }
         self.rest(guest, self.swarm.think_max);
     }
@@ -156,7 +159,7 @@ impl HostWorld {
     pub(super) fn drop_tenant(&mut self, guest: usize) {
         if let Some((wire, _)) = self.tenant(guest).line.take() {
             let how = self.disconnect(wire);
-            self.trace.record(self.now, &Step::Leaves { client: guest, how });
+            self.trace.record(self.now, &Traffic::Leaves { client: guest, how });
             self.end_call(guest);
         }
     }
@@ -164,7 +167,7 @@ impl HostWorld {
     /// Writes and reads what there is.
     pub(super) fn on_tenant_wire(&mut self, guest: usize) -> Verdict {
         while let Guest::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.guests[guest] {
-            match talk.exchange(*wire, &mut self.wires)? {
+            match talk.exchange(*wire, &mut self.wires, &mut self.trace.coverage)? {
                 Exchanged::Heard(parts) => {
                     parts.into_iter().try_for_each(|part| self.on_part(guest, part))?;
                 }
@@ -182,11 +185,8 @@ impl HostWorld {
             Heard::Body(_, bytes) => {
                 open.body.extend_from_slice(&bytes);
                 while let Some(open) = &mut self.tenant(guest).open
-                    && let Some(&[_, length @ ..]) = open.body.first_chunk::<PREFIX_BYTES>()
-                    && let end = PREFIX_BYTES + u32::from_be_bytes(length) as usize
-                    && end <= open.body.len()
+                    && let Some(message) = take_message(&mut open.body)
                 {
-                    let message = open.body.split_to(end).freeze().slice(PREFIX_BYTES..);
                     if let Some(told) = services::told(&open.ask, &message, &mut open.file)? {
                         self.on_tenant_told(guest, told)?;
                     }
@@ -195,7 +195,15 @@ impl HostWorld {
             Heard::End(_, trailers) => {
                 let fields = if trailers.is_empty() { &open.head } else { &trailers };
                 let told = if field(fields, "grpc-status") != Some("0") {
-                    services::refusal(field(fields, "grpc-message").unwrap_or_default())?
+                    let text = field(fields, "grpc-message").unwrap_or_default().to_owned();
+                    let (asked, Tenant { seat, call, .. }) = (open.asked, &*self.tenant(guest));
+                    let (seat, call) = (*seat, *call);
+                    let is_lost = ["timed out", "etcdserver: no leader", "leader changed"];
+                    let is_lost = is_lost.iter().any(|part| text.contains(part));
+                    Rule::Answered.require(!is_lost || !self.is_fast_since(asked), || {
+                        format!("m{seat} fails call {call} with: {text}")
+                    })?;
+                    services::refusal(&text)?
                 } else if matches!(open.ask, Ask::Snapshot) {
                     let file = std::mem::take(&mut open.file).into();
                     let now = self.members[0].clock.read(self.now);
@@ -214,16 +222,15 @@ impl HostWorld {
     }
 
     fn on_tenant_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let Guest::Tenant(Tenant { number, seat, calls, open: Some(open), .. }) =
+        let Guest::Tenant(Tenant { number, seat, call, open: Some(open), .. }) =
             &mut self.guests[guest]
         else {
             return Ok(());
         };
-        self.trace
-            .record(self.now, &Step::Told { client: guest, operation: *calls, outcome: &told });
+        self.trace.record(self.now, &Step::Told { call: *call, outcome: &told });
         self.trace.count(kind(open, &told));
         let at = if let Told::Leader(at, _) = &told { *at } else { 0 };
-        require(open.heard.replace(at) <= Some(at), || {
+        Rule::MonotonicRead.require(open.heard.replace(at) <= Some(at), || {
             format!("an observer goes back to {told:?}")
         })?;
         self.tenants.iter_mut().for_each(|all| all.hear(*number, &open.ask, &told));
@@ -232,6 +239,8 @@ impl HostWorld {
         let (replica, unknown) = (member.replica().filter(|_| is_same_start), Index(u64::MAX));
         let is_refused = matches!(told, Told::Refused(_));
         self.observations.push(Observation {
+            call: (*call, *seat),
+            time: self.now,
             ask: open.ask.clone(),
             token: open.token.clone(),
             told,

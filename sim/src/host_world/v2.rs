@@ -5,6 +5,7 @@ mod auth;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use quorra_core::identity::MemberId;
 use quorra_core::replica::{Failure, Read, Request, Response};
 use quorra_core::store::command::Body;
 use quorra_core::store::v2::{
@@ -104,19 +105,22 @@ fn watching(watch: &Watch) -> Form {
 fn change(write: &Write) -> (&'static str, &Path, Form, Form) {
     let body = |value: &[u8], ttl| Form::default().text("value", value).number("ttl", ttl);
     let none = Form::default;
+    let options = |directory, refresh| none().flag("dir", directory).flag("refresh", refresh);
     match write {
-        Write::Set { path, value, ttl, .. } => ("PUT", path, none(), body(value, *ttl)),
-        Write::Create { path, value, ttl, in_order: true, .. } => {
-            ("POST", path, none(), body(value, *ttl))
+        Write::Set { path, value, ttl, directory, refresh } => {
+            ("PUT", path, options(*directory, *refresh), body(value, *ttl))
         }
-        Write::Create { path, value, ttl, .. } => {
-            ("PUT", path, none().text("prevExist", b"false"), body(value, *ttl))
+        Write::Create { path, value, ttl, directory, in_order: true } => {
+            ("POST", path, options(*directory, false), body(value, *ttl))
         }
-        Write::Update { path, value, ttl, .. } => {
-            ("PUT", path, none().flag("prevExist", true), body(value, *ttl))
+        Write::Create { path, value, ttl, directory, .. } => {
+            ("PUT", path, options(*directory, false).text("prevExist", b"false"), body(value, *ttl))
         }
-        Write::CompareAndSwap { path, value, ttl, condition, .. } => {
-            ("PUT", path, none().condition(condition), body(value, *ttl))
+        Write::Update { path, value, ttl, refresh } => {
+            ("PUT", path, options(false, *refresh).flag("prevExist", true), body(value, *ttl))
+        }
+        Write::CompareAndSwap { path, value, ttl, condition, refresh } => {
+            ("PUT", path, options(false, *refresh).condition(condition), body(value, *ttl))
         }
         Write::Delete { path, directory, recursive } => {
             let query = none().flag("dir", *directory).flag("recursive", *recursive);
@@ -175,8 +179,15 @@ fn failure(cause: &str) -> Failure {
         "etcdserver: request is too large" => Failure::TooLarge,
         "etcdserver: too many requests" => Failure::TooManyRequests,
         "etcdserver: no space" => Failure::NoSpace,
+        _ if cause.contains("memory limit") => Failure::MemoryLimit(MemberId(0)),
         _ => Failure::Timeout,
     }
+}
+
+/// The codes in the v2 API's own table of errors.
+pub(crate) fn error_codes() -> impl Iterator<Item = u64> {
+    let source = include_str!("../../../net/src/api/v2/errors.rs");
+    source.lines().filter_map(|line| line.trim().split_once(" => \"")?.0.parse().ok())
 }
 
 fn kind(code: u64) -> Option<(ErrorKind, u16)> {

@@ -2,23 +2,25 @@
 //!
 //! The messages are those that members declare, which a test of theirs holds to etcd's contract.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use prost::Message;
+use quorra_core::identity::MemberId;
 use quorra_core::replica::{Failure, Read, Request, Response};
+use quorra_core::store::alarm;
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRange, Error, Interval, Op, Put, Range,
-    RangeAnswer, Record, SortOrder, Txn, Write,
+    RangeAnswer, Record, SortOrder, SortTarget, Txn, Write,
 };
 use quorra_net::json;
 use quorra_net::proto::{
-    self, CompactionResponse, Declared, DeleteRangeResponse, KeyValue, PutResponse, RangeResponse,
-    ResponseHeader, ResponseOpKind, TxnResponse,
+    self, AlarmAction, AlarmType, CompactionResponse, Declared, DeleteRangeResponse, KeyValue,
+    PutResponse, RangeResponse, ResponseHeader, ResponseOpKind, TxnResponse,
 };
 use serde_json::Value;
 
 use super::leases;
-use super::talk::{Call, Fields, field};
+use super::talk::{Call, Fields, field, take_message, with_prefix};
 use crate::check::{Violation, require};
 use crate::history::Outcome;
 
@@ -41,19 +43,55 @@ pub(super) fn call(request: &Request) -> Call {
         &Request::Write(Body::V3(Write::Compact { revision, physical })) => {
             ("KV/Compact", proto::CompactionRequest { revision, physical }.encode_to_vec())
         }
-        other => leases::question(other).unwrap_or(("Cluster/MemberList", Vec::new())),
+        Request::Write(Body::Alarm(alarm::Change::Disarm(alarm))) => {
+            let (action, member_id) = (AlarmAction::DEACTIVATE, alarm.member.0);
+            let is_corrupt = alarm.kind == alarm::Kind::Corrupt;
+            let alarm = if is_corrupt { AlarmType::CORRUPT } else { AlarmType::NOSPACE };
+            ("Maintenance/Alarm", proto::AlarmRequest { action, member_id, alarm }.encode_to_vec())
+        }
+        &Request::Read(Read::Members { linearizable }) => {
+            ("Cluster/MemberList", proto::MemberListRequest { linearizable }.encode_to_vec())
+        }
+        other => leases::question(other).expect("it can be asked over gRPC"),
     };
     grpc_call(format!("/etcdserverpb.{method}"), &message)
 }
 
+/// The same as a `RangeStream`, if it is a read that this RPC supports.
+pub(super) fn stream_call(request: &Request) -> Option<Call> {
+    let Request::Read(Read::V3Range { range, serializable }) = request else { return None };
+    let is_plain = range.order != SortOrder::Descend
+        && range.target == SortTarget::Key
+        && (range.mod_revisions, range.create_revisions) == ((0, 0), (0, 0));
+    let message = range_request(range, *serializable).encode_to_vec();
+    is_plain.then(|| grpc_call("/etcdserverpb.KV/RangeStream".into(), &message))
+}
+
+/// What the messages of a `RangeStream` say, and how many there are.
+pub(super) fn stream_outcome(
+    request: &Request,
+    mut body: BytesMut,
+    trailers: &Fields,
+) -> Result<(Outcome, usize), Violation> {
+    let (mut whole, mut count) = (proto::RangeStreamResponse::default(), 0);
+    while let Some(message) = take_message(&mut body) {
+        whole.merge(message).map_err(|error| Violation(error.to_string()))?;
+        count += 1;
+    }
+    // A compaction may overtake a stream that has begun, at whatever revision it reads.
+    let is_current =
+        matches!(request, Request::Read(Read::V3Range { range, .. }) if range.revision == 0);
+    if is_current && field(trailers, "grpc-message").is_some_and(|it| it.ends_with("compacted")) {
+        return Ok((Outcome::Lost, count));
+    }
+    let merged = with_prefix(&whole.range_response.unwrap_or_default().encode_to_vec());
+    Ok((outcome(request, &merged, trailers)?, count))
+}
+
 /// A call that is one message.
 pub(super) fn grpc_call(target: String, message: &[u8]) -> Call {
-    let mut body = BytesMut::new();
-    body.put_u8(0);
-    body.put_u32(u32::try_from(message.len()).expect("questions are small"));
-    body.put_slice(message);
     let (method, media, authorization) = ("POST", "application/grpc", None);
-    Call { method, target, media, authorization, body: body.freeze() }
+    Call { method, target, media, authorization, body: with_prefix(message) }
 }
 
 pub(super) fn ends(interval: &Interval) -> (Bytes, Bytes) {
@@ -75,7 +113,17 @@ fn range_request(range: &Range, serializable: bool) -> proto::RangeRequest {
         serializable,
         keys_only: range.keys_only,
         count_only: range.count_only,
-        ..Default::default()
+        sort_target: match range.target {
+            SortTarget::Key => 0,
+            SortTarget::Version => 1,
+            SortTarget::Create => 2,
+            SortTarget::Mod => 3,
+            SortTarget::Value => 4,
+        },
+        min_mod_revision: range.mod_revisions.0,
+        max_mod_revision: range.mod_revisions.1,
+        min_create_revision: range.create_revisions.0,
+        max_create_revision: range.create_revisions.1,
     }
 }
 
@@ -90,7 +138,8 @@ fn order_number(order: SortOrder) -> i32 {
 fn put_request(put: &Put) -> proto::PutRequest {
     let (key, value) = (put.key.clone(), put.value.clone().unwrap_or_default());
     let lease = put.lease.flatten().map_or(0, |lease| lease.0);
-    proto::PutRequest { key, value, lease, prev_kv: put.previous, ..Default::default() }
+    let (ignore_value, ignore_lease) = (put.value.is_none(), put.lease.is_none());
+    proto::PutRequest { key, value, lease, prev_kv: put.previous, ignore_value, ignore_lease }
 }
 
 fn delete_request(delete: &DeleteRange) -> proto::DeleteRangeRequest {
@@ -213,7 +262,7 @@ pub(super) fn answered(
 }
 
 /// Why a member refused, from a status and a text.
-fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
+pub(super) fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
     if let Some(outcome) = leases::refusal(status, text) {
         return Ok(outcome);
     }
@@ -222,7 +271,9 @@ fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
         "etcdserver: mvcc: required revision is a future revision" => Some(Error::FutureRevision),
         _ => None,
     };
-    if let Some(error) = of_past.filter(|_| status == "11") {
+    let missing =
+        ((status, text) == ("3", "etcdserver: key not found")).then_some(Error::KeyNotFound);
+    if let Some(error) = of_past.filter(|_| status == "11").or(missing) {
         return Ok(Outcome::Answered(Default::default(), Box::new(Response::V3(Err(error)))));
     }
     let failure = match (status, text) {
@@ -230,6 +281,8 @@ fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
         ("2", "etcdserver: too many requests") => Failure::TooManyRequests,
         ("8", "etcdserver: mvcc: database space exceeded") => Failure::NoSpace,
         ("9", "etcdserver: rpc not supported for learner") => Failure::Learner,
+        ("8", _) if text.contains("memory limit") => Failure::MemoryLimit(MemberId(0)),
+        ("15", "etcdserver: corrupt cluster") => Failure::Corrupt,
         ("14", _) | ("4", _) => Failure::Timeout,
         _ => return Err(Violation(format!("a good request is refused: {status} {text}"))),
     };
@@ -290,9 +343,7 @@ pub(super) fn gateway_call(request: &Request) -> Option<Call> {
         Request::Read(Read::V3Range { range, serializable }) => {
             ("range", text(&range_request(range, *serializable)))
         }
-        Request::Write(Body::V3(Write::Put(put))) if put.value.is_some() => {
-            ("put", text(&put_request(put)))
-        }
+        Request::Write(Body::V3(Write::Put(put))) => ("put", text(&put_request(put))),
         Request::Write(Body::V3(Write::DeleteRange(delete))) => {
             ("deleterange", text(&delete_request(delete)))
         }

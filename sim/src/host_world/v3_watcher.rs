@@ -1,70 +1,74 @@
-//! Clients that watch v3's keys, over the JSON gateway: a few watches on one stream.
+//! Clients that watch v3 keys: several watches on one stream, over gRPC or the JSON gateway.
 //!
-//! What each of them is told is compared with what the committed log changes: from its first
-//! revision on every change of its keys, in order, none twice, none missing, and no revision in
-//! parts. Whoever is told how far he has come has heard of everything up to there. Whoever still listens
-//! when all is well again hears of everything there is. A client that lost its connection goes on
-//! behind what it heard last, at any member, however far that one is; what was compacted meanwhile it
-//! is told to have missed.
+//! `check::watches` judges what they get. A client that loses its connection resumes after its last
+//! event, at any member. Over gRPC it also creates and cancels watches while the stream runs.
 
-use quorra_core::store::v3::Interval;
+use std::collections::{BTreeMap, VecDeque};
+
+use prost::Message;
+use quorra_core::store::v3::{Filter, Interval, Record};
 use quorra_net::host::Listener;
 use quorra_net::proto::{
-    Event, EventType, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind,
-    WatchResponse,
+    Event, EventType, FilterType, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchRequestKind, WatchResponse,
 };
 
-use super::listening::{Ear, Told as Heard};
-use super::step::Step;
-use super::talk::Call;
-use super::v3::{Form, ends, gateway_refusal, record, revision, text};
-use super::{Guest, HostWorld};
+use super::listening::{Ear, Told};
+use super::liveness::FAST_SILENCE;
+use super::talk::{Call, field};
+use super::v3::{Form, ends, gateway_refusal, grpc_call, record, refusal, revision, text};
+use super::{Guest, HostWorld, http2};
 use crate::chance::Chance;
-use crate::check::{Verdict, Violation, require};
-use crate::model::v3::{Change, holds};
+use crate::check::watches::{End, Response, Watch};
+use crate::check::{Rule, Verdict, Violation};
+use crate::coverage::Rare;
+use crate::describe::{Describe, list, shortened};
+use crate::faults::Fault;
+use crate::model::v3::Change;
+use crate::trace::Trace;
+use crate::world::Step;
 
 /// How many worlds of 1,000 have such clients.
-const WORLDS: u64 = 500;
+const WORLDS: u64 = 600;
+const PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// What one watch was told.
-#[derive(Clone, Debug)]
-pub(super) struct Record {
-    interval: Interval,
-    /// The revision that it asked to begin with; zero for whatever comes next.
-    start: i64,
-    /// The newest revision when it began.
-    opened: Option<i64>,
-    told: Vec<Told>,
-    /// It was told that everything below this revision is gone, and ended.
-    compacted: Option<i64>,
-}
-
-/// One answer.
-#[derive(Clone, Debug)]
-enum Told {
-    Changes(Vec<Change>),
-    /// Nothing is missing up to this revision.
-    Progress(i64),
+/// One watch on a stream.
+#[derive(Debug)]
+struct Open {
+    watch: Watch,
+    request: WatchCreateRequest,
+    /// The client has asked to cancel it.
+    is_cancelled: bool,
+    /// The events of a response that is not complete yet.
+    fragments: Vec<(Change, Option<Record>)>,
 }
 
 #[derive(Debug)]
-struct Line {
+struct Stream {
     ear: Ear,
-    /// By their numbers on the stream.
-    watches: Vec<Record>,
+    is_grpc: bool,
+    seat: usize,
+    began: u64,
+    watches: Vec<Open>,
+    /// The places of the watches that are not confirmed yet. None is a request that must be refused.
+    creating: VecDeque<Option<usize>>,
+    /// The place of each watch by its ID.
+    places: BTreeMap<i64, usize>,
+    /// A time at which the stream was silent, and the revision that its member showed then.
+    silent_at: Option<(u64, i64)>,
 }
 
 /// A client that watches.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
-    line: Option<Line>,
+    stream: Option<Box<Stream>>,
     /// Where it goes on.
-    resume: Vec<Record>,
+    resume: Vec<Watch>,
 }
 
 impl Watcher {
     pub(super) fn ear(&mut self) -> Option<&mut Ear> {
-        self.line.as_mut().map(|line| &mut line.ear)
+        self.stream.as_mut().map(|stream| &mut stream.ear)
     }
 
     /// Those of a seed; none in many worlds.
@@ -87,37 +91,138 @@ impl HostWorld {
         if !self.troubled {
             return Ok(());
         }
-        if self.v3_watcher(guest).line.is_none() {
+        if let Some(mut stream) = self.v3_watcher(guest).stream.take() {
+            self.note_silence(&mut stream);
+            if stream.is_grpc {
+                self.change_watches(&mut stream);
+            }
+            self.v3_watcher(guest).stream = Some(stream);
+            if self.chance.per_mille(100) {
+                self.end_v3_watches(guest, true);
+            }
+        } else {
             let mut watches = std::mem::take(&mut self.v3_watcher(guest).resume);
             if watches.is_empty() || self.chance.per_mille(200) {
                 watches = (0..self.chance.between(1, 3)).map(|_| self.draw_v3_watch()).collect();
             }
             let seat = self.chance.index(self.members.len());
             self.begin_v3_watches(guest, seat, watches);
-        } else if self.chance.per_mille(300) {
-            self.end_v3_watches(guest, true);
         }
-        let next = self.now + self.chance.between(50_000_000, 2_000_000_000);
+        let next = self.now + self.chance.between(20_000_000, 700_000_000);
         self.wait(guest, next);
         self.listen(guest)
     }
 
-    fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Record>) {
-        let wire = self.call_up(guest, seat, Listener::Client);
-        let mut ear = Ear::new(wire);
-        ear.ask(0, &call(&watches));
-        self.v3_watcher(guest).line = Some(Line { ear, watches });
+    /// In a fast world, a stream that stays silent has nothing to deliver.
+    fn note_silence(&self, stream: &mut Stream) {
+        let since = stream.silent_at.filter(|(time, _)| *time > stream.ear.heard_at);
+        let shown = self.members[stream.seat].replica().map(|it| it.state().v3().shown_revision());
+        stream.silent_at = match since {
+            Some((time, revision)) if self.now >= time + FAST_SILENCE / 8 => {
+                for open in stream.watches.iter_mut().filter(|it| it.is_running()) {
+                    open.watch.responses.push((self.now, Response::Silence(revision)));
+                }
+                None
+            }
+            Some(_) => since,
+            None => shown.filter(|_| self.is_fast_since(self.now)).map(|it| (self.now, it)),
+        };
     }
 
-    /// One more client comes, and wants all that ever happened: more than one answer holds.
+    fn change_watches(&mut self, stream: &mut Stream) {
+        let ids = Vec::from_iter(stream.places.keys().copied());
+        let known = (!ids.is_empty()).then(|| self.chance.pick(&ids));
+        let running = known.filter(|id| !stream.watches[stream.places[id]].is_cancelled);
+        let refused = |request| (WatchRequestKind::Create(request), Some(None));
+        let (request, creation) = match (self.chance.between(0, 11), running) {
+            (0..3, _) => (WatchRequestKind::Progress(WatchProgressRequest {}), None),
+            (3..5, _) => {
+                let watch = self.draw_v3_watch();
+                (self.add_watch(stream, watch), None)
+            }
+            (5, Some(watch_id)) => {
+                stream.watches[stream.places[&watch_id]].is_cancelled = true;
+                (WatchRequestKind::Cancel(WatchCancelRequest { watch_id }), None)
+            }
+            (6, Some(watch_id @ 1..)) if stream.watches[stream.places[&watch_id]].is_running() => {
+                refused(WatchCreateRequest { watch_id, ..Default::default() })
+            }
+            (7, _) => {
+                let (key, range_end) = ("z".into(), "a".into());
+                refused(WatchCreateRequest { key, range_end, ..Default::default() })
+            }
+            _ => return,
+        };
+        stream.creating.extend(creation);
+        stream.ear.say(0, &WatchRequest { request: Some(request) }.encode_to_vec());
+    }
+
+    fn add_watch(&mut self, stream: &mut Stream, mut watch: Watch) -> WatchRequestKind {
+        watch.call = self.history.next_call();
+        self.trace.record(
+            self.now,
+            &Step::Asked { seat: stream.seat, call: watch.call, request: &watch },
+        );
+        let ((key, range_end), Filter { no_puts, no_removals }) =
+            (ends(&watch.interval), watch.filter);
+        let filters = [(no_puts, FilterType::NOPUT), (no_removals, FilterType::NODELETE)];
+        let request = WatchCreateRequest {
+            key,
+            range_end,
+            start_revision: watch.start,
+            progress_notify: self.chance.per_mille(400),
+            filters: filters.into_iter().filter_map(|(is_set, it)| is_set.then_some(it)).collect(),
+            prev_kv: watch.wants_previous,
+            watch_id: if self.chance.per_mille(300) { 1_000 + watch.call as i64 } else { 0 },
+            fragment: self.chance.per_mille(400),
+        };
+        stream.creating.push_back(Some(stream.watches.len()));
+        let (is_cancelled, fragments) = (false, Vec::new());
+        stream.watches.push(Open { watch, request: request.clone(), is_cancelled, fragments });
+        WatchRequestKind::Create(request)
+    }
+
+    fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Watch>) {
+        let (wire, is_grpc) =
+            (self.call_up(guest, seat, Listener::Client), self.chance.per_mille(700));
+        let habits = http2::Habits::draw(&mut self.chance);
+        let mut stream = Stream {
+            ear: if is_grpc { Ear::over_http2(wire, habits) } else { Ear::new(wire) },
+            is_grpc,
+            seat,
+            began: self.now,
+            watches: Vec::new(),
+            creating: VecDeque::new(),
+            places: BTreeMap::new(),
+            silent_at: None,
+        };
+        let mut kinds =
+            Vec::from_iter(watches.into_iter().map(|it| self.add_watch(&mut stream, it)));
+        kinds.push(WatchRequestKind::Progress(WatchProgressRequest {}));
+        let requests = kinds.into_iter().map(|kind| WatchRequest { request: Some(kind) });
+        if is_grpc {
+            stream.ear.open(0, &grpc_call(PATH.into(), &[]));
+            requests.for_each(|request| stream.ear.say(0, &request.encode_to_vec()));
+        } else {
+            let body = Vec::from_iter(requests.flat_map(|request| text(&request))).into();
+            let (target, media) = ("/v3/watch".to_owned(), "application/json");
+            stream.ear.ask(0, &Call { method: "POST", target, media, authorization: None, body });
+        }
+        self.v3_watcher(guest).stream = Some(Box::new(stream));
+    }
+
+    /// One more client comes, and wants all that ever happened: more than one response holds.
     pub(super) fn watch_whole_past(&mut self, seat: usize) {
         self.guests.push(Guest::V3Watcher(Watcher::default()));
         self.epochs.push(0);
-        let everything = Record::new(Interval::From("key".into()), 1);
-        self.begin_v3_watches(self.guests.len() - 1, seat, vec![everything; 3]);
+        let compacted =
+            self.members[seat].replica().map_or(0, |it| it.state().v3().compact_revision());
+        let everything = Watch::new(Interval::From("key".into()), compacted.max(1));
+        let with_previous = Watch { wants_previous: true, ..everything.clone() };
+        self.begin_v3_watches(self.guests.len() - 1, seat, vec![everything, with_previous]);
     }
 
-    fn draw_v3_watch(&mut self) -> Record {
+    fn draw_v3_watch(&mut self) -> Watch {
         let mut key = || format!("key{:02}", self.chance.between(1, self.swarm.keys)).into();
         let (first, second) = (key(), key());
         let interval = match self.chance.between(0, 3) {
@@ -125,220 +230,199 @@ impl HostWorld {
             1 if first < second => Interval::Between(first, second),
             _ => Interval::Key(first),
         };
-        let start = self.chance.pick(&[0, 0, 1, 5, 20, 60]);
-        Record::new(interval, start)
+        let stores = self.members.iter().filter_map(|it| Some(it.replica()?.state().v3()));
+        let (newest, compacted) =
+            stores.map(|it| (it.revision(), it.compact_revision())).max().unwrap_or((1, 0));
+        let start = self.chance.pick(&[
+            0,
+            0,
+            0,
+            1,
+            compacted - 1,
+            compacted,
+            newest - 5,
+            newest,
+            newest + 3,
+        ]);
+        let filter =
+            Filter { no_puts: self.chance.per_mille(150), no_removals: self.chance.per_mille(150) };
+        Watch {
+            filter,
+            wants_previous: self.chance.per_mille(400),
+            ..Watch::new(interval, start.max(0))
+        }
     }
 
-    pub(super) fn on_v3_told(&mut self, guest: usize, heard: Heard) -> Verdict {
-        let now = self.now;
-        let Some(line) = &mut self.v3_watcher(guest).line else { return Ok(()) };
-        match heard {
-            Heard::Head(..) => {}
-            Heard::Line(text) => {
-                for change in line.on_answer(&text)? {
-                    let key = String::from_utf8_lossy(change.record.key());
-                    let index = change.record.mod_revision().unsigned_abs();
-                    self.trace.record(now, &Step::Heard { client: guest, index, key: &key });
-                }
+    pub(super) fn on_v3_told(&mut self, guest: usize, told: Told) -> Verdict {
+        let may_refuse = self.swarm.draws(Fault::MemoryLimit);
+        let Guest::V3Watcher(Watcher { stream: Some(stream), .. }) = &mut self.guests[guest] else {
+            return Ok(());
+        };
+        let (began, seat, leaves) = (stream.began, stream.seat, matches!(told, Told::End(_)));
+        match told {
+            Told::Head(..) => return Ok(()),
+            Told::Line(message) => {
+                let Some(response) = stream.read(&message)? else { return Ok(()) };
+                return stream.on_response((self.now, &mut self.trace), response, may_refuse);
             }
-            Heard::End => self.end_v3_watches(guest, true),
-            Heard::Over => self.end_v3_watches(guest, false),
+            Told::End(fields) if stream.is_grpc => {
+                let [status, text] =
+                    ["grpc-status", "grpc-message"].map(|name| field(&fields, name));
+                refusal(status.unwrap_or("no status"), text.unwrap_or_default())?;
+            }
+            Told::End(_) | Told::Over => {}
         }
+        let running =
+            stream.watches.iter().find(|open| open.is_running()).map(|open| open.watch.call);
+        Rule::Answered.require(running.is_none() || !self.is_fast_since(began), || {
+            format!("m{seat} ends the stream of call {}", running.unwrap_or(0))
+        })?;
+        self.end_v3_watches(guest, leaves);
         Ok(())
     }
 
-    /// The client's connection is over; what was heard is kept, and says where it goes on.
+    /// The client's connection is over; what it got is kept, and says where it goes on.
     pub(super) fn end_v3_watches(&mut self, guest: usize, leaves: bool) {
-        let Some(line) = self.v3_watcher(guest).line.take() else { return };
+        let Some(stream) = self.v3_watcher(guest).stream.take() else { return };
         match leaves {
-            true => drop(self.disconnect(line.ear.wire)),
-            false => self.wires.close(line.ear.wire, 0),
+            true => drop(self.disconnect(stream.ear.wire)),
+            false => self.wires.close(stream.ear.wire, 0),
         }
-        self.v3_watcher(guest).resume = line.watches.iter().map(Record::resumed).collect();
-        self.v3_watched.extend(line.watches);
+        let wanted = stream.watches.iter().filter(|open| !open.is_cancelled).take(4);
+        self.v3_watcher(guest).resume = wanted.map(|open| open.watch.resumed()).collect();
+        self.v3_watched.extend(stream.watches.into_iter().map(|open| open.watch));
     }
 
-    /// A watch of a member that runs, which has not heard of all that has happened.
-    pub(super) fn unaware_watch(&self, changes: &[Change]) -> Option<&Record> {
-        let watchers = self.guests.iter().filter_map(|guest| match guest {
-            Guest::V3Watcher(Watcher { line: Some(line), .. }) => Some(line),
+    /// The call of a watch that a running member serves, and that lacks an event or a confirmation.
+    pub(super) fn lagging_watch(&self, changes: &[Change]) -> Option<usize> {
+        let streams = self.guests.iter().filter_map(|guest| match guest {
+            Guest::V3Watcher(watcher) => watcher.stream.as_ref(),
             _ => None,
         });
-        let served = watchers.filter(|line| self.is_served(line.ear.wire));
-        served.flat_map(|line| &line.watches).find(|watch| watch.is_unaware(changes))
+        let mut watches =
+            streams.filter(|it| self.is_served(it.ear.wire)).flat_map(|it| &it.watches);
+        let lags =
+            |it: &&Open| it.watch.is_behind(changes) || it.is_cancelled && it.watch.end.is_none();
+        watches.find(lags).map(|open| open.watch.call)
     }
 }
 
-/// Begins all of these, and asks how far they have come.
-fn call(watches: &[Record]) -> Call {
-    let creations = watches.iter().map(|watch| {
-        let ((key, range_end), start_revision) = (ends(&watch.interval), watch.start);
-        let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-        WatchRequestKind::Create(create)
-    });
-    let requests = creations.chain([WatchRequestKind::Progress(WatchProgressRequest {})]);
-    let body: Vec<u8> = requests.flat_map(|it| text(&WatchRequest { request: Some(it) })).collect();
-    let (target, media) = ("/v3/watch".to_owned(), "application/json");
-    Call { method: "POST", target, media, authorization: None, body: body.into() }
-}
+impl Open {
+    fn is_running(&self) -> bool {
+        self.watch.opened.is_some() && self.watch.end.is_none() && !self.is_cancelled
+    }
 
-impl Line {
-    /// One line of the answer; what it says has changed.
-    fn on_answer(&mut self, text: &[u8]) -> Result<Vec<Change>, Violation> {
-        let result = text.trim_ascii_end().strip_prefix(b"{\"result\":");
-        let Some(result) = result.and_then(|rest| rest.strip_suffix(b"}")) else {
-            return gateway_refusal(text).map(|_| Vec::new());
+    /// Returns whether the response is one that this watch has asked for.
+    fn on_response(&mut self, (now, trace): (u64, &mut Trace), response: WatchResponse) -> bool {
+        let (call, revision) = (self.watch.call, revision(response.header));
+        let mut is_expected = self.watch.end.is_none();
+        let is_progress = response.events.is_empty() && !response.created && !response.canceled;
+        self.fragments.extend(response.events.into_iter().map(event));
+        if response.fragment {
+            return is_expected && self.request.fragment;
+        }
+        if self.fragments.iter().any(|(_, previous)| previous.is_some()) {
+            trace.sometimes(Rare::WatchPreviousValue);
+        }
+        let told = if !self.fragments.is_empty() {
+            let events = std::mem::take(&mut self.fragments);
+            let told = list(events.iter().map(|(change, _)| change.describe()));
+            self.watch.responses.push((now, Response::Events(events)));
+            told
+        } else if is_progress {
+            trace.sometimes(Rare::WatchProgress);
+            is_expected &= self.request.progress_notify;
+            self.watch.responses.push((now, Response::Progress(revision)));
+            format!("progress to revision {revision}")
+        } else if response.compact_revision > 0 {
+            trace.sometimes(Rare::WatchCompacted);
+            self.watch.end = Some(End::Compacted(now, response.compact_revision));
+            format!("compacted at revision {}", response.compact_revision)
+        } else if response.canceled {
+            // The member keeps a compacted watch until it is cancelled.
+            is_expected = self.is_cancelled && self.watch.end != Some(End::Cancelled);
+            self.watch.end.get_or_insert(End::Cancelled);
+            "cancelled".into()
+        } else {
+            format!("created at revision {revision}")
         };
-        let result: WatchResponse = Form::Json.read(result).map_err(Violation)?;
-        let (id, revision) = (result.watch_id, revision(result.header.clone()));
-        if id == -1 {
-            let open = self.watches.iter_mut().filter(|watch| watch.compacted.is_none());
-            open.for_each(|watch| watch.told.push(Told::Progress(revision)));
-            return Ok(Vec::new());
-        }
-        let watch = usize::try_from(id).ok().and_then(|id| self.watches.get_mut(id));
-        let watch = watch.ok_or_else(|| Violation(format!("nobody has watch {id}: {result:?}")))?;
-        require(watch.compacted.is_none(), || {
-            format!("a watch that has ended goes on: {result:?}")
-        })?;
-        if result.canceled {
-            watch.compacted = Some(result.compact_revision);
-        }
-        if result.created {
-            require(watch.opened.is_none(), || format!("a watch begins twice: {result:?}"))?;
-            watch.opened = Some(revision);
-        }
-        let changes: Vec<Change> = result.events.into_iter().map(change).collect();
-        if !changes.is_empty() {
-            watch.told.push(Told::Changes(changes.clone()));
-        }
-        Ok(changes)
+        trace.record(now, &Step::Told { call, outcome: &told.as_str() });
+        is_expected
     }
 }
 
-fn change(event: Event) -> Change {
-    Change {
-        is_removal: event.kind == EventType::DELETE,
-        record: record(&event.kv.unwrap_or_default()),
-    }
-}
-
-impl Record {
-    fn new(interval: Interval, start: i64) -> Self {
-        Self { interval, start, opened: None, told: Vec::new(), compacted: None }
-    }
-
-    /// The same watch, from behind what it has heard, or what there is.
-    fn resumed(&self) -> Self {
-        let next = self.next(self.told.len());
-        Self::new(
-            self.interval.clone(),
-            self.compacted.map_or(next, |compacted| next.max(compacted)),
-        )
+impl Stream {
+    /// None if it is the gateway's report of an error.
+    fn read(&self, message: &[u8]) -> Result<Option<WatchResponse>, Violation> {
+        if self.is_grpc {
+            return Form::Protobuf.read(message).map(Some).map_err(Violation);
+        }
+        let result = message.trim_ascii_end().strip_prefix(b"{\"result\":");
+        match result.and_then(|rest| rest.strip_suffix(b"}")) {
+            Some(result) => Form::Json.read(result).map(Some).map_err(Violation),
+            None => gateway_refusal(message).map(|_| None),
+        }
     }
 
-    /// Whether it should have heard more by now.
-    fn is_unaware(&self, changes: &[Change]) -> bool {
-        let next = self.next(self.told.len());
-        let is_due = |change: &Change| change.record.mod_revision() >= next && self.hears(change);
-        let hears_all = self.opened.is_some() && !changes.iter().any(is_due);
-        !hears_all && self.compacted.is_none()
-    }
-
-    fn hears(&self, change: &Change) -> bool {
-        holds(&self.interval, &change.record.key().to_vec().into())
-    }
-
-    /// The revision that follows after so many answers.
-    fn next(&self, answers: usize) -> i64 {
-        let first = match (self.start, self.opened) {
-            (0, Some(newest)) => newest + 1,
-            (start, _) => start,
+    fn on_response(
+        &mut self,
+        (now, trace): (u64, &mut Trace),
+        response: WatchResponse,
+        may_refuse: bool,
+    ) -> Verdict {
+        let (id, revision) = (response.watch_id, revision(response.header.clone()));
+        let bare = WatchResponse {
+            header: None,
+            events: Vec::new(),
+            cancel_reason: response.cancel_reason.clone(),
+            ..response
         };
-        let last = self.told[..answers].iter().map(|told| match told {
-            Told::Changes(changes) => changes.last().map_or(0, |it| it.record.mod_revision()),
-            Told::Progress(revision) => *revision,
-        });
-        last.max().map_or(first, |last| first.max(last + 1))
-    }
-
-    /// Compares what was told with all that has ever changed, in order, and up to where it was compacted.
-    ///
-    /// # Errors
-    /// When something is wrong, doubled, out of order, missing, or told in parts.
-    fn check(&self, changes: &[Change], compactions: &[i64]) -> Verdict {
-        if let Some(compacted) = self.compacted {
-            let is_right =
-                compactions.contains(&compacted) && self.next(self.told.len()) < compacted;
-            require(is_right, || format!("{self:?} ends, of the compactions {compactions:?}"))?;
-        }
-        require(self.opened.is_some() || self.told.is_empty(), || {
-            format!("{:?} hears something before it has begun", self.interval)
-        })?;
-        for (place, told) in self.told.iter().enumerate() {
-            let (heard, last) = match told {
-                Told::Changes(heard) => (&heard[..], self.next(place + 1) - 1),
-                Told::Progress(revision) => (&[][..], *revision),
-            };
-            let next = self.next(place);
-            let is_due = |change: &&Change| {
-                (next..=last).contains(&change.record.mod_revision()) && self.hears(change)
-            };
-            let due: Vec<&Change> = changes.iter().filter(is_due).collect();
-            require(heard.iter().eq(due.iter().copied()), || {
-                format!("{:?} hears {told:?} from {next} on, and not {due:?}", self.interval)
-            })?;
-        }
-        Ok(())
-    }
-}
-
-/// Judges everything that watches were told.
-///
-/// # Errors
-/// At the first that was told wrongly.
-pub(super) fn check(
-    records: &[Record],
-    (changes, compactions): &(Vec<Change>, Vec<i64>),
-) -> Verdict {
-    records.iter().try_for_each(|record| record.check(changes, compactions))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorra_core::store::v3::Record as Pair;
-
-    fn put(revision: i64, key: &str) -> Change {
-        let record = Pair::new(revision, revision, 1, 0, key.as_bytes(), b"");
-        Change { is_removal: false, record }
-    }
-
-    #[test]
-    fn gaps_doubles_halves_and_early_progress_are_caught() {
-        let all = [(2, "a"), (3, "a"), (3, "b"), (4, "x"), (5, "a"), (6, "b")]
-            .map(|(revision, key)| put(revision, key));
-        let changes = |of: &[usize]| Told::Changes(of.iter().map(|at| all[*at].clone()).collect());
-        let told = |told: &[Told]| {
-            let began = Record::new(Interval::Between("a".into(), "c".into()), 0);
-            Record { opened: Some(2), told: told.to_vec(), ..began }
+        let is_expected = match (response.created.then(|| self.creating.pop_front()), id) {
+            (Some(None), _) => false,
+            (Some(Some(None)), _) => id == -1 && response.canceled,
+            (Some(Some(Some(place))), -1) => {
+                self.watches[place].watch.end = Some(End::Cancelled);
+                may_refuse && response.canceled
+            }
+            (Some(Some(Some(place))), _) => {
+                let open = &mut self.watches[place];
+                open.watch.opened = Some(revision);
+                let is_new = self.places.insert(id, place).is_none();
+                is_new
+                    && [0, id].contains(&open.request.watch_id)
+                    && open.on_response((now, trace), response)
+            }
+            (None, -1) => {
+                for open in self.watches.iter_mut().filter(|open| open.is_running()) {
+                    open.watch.responses.push((now, Response::Progress(revision)));
+                    let outcome = format!("progress to revision {revision}");
+                    trace.record(
+                        now,
+                        &Step::Told { call: open.watch.call, outcome: &outcome.as_str() },
+                    );
+                }
+                true
+            }
+            (None, _) => {
+                let open = self.places.get(&id).map(|place| &mut self.watches[*place]);
+                open.is_some_and(|open| open.on_response((now, trace), response))
+            }
         };
-        let check = |heard: &[Told]| told(heard).check(&all, &[]).is_ok();
-        assert!(check(&[changes(&[1, 2]), Told::Progress(4), changes(&[4, 5])]));
-        assert!(check(&[changes(&[1, 2, 4]), changes(&[5])]) && check(&[]));
-        assert!(!check(&[changes(&[1, 2]), changes(&[5])]), "a gap");
-        assert!(!check(&[changes(&[1, 2]), changes(&[1, 2])]), "a double");
-        assert!(!check(&[changes(&[1]), changes(&[2])]), "a revision in parts");
-        assert!(!check(&[changes(&[2, 1])]), "out of order");
-        assert!(!check(&[changes(&[0, 1, 2])]), "from before the watch");
-        assert!(!check(&[changes(&[1, 2, 3])]), "a stranger");
-        assert!(!check(&[Told::Progress(3), changes(&[1, 2])]), "progress before events");
-        assert!(!check(&[Told::Progress(3)]), "progress instead of events");
-        assert!(told(&[changes(&[1, 2])]).is_unaware(&all), "silence");
-        assert!(!told(&[changes(&[1, 2]), changes(&[4]), changes(&[5])]).is_unaware(&all));
-        for (compacted, is_right) in [(4, false), (5, true), (6, false)] {
-            let ended = Record { compacted: Some(compacted), ..told(&[changes(&[1, 2])]) };
-            assert_eq!(ended.check(&all, &[4, 5]).is_ok(), is_right, "{compacted}");
-        }
+        Rule::Watch.require(is_expected, || {
+            let (seat, call) =
+                (self.seat, self.watches[self.places.get(&id).map_or(0, |it| *it)].watch.call);
+            format!(
+                "m{seat} sends a response that the stream of call {call} has not asked for: {}",
+                shortened(&bare)
+            )
+        })
     }
+}
+
+fn event(event: Event) -> (Change, Option<Record>) {
+    let is_removal = event.kind == EventType::DELETE;
+    (
+        Change { is_removal, record: record(&event.kv.unwrap_or_default()) },
+        event.prev_kv.as_ref().map(record),
+    )
 }

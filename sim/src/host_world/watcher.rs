@@ -10,7 +10,7 @@ use quorra_core::store::v2::{Action, Event, Path, Watch};
 use quorra_net::host::Listener;
 
 use super::listening::{Ear, Told};
-use super::step::Step;
+use super::step::Traffic;
 use super::talk::{Call, field};
 use super::{Guest, HostWorld, v2};
 use crate::callers::Callers;
@@ -99,7 +99,11 @@ impl HostWorld {
             1 => (format!("/dir{directory}/file01"), false),
             _ => (format!("/dir{directory}"), self.chance.per_mille(800)),
         };
-        let index = self.chance.between(1, 60);
+        // Often at the edge of the history that members keep.
+        let newest = self.members.iter().map(|member| member.told.1).max().unwrap_or(0);
+        let edge = (newest + self.chance.between(0, 4))
+            .saturating_sub(self.swarm.knobs.v2_history_events as u64);
+        let index = if edge > 0 { edge } else { self.chance.between(1, 60) };
         let wait_index = self.chance.per_mille(300).then_some(index);
         let stream = self.chance.per_mille(500);
         Watch { path: Path::clean(path.as_bytes()), recursive, stream, wait_index }
@@ -139,7 +143,7 @@ impl HostWorld {
                 line.record.registered = index.filter(|_| status == 200);
             }
             Told::Line(text) => return self.on_event_line(guest, &text),
-            Told::End => {
+            Told::End(_) => {
                 let next =
                     Watch { wait_index: line.record.next_index(), ..line.record.watch.clone() };
                 let heard = std::mem::replace(&mut line.record, Record::of(next));
@@ -179,7 +183,7 @@ impl HostWorld {
         let index = event.node.modified_index;
         let key = String::from_utf8_lossy(event.node.path.as_bytes()).into_owned();
         line.record.heard.push(event);
-        self.trace.record(now, &Step::Heard { client: guest, index, key: &key });
+        self.trace.record(now, &Traffic::Heard { client: guest, index, key: &key });
         Ok(())
     }
 

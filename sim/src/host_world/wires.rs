@@ -127,6 +127,8 @@ struct Wire {
 pub(super) struct Wires {
     /// Which links carry, and how fast.
     pub(super) network: Network,
+    /// Connections between members get a large window, whatever the others get.
+    pub(super) has_wide_peers: bool,
     /// Places without power.
     off: BTreeSet<usize>,
     wires: BTreeMap<WireId, Wire>,
@@ -143,6 +145,7 @@ impl Wires {
     pub(super) fn new(network: Network, windows: Vec<usize>, chance: Chance) -> Self {
         Self {
             network,
+            has_wide_peers: false,
             off: BTreeSet::new(),
             wires: BTreeMap::new(),
             made: 0,
@@ -152,6 +155,15 @@ impl Wires {
             wakes: Vec::new(),
             chance,
         }
+    }
+
+    /// Whether a large request can take seconds to send.
+    pub(super) fn is_narrow(&self) -> bool {
+        self.windows.iter().any(|window| *window < 10_000) || self.network.sending_time(1) > 0
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.now
     }
 
     /// Virtual time goes on.
@@ -197,8 +209,9 @@ impl Wires {
         self.made += 1;
         let id = self.made;
         let end = |(place, owner)| End { place, owner, standing: Standing::Open, broken: false };
+        let is_wide = self.has_wide_peers && listener == Listener::Peer;
         let mut direction = || Direction {
-            window: self.windows[self.chance.index(self.windows.len())],
+            window: if is_wide { 1 << 20 } else { self.chance.pick(&self.windows) },
             ..Direction::default()
         };
         let directions = [direction(), direction()];

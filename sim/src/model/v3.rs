@@ -151,13 +151,29 @@ impl Model {
         let live = self.live(&range.interval, at);
         let mut records: Vec<Record> = live.iter().map(|(key, v)| record(key, v)).collect();
         let count = records.len() as u64;
-        match (range.order, range.target) {
-            (SortOrder::Descend, SortTarget::Key) => records.reverse(),
-            (_, SortTarget::Key) => {}
-            (SortOrder::Ascend, SortTarget::Create) => records.sort_by_key(Record::create_revision),
-            _ => unreachable!("nobody sorts so"),
-        }
+        let within = |(least, most): (i64, i64), revision: i64| {
+            revision >= least && (most == 0 || revision <= most)
+        };
+        records.retain(|record| {
+            within(range.mod_revisions, record.mod_revision())
+                && within(range.create_revisions, record.create_revision())
+        });
         let limit = if range.limit == 0 { usize::MAX } else { range.limit as usize };
+        // Without an order or a filter etcd applies the limit first, and still sorts by the target.
+        let is_filtered = (range.mod_revisions, range.create_revisions) != ((0, 0), (0, 0));
+        if range.order == SortOrder::None && !is_filtered {
+            records.truncate(limit.saturating_add(1));
+        }
+        records.sort_by(|a, b| {
+            let order = match range.target {
+                SortTarget::Key => a.key().cmp(b.key()),
+                SortTarget::Version => a.version().cmp(&b.version()),
+                SortTarget::Create => a.create_revision().cmp(&b.create_revision()),
+                SortTarget::Mod => a.mod_revision().cmp(&b.mod_revision()),
+                SortTarget::Value => a.value().cmp(b.value()),
+            };
+            if range.order == SortOrder::Descend { order.reverse() } else { order }
+        });
         let more = !range.count_only && records.len() > limit;
         records.truncate(if range.count_only { 0 } else { limit });
         Ok(RangeAnswer {
@@ -257,6 +273,9 @@ impl Model {
     }
 
     fn put(&mut self, put: &Put, step: &mut Step) -> Result<Answer, Error> {
+        if put.lease.flatten().is_some_and(|lease| !self.leases.contains_key(&lease)) {
+            return Err(Error::LeaseNotFound);
+        }
         let old = self.live(&Interval::Key(put.key.clone()), step.coming).pop();
         let value = match (&put.value, &old) {
             (Some(value), _) => value.clone(),
@@ -266,11 +285,8 @@ impl Model {
         let (create, count) =
             old.as_ref().map_or((step.coming, 0), |(_, version)| (version.create, version.version));
         let lease = match put.lease {
-            Some(Some(lease)) if !self.leases.contains_key(&lease) => {
-                return Err(Error::LeaseNotFound);
-            }
             Some(lease) => lease.map_or(0, |lease| lease.0),
-            None => old.as_ref().map_or(0, |(_, version)| version.lease),
+            None => old.as_ref().ok_or(Error::KeyNotFound)?.1.lease,
         };
         let (modified, version) = (step.coming, count + 1);
         let version = Version { create, modified, version, value: Some(value), lease };
@@ -297,7 +313,8 @@ impl Model {
     }
 
     fn txn(&mut self, txn: &Txn, step: &mut Step) -> Result<Answer, Error> {
-        let succeeded = txn.compares.iter().all(|compare| self.compare(compare, step.revision()));
+        // Nested comparisons too see the store as it was before the transaction (etcd).
+        let succeeded = txn.compares.iter().all(|compare| self.compare(compare, step.coming - 1));
         let mut answers = Vec::new();
         for op in if succeeded { &txn.success } else { &txn.failure } {
             answers.push(self.perform(op, step)?);

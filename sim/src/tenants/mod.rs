@@ -16,7 +16,7 @@ use quorra_core::store::v3::auth::Change;
 use quorra_core::store::v3::{Answer, Error, Interval, LeaseId, Record};
 
 use crate::chance::Chance;
-use crate::faults::{Fault, Swarm};
+use crate::faults::{Fault, Part, Swarm};
 use crate::model::contest::Contender;
 use crate::restore::Restored;
 
@@ -91,6 +91,7 @@ impl Tenants {
     pub(crate) fn of(seed: u64, swarm: &mut Swarm) -> Option<Self> {
         let chance = Chance::new(seed ^ 0x7465_6e61_6e74_7321);
         let tenants = match seed % 10 {
+            _ if !swarm.has(Part::Tenants) => return None,
             1 => {
                 // The operator speaks v2, which changes no members while v3's users count.
                 swarm.faults.remove(&Fault::Membership);
@@ -101,6 +102,8 @@ impl Tenants {
             _ => return None,
         };
         swarm.clients = 1;
+        // Freeing space would take a token, and would delete the locks.
+        swarm.knobs.quota_bytes = None;
         swarm.think_max = swarm.think_max.max(Duration::from_millis(40));
         swarm.trouble += Duration::from_secs(3);
         Some(tenants)

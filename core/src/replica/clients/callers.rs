@@ -21,7 +21,9 @@ impl Replica {
     /// knows, and no older than what was shown before the last start.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
-        self.raft.fenced_at().is_none() && self.machine.has_applied_enough()
+        self.raft.fenced_at().is_none()
+            && self.machine.has_applied_enough()
+            && !self.awaits_repair()
     }
 
     pub(crate) fn on_behalf(

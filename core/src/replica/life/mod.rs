@@ -10,4 +10,5 @@ pub(super) mod levels;
 pub(super) mod origin;
 pub(super) mod peers;
 pub(super) mod recovery;
+pub(super) mod repair;
 pub(super) mod reports;

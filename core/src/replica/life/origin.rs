@@ -10,6 +10,8 @@
 //! A command of this member in its own log proves that it had a leader, and has everything that was
 //! committed before. From then on the log speaks for itself, and the record goes.
 //!
+//! A self-repair begins the directory again, with a record that says so (`recovery::repair`).
+//!
 //! # Invariants
 //! - While there is a log without a command of this member, there is the record.
 
@@ -20,7 +22,7 @@ use crc32c::crc32c;
 
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, File};
-use crate::format::ORIGIN_VERSION as VERSION;
+use crate::format::{ORIGIN_VERSION, REPAIR_ORIGIN_VERSION};
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, Term};
 use crate::store::command::{self, Body, Command, Identity};
@@ -55,7 +57,7 @@ impl Bootstrap {
     pub fn operations(&self) -> Vec<DiskOp> {
         assert!(!self.members.is_empty(), "only founders begin with a state");
         // Its starts are still to be counted.
-        Origin { bootstrap: self.clone(), incarnation: Incarnation(0) }.operations()
+        Origin { bootstrap: self.clone(), incarnation: Incarnation(0), repair: None }.operations()
     }
 }
 
@@ -74,17 +76,19 @@ pub(crate) struct Origin {
     pub(crate) bootstrap: Bootstrap,
     /// The first start.
     pub(crate) incarnation: Incarnation,
+    /// If the directory was begun by a self-repair: the term and the vote of the damaged WAL.
+    pub(crate) repair: Option<HardState>,
+}
+
+/// Creates a file with these bytes, atomically.
+pub(super) fn publish(file: File, bytes: Bytes) -> [DiskOp; 3] {
+    [DiskOp::Create(file), DiskOp::Write { file, offset: 0, bytes }, DiskOp::Publish(file)]
 }
 
 impl Origin {
     /// What puts the record on disk. It is complete there before the operations behind it begin.
     pub(crate) fn operations(&self) -> Vec<DiskOp> {
-        let (file, bytes) = (File::Origin, self.encode());
-        Vec::from([
-            DiskOp::Create(file),
-            DiskOp::Write { file, offset: 0, bytes },
-            DiskOp::Publish(file),
-        ])
+        publish(File::Origin, self.encode()).into()
     }
 
     /// Whether the member founded its cluster.
@@ -112,15 +116,19 @@ impl Origin {
         Some(batch).filter(|batch| !batch.entries.is_empty())
     }
 
-    fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut out = Vec::new();
         out.put_bytes(MAGIC);
-        out.put_u32(VERSION);
+        out.put_u32(if self.repair.is_some() { REPAIR_ORIGIN_VERSION } else { ORIGIN_VERSION });
         out.put_u64(self.bootstrap.cluster.0);
         out.put_u64(self.bootstrap.member.0);
         out.put_u64(self.incarnation.0);
         out.put_count(self.bootstrap.members.len());
         self.bootstrap.members.iter().for_each(|member| command::put_member(&mut out, member));
+        if let Some(HardState { term, vote }) = self.repair {
+            out.put_u64(term.0);
+            out.put_u64(vote.unwrap_or_default().0);
+        }
         let checksum = crc32c(&out);
         out.put_u32(checksum);
         out.into()
@@ -134,7 +142,8 @@ impl Origin {
         if sealed.u32()? != crc32c(&bytes[..covered]) {
             return Err(reader.error("its checksum does not match"));
         }
-        if reader.bytes(MAGIC.len())? != MAGIC || reader.u32()? != VERSION {
+        let (magic, version) = (reader.bytes(MAGIC.len())?, reader.u32()?);
+        if magic != MAGIC || ![ORIGIN_VERSION, REPAIR_ORIGIN_VERSION].contains(&version) {
             return Err(reader.error("it has an unknown format version"));
         }
         let cluster = ClusterId(reader.u64()?);
@@ -143,8 +152,13 @@ impl Origin {
         let count = reader.count()?;
         let members =
             (0..count).map(|_| command::read_member(&mut reader)).collect::<Result<_, _>>()?;
+        let mut repair = None;
+        if version == REPAIR_ORIGIN_VERSION {
+            let (term, vote) = (Term(reader.u64()?), reader.u64()?);
+            repair = Some(HardState { term, vote: (vote != 0).then_some(MemberId(vote)) });
+        }
         reader.end()?;
-        Ok(Self { bootstrap: Bootstrap { cluster, member, members }, incarnation })
+        Ok(Self { bootstrap: Bootstrap { cluster, member, members }, incarnation, repair })
     }
 }
 
@@ -188,12 +202,14 @@ mod tests {
         };
         let members = (1..=members).map(member).collect();
         let bootstrap = Bootstrap { cluster: ClusterId(7), member: MemberId(1), members };
-        Origin { bootstrap, incarnation: Incarnation(5) }
+        let kept = HardState { term: Term(4), vote: Some(MemberId(2)) };
+        let repair = Some(kept).filter(|_| bootstrap.members.len() == 1);
+        Origin { bootstrap, incarnation: Incarnation(5), repair }
     }
 
     #[test]
     fn what_is_recorded_is_read_and_damage_is_noticed() {
-        for members in [0, 3] {
+        for members in [0, 1, 3] {
             let bytes = origin(members).encode();
             assert_eq!(Origin::decode(&bytes), Ok(origin(members)));
             for at in 0..bytes.len() {

@@ -1,8 +1,10 @@
 //! From a data directory to a running replica.
 
 mod alone;
+mod assembly;
 mod error;
 mod options;
+mod repair;
 mod replayed;
 
 use alloc::boxed::Box;
@@ -11,16 +13,18 @@ use core::mem;
 
 use bytes::Bytes;
 
+pub(crate) use assembly::Parts;
 pub use error::{Damage, RecoveryError};
 pub use options::Options;
+use repair::{Assessed, Assessment};
 use replayed::{Recent, Replayed};
 
-use super::origin::{self, Bootstrap, FIRST_TERM, Life, Origin};
+use super::origin::{Bootstrap, Life, Origin};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::MemberId;
 use crate::plant::Bug;
-use crate::raft::{self, HardState, Index, LogBatch, Position};
+use crate::raft::{HardState, Position};
 use crate::replica::Replica;
 use crate::replica::snapshots::outbound::Published;
 use crate::replica::storage::mark::Remembered;
@@ -37,9 +41,9 @@ pub enum RecoveryStep {
     /// This part of a file.
     Read(DiskRead),
     /// That these writes are performed, in order, and synced; whoever cannot do that gives up the
-    /// start. A first start records how the member begins. Later ones change nothing: the log's end
-    /// is written again as it was read, because a sync that failed may have left it in the page
-    /// cache only.
+    /// start. A first start records how the member begins. Later ones write the log's end
+    /// again as it was read, because a sync that failed may have left it in the page cache only, and
+    /// then update the mark. A self-repair sets the damaged files aside.
     Write(Vec<DiskOp>),
     /// Nothing more. The driver counts this start, durably, before the replica takes its first
     /// step, and no sooner: so a directory that has a count has had files.
@@ -51,8 +55,8 @@ pub enum RecoveryStep {
 /// A resumable start: asks for reads until the replica stands.
 ///
 /// First how the member began, as long as there is a record of it; then the newest checkpoint that
-/// is whole, and the log behind it; committed entries are applied as they are read. Nothing that is
-/// there is changed, so a crash in the middle of it is followed by the same recovery again.
+/// is whole, and the log behind it; committed entries are applied as they are read. No data is changed
+/// unless the member repairs itself, so a crash in the middle of it is followed by the same recovery again.
 pub struct Recovery {
     options: Options,
     found: Vec<Found>,
@@ -61,6 +65,11 @@ pub struct Recovery {
     /// What the log is known to have held.
     remembered: Option<Remembered>,
     alone: bool,
+    repairs: bool,
+    /// The damage for which a self-repair has just begun.
+    repair_cause: Option<RecoveryError>,
+    /// Why no self-repair is possible.
+    obstacle: Option<&'static str>,
     now: Now,
     stage: Stage,
     /// The newest checkpoint that was passed over.
@@ -88,6 +97,12 @@ enum Stage {
     Replaying(Box<Replaying>),
     /// Its end is being written again.
     Proving(Box<Replayed>, Box<wal::Recovered>),
+    /// The mark is being updated.
+    Marking(Box<Replayed>, Box<wal::Recovered>),
+    /// The files are damaged, and the term and the vote are being looked for.
+    Assessing(Box<Assessment>),
+    /// The `repair` file of an interrupted self-repair is being read.
+    Resuming,
     Over,
 }
 
@@ -110,7 +125,7 @@ impl Recovery {
         let overrides =
             Bug::LaterFlags.is_planted() && found.iter().any(|it| it.file == File::Origin);
         let first = bootstrap.filter(|_| is_first(&found) || overrides);
-        let origin = first.map(|bootstrap| Origin { bootstrap, incarnation });
+        let origin = first.map(|bootstrap| Origin { bootstrap, incarnation, repair: None });
         let stage = Stage::Start;
         Self {
             options,
@@ -118,6 +133,9 @@ impl Recovery {
             origin,
             remembered: None,
             alone: false,
+            repairs: false,
+            repair_cause: None,
+            obstacle: None,
             now,
             stage,
             damage: None,
@@ -133,16 +151,42 @@ impl Recovery {
         self
     }
 
+    /// Allows a self-repair: see module `repair`. The driver must perform the writes that it is
+    /// asked for.
+    #[must_use]
+    pub fn repairing(mut self) -> Self {
+        self.repairs = true;
+        self
+    }
+
     /// Goes on with the bytes that the last step asked for; none at first, and when they could
     /// not be read.
     pub fn next(&mut self, bytes: Option<Bytes>) -> RecoveryStep {
-        match self.advance(bytes) {
-            Ok(step) => step,
-            Err(error) => {
-                self.stage = Stage::Over;
-                RecoveryStep::Failed(error)
+        let is_assessing = matches!(self.stage, Stage::Assessing(_));
+        let step = match self.advance(bytes) {
+            Err(cause) if self.may_repair() && !is_assessing && cause.damaged_file().is_some() => {
+                match Assessment::new(cause, &self.found, self.remembered) {
+                    Ok(assessment) => self.assess(Box::new(assessment), None),
+                    Err(obstacle) => self.give_up(cause, obstacle),
+                }
             }
-        }
+            step => step,
+        };
+        step.unwrap_or_else(|error| {
+            self.stage = Stage::Over;
+            RecoveryStep::Failed(error)
+        })
+    }
+
+    /// The damage for which a self-repair begins with the writes of the last step. It is returned once.
+    pub fn take_repair_cause(&mut self) -> Option<RecoveryError> {
+        self.repair_cause.take()
+    }
+
+    /// After a failure: why the member cannot repair itself, if that was tried.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<&'static str> {
+        self.obstacle
     }
 
     /// Where the log ended before its bytes did: what was written there, but not synced before
@@ -162,16 +206,69 @@ impl Recovery {
                 self.load(untried, file, offset, loader, bytes)
             }
             Stage::Replaying(replaying) => self.replay(replaying, bytes),
-            Stage::Proving(replayed, recovered) => self.finish(*replayed, *recovered),
+            Stage::Proving(replayed, recovered) => self.update_mark(replayed, recovered),
+            Stage::Marking(replayed, recovered) => self.finish(*replayed, *recovered),
+            Stage::Assessing(assessment) => self.assess(assessment, bytes),
+            Stage::Resuming => self.resume_repair(bytes),
             Stage::Over => unreachable!("a recovery that has ended is not asked again"),
         }
     }
 
     fn begin(&mut self) -> Result<RecoveryStep, RecoveryError> {
-        let record = self.found.iter().find(|found| found.file == File::Origin);
-        let Some(&Found { file, length }) = record else { return self.remember() };
-        self.stage = Stage::Beginning;
+        let find = |file| self.found.iter().find(|found| found.file == file).copied();
+        let (stage, Found { file, length }) = match (find(File::Repair), find(File::Origin)) {
+            (Some(_), _) if !self.may_repair() => return Err(RecoveryError::Repairing),
+            (Some(repair), _) => (Stage::Resuming, repair),
+            (None, Some(origin)) => (Stage::Beginning, origin),
+            (None, None) => return self.remember(),
+        };
+        self.stage = stage;
         Ok(RecoveryStep::Read(DiskRead { file, offset: 0, length: length.min(READ_BYTES) }))
+    }
+
+    fn may_repair(&self) -> bool {
+        self.repairs && !self.alone
+    }
+
+    fn assess(
+        &mut self,
+        mut assessment: Box<Assessment>,
+        bytes: Option<Bytes>,
+    ) -> Result<RecoveryStep, RecoveryError> {
+        match assessment.next(bytes, self.options.incarnation) {
+            Ok(Assessed::Read(read)) => {
+                self.stage = Stage::Assessing(assessment);
+                Ok(RecoveryStep::Read(read))
+            }
+            Ok(Assessed::Repairable(origin)) => {
+                self.repair_cause = Some(assessment.cause);
+                Ok(self.start_over(&origin))
+            }
+            Err(obstacle) => self.give_up(assessment.cause, obstacle),
+        }
+    }
+
+    fn give_up(
+        &mut self,
+        cause: RecoveryError,
+        obstacle: &'static str,
+    ) -> Result<RecoveryStep, RecoveryError> {
+        self.obstacle = Some(obstacle);
+        Err(cause)
+    }
+
+    fn resume_repair(&mut self, bytes: Option<Bytes>) -> Result<RecoveryStep, RecoveryError> {
+        let bytes = bytes.ok_or(RecoveryError::Unreadable(File::Repair))?;
+        let origin = Origin::decode(&bytes).map_err(|bad| RecoveryError::RepairFile(bad.rule))?;
+        Ok(self.start_over(&origin))
+    }
+
+    /// Replaces the damaged files, and then recovers from the new ones.
+    fn start_over(&mut self, origin: &Origin) -> RecoveryStep {
+        let (operations, found) = repair::start_over(origin, &self.found);
+        (self.found, self.stage) = (found, Stage::Start);
+        (self.origin, self.remembered, self.damage, self.dropped) = (None, None, None, None);
+        RecoveryStep::Write(operations)
     }
 
     fn on_origin(&mut self, bytes: Option<Bytes>) -> Result<RecoveryStep, RecoveryError> {
@@ -216,12 +313,28 @@ impl Recovery {
 
     /// A log is never shorter than it was known to be, whatever was replaced in it.
     fn check_end(&self, found: wal::Mark) -> Result<(), RecoveryError> {
-        match self.remembered {
-            Some(Remembered { mark: known, .. }) if found.record < known.record && !self.alone => {
-                Err(RecoveryError::Lost { known, found: Some(found) })
-            }
-            _ => Ok(()),
+        let Some(note) = self.remembered.filter(|_| !self.alone) else { return Ok(()) };
+        if found.record < note.mark.record {
+            return Err(RecoveryError::Lost { known: note.mark, found: Some(found) });
         }
+        match repair::truncations(note, &self.found).next() {
+            Some((prepared, found)) => Err(RecoveryError::Truncated { prepared, found }),
+            None => Ok(()),
+        }
+    }
+
+    /// The end of the log is durable: see [`Remembered::restarted`].
+    fn update_mark(
+        &mut self,
+        replayed: Box<Replayed>,
+        recovered: Box<wal::Recovered>,
+    ) -> Result<RecoveryStep, RecoveryError> {
+        let Some(note) = self.remembered.filter(|note| note.prepared().next().is_some()) else {
+            return self.finish(*replayed, *recovered);
+        };
+        let note = note.restarted(recovered.wal.mark());
+        (self.remembered, self.stage) = (Some(note), Stage::Marking(replayed, recovered));
+        Ok(RecoveryStep::Write(Vec::from([note.operation()])))
     }
 
     /// All of them, the newest last.
@@ -273,7 +386,8 @@ impl Recovery {
     ) -> Result<RecoveryStep, RecoveryError> {
         let Some(bytes) = bytes else {
             let reason = "the disk does not read it";
-            self.damage.get_or_insert(Damage { file: file.file, offset, reason });
+            let damage = Damage { file: file.file, offset, reason, is_garbled: false };
+            self.damage.get_or_insert(damage);
             return self.choose(untried);
         };
         let offset = offset + bytes.len() as u64;
@@ -283,13 +397,15 @@ impl Recovery {
         if fed.is_ok() && !ended && offset < file.length {
             return Ok(self.read_checkpoint(untried, file, offset, loader));
         }
+        let is_garbled = loader.is_garbled();
         match fed.and_then(|()| loader.finish()) {
             Ok((at, state)) => {
                 let published = Published { at, bytes: file.length };
                 self.begin_replay(state, at, Some(published))
             }
             Err(DecodeError { rule, .. }) => {
-                let damage = Damage { file: file.file, offset: understood, reason: rule };
+                let damage =
+                    Damage { file: file.file, offset: understood, reason: rule, is_garbled };
                 self.damage.get_or_insert(damage);
                 self.choose(untried)
             }
@@ -424,78 +540,6 @@ impl Recovery {
         }
         self.assemble(replayed, recovered)
     }
-
-    /// Puts the replica together. The log of a founder that holds nothing yet is given its first
-    /// entries; that of a member which joins waits for the leader's.
-    fn assemble(
-        &self,
-        replayed: Replayed,
-        recovered: wal::Recovered,
-    ) -> Result<RecoveryStep, RecoveryError> {
-        let Replayed { mut state, mut applied, published, mut superseded, mut recent, life } =
-            replayed;
-        let wal::Recovered { wal, mut hard_state, mut last, mut commit_index, .. } = recovered;
-        let mut uncommitted = recovered.uncommitted;
-        let identity = wal.identity();
-        state.found_cluster(identity.cluster);
-        if Bug::FallenRevision.is_planted() {
-            state.v3_mut().forget_compacted_revision();
-        }
-        let founding = self.origin.as_ref().filter(|_| last == Position::default());
-        let mut first = founding.and_then(Origin::first_batch);
-        let is_anew = wal.mark().record == 0 && applied.index > Index(0);
-        if first.is_none() && self.alone {
-            let term = hard_state.term.next();
-            uncommitted.clear();
-            let batch = alone::batch(&state, identity.member, term, applied.index)?;
-            first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
-        } else if first.is_none() && is_anew {
-            first = Some(origin::batch_behind(applied));
-        }
-        if let Some(batch) = &first {
-            for entry in &batch.entries {
-                state.apply(entry).expect("this member encoded it");
-                recent.push(entry.clone());
-            }
-            let term = batch.hard_state.map_or(FIRST_TERM, |written| written.term);
-            last = Position { term, index: batch.commit_index };
-            applied = last;
-            commit_index = batch.commit_index;
-            hard_state = batch.hard_state.unwrap_or_default();
-        }
-        if self.remembered.is_none() && self.found.iter().any(|found| found.file == File::Mark) {
-            superseded.push(File::Mark);
-        }
-        let is_young =
-            |life: &Life| !self.alone && !uncommitted.iter().any(|entry| life.made(entry));
-        let life = life.filter(is_young);
-        if self.origin.is_some() && life.is_none() {
-            superseded.push(File::Origin);
-        }
-        let restored = raft::Restored {
-            hard_state,
-            base: published.map(|published| published.at).unwrap_or_default(),
-            tail: recent.entries.into_iter().chain(uncommitted).collect(),
-            last,
-            newest: recovered.newest,
-            commit_index,
-            configuration: state.configuration(),
-            applied_index: applied.index,
-        };
-        let parts = Parts {
-            identity,
-            wal: Some(wal),
-            remembered: self.remembered,
-            restored,
-            state,
-            applied,
-            published,
-            superseded,
-            life,
-        };
-        let replica = Replica::assemble(self.options.clone(), parts, first, self.now);
-        Ok(RecoveryStep::Ready(Box::new(replica)))
-    }
 }
 
 /// Whether a start on these files goes by its initial flags, and needs a [`Bootstrap`]. `has_run` if an
@@ -510,18 +554,4 @@ pub fn needs_bootstrap(found: &[Found], has_run: bool, is_forced: bool) -> bool 
 /// did: that is no start as new, unless it is forced.
 fn is_first(found: &[Found]) -> bool {
     found.iter().all(|found| found.file == File::Mark)
-}
-
-/// What recovery found, for [`Replica::assemble`].
-pub(crate) struct Parts {
-    pub(crate) identity: wal::Identity,
-    pub(crate) wal: Option<Wal>,
-    pub(crate) remembered: Option<Remembered>,
-    pub(crate) restored: raft::Restored,
-    pub(crate) state: State,
-    pub(crate) applied: Position,
-    pub(crate) published: Option<Published>,
-    pub(crate) superseded: Vec<File>,
-    /// None once the log holds a command of it.
-    pub(crate) life: Option<Life>,
 }

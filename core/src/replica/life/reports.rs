@@ -240,7 +240,7 @@ impl Replica {
     /// Whether what is applied here may be read: it is right as far as anybody knows, and no older
     /// than what this member showed before its restart.
     pub(crate) fn shows_state(&self) -> bool {
-        self.raft.fenced_at().is_none() && self.machine.has_caught_up()
+        self.raft.fenced_at().is_none() && self.machine.has_caught_up() && !self.awaits_repair()
     }
 
     /// Compares this member's state with the others'.

@@ -4,10 +4,16 @@
 //! the disk is known to hold is written down about once a second, in place, by the bulk lane: no
 //! write waits for it, and it may lag by that second. A start with less is refused (`recovery`).
 //!
+//! The same note holds what a start needs to judge a damaged WAL (*details*). The prepared length of a
+//! segment is noted before the WAL uses that space, which is far ahead of the writer.
+//!
 //! ```text
 //! mark     slot (512) | slot (512)
 //! slot     magic (8)  number of the note (8)  record (8)  segment (8)  index (8)  member (8)  CRC (4)
+//!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
 //! ```
+//!
+//! Version 0.1.0 wrote the first line only.
 //!
 //! Notes go to the two slots in turn, so that one survives whatever a power cut does to the other.
 
@@ -20,11 +26,11 @@ use super::bulk_lane::{BulkLane, Purpose};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::format::MARK_MAGIC as MAGIC;
-use crate::identity::MemberId;
+use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::replica::Effects;
 use crate::time::{Duration, Instant};
-use crate::wal::Mark;
+use crate::wal::{Extent, Identity, Mark};
 
 /// A sector: written at once or not at all.
 const SLOT_BYTES: usize = 512;
@@ -39,12 +45,24 @@ pub(crate) struct Remembered {
     pub(crate) mark: Mark,
     /// Whose log it is.
     pub(crate) member: Option<MemberId>,
+    pub(crate) details: Option<Details>,
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Details {
+    pub(crate) cluster: ClusterId,
+    /// The other voters are a quorum, so they can bring this member up to date without its vote.
+    pub(crate) is_dispensable: bool,
+    /// The two segments that were prepared last in this start, the newer one last.
+    pub(crate) prepared: [Extent; 2],
 }
 
 impl Default for Remembered {
     /// There was a log.
     fn default() -> Self {
-        Self { number: 0, mark: Mark { record: 0, segment: 1, last: Index(0) }, member: None }
+        let mark = Mark { record: 0, segment: 1, last: Index(0) };
+        Self { number: 0, mark, member: None, details: None }
     }
 }
 
@@ -60,6 +78,24 @@ impl Remembered {
         notes.into_iter().flatten().max_by_key(|note| note.number)
     }
 
+    /// The prepared segments that the note names.
+    pub(crate) fn prepared(self) -> impl Iterator<Item = Extent> {
+        self.details.into_iter().flat_map(|it| it.prepared).filter(|extent| extent.segment > 0)
+    }
+
+    /// The note that a start writes once it has proved that the WAL ends at `mark`. A start removes
+    /// or reuses segments that hold no record, so their lengths must not count any longer.
+    pub(crate) fn restarted(self, mark: Mark) -> Self {
+        let details = self.details.map(|it| Details { prepared: Default::default(), ..it });
+        Self { number: self.number + 1, mark, details, ..self }
+    }
+
+    /// Writes it to its slot.
+    pub(crate) fn operation(self) -> DiskOp {
+        let offset = self.number % 2 * SLOT_BYTES as u64;
+        DiskOp::Write { file: File::Mark, offset, bytes: self.encode() }
+    }
+
     fn encode(self) -> Bytes {
         let mut out = Vec::with_capacity(SLOT_BYTES);
         out.put_bytes(MAGIC);
@@ -69,6 +105,15 @@ impl Remembered {
         out.put_u64(self.mark.last.0);
         out.put_u64(self.member.unwrap_or_default().0);
         out.put_u32(crc32c(&out));
+        if let Some(Details { cluster, is_dispensable, prepared }) = self.details {
+            out.put_u64(cluster.0);
+            out.put_flag(is_dispensable);
+            for Extent { segment, length } in prepared {
+                out.put_u64(segment);
+                out.put_u64(length);
+            }
+            out.put_u32(crc32c(&out));
+        }
         out.resize(SLOT_BYTES, 0);
         out.into()
     }
@@ -82,32 +127,78 @@ fn decode_slot(slot: Bytes) -> Result<Remembered, DecodeError> {
     let number = reader.u64()?;
     let mark = Mark { record: reader.u64()?, segment: reader.u64()?, last: Index(reader.u64()?) };
     let member = Some(MemberId(reader.u64()?)).filter(|member| *member != MemberId::default());
-    let covered = slot.len() - reader.remaining();
-    if crc32c(&slot[..covered]) != reader.u32()? {
-        return Err(reader.error("the checksum of the record does not match"));
+    check_sum(&slot, &mut reader)?;
+    let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
+    let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
+    Ok(Remembered { number, mark, member, details })
+}
+
+fn decode_details(slot: &[u8], reader: &mut Reader) -> Result<Details, DecodeError> {
+    let (cluster, is_dispensable) = (ClusterId(reader.u64()?), reader.flag()?);
+    let mut prepared = [Extent::default(); 2];
+    for extent in &mut prepared {
+        *extent = Extent { segment: reader.u64()?, length: reader.u64()? };
     }
-    Ok(Remembered { number, mark, member })
+    check_sum(slot, reader)?;
+    Ok(Details { cluster, is_dispensable, prepared })
+}
+
+/// Reads the checksum of everything that was read so far.
+fn check_sum(slot: &[u8], reader: &mut Reader) -> Result<(), DecodeError> {
+    let covered = slot.len() - reader.remaining();
+    match crc32c(&slot[..covered]) == reader.u32()? {
+        true => Ok(()),
+        false => Err(reader.error("the checksum of the record does not match")),
+    }
 }
 
 /// Keeps the note up to date.
 pub(crate) struct Notes {
     /// The newest note that was written, or is being written.
     newest: Remembered,
+    /// What the next note will hold.
+    details: Details,
     is_there: bool,
     is_under_way: bool,
+    /// The WAL waits until the newest prepared length is durable.
+    is_awaited: bool,
     next_at: Instant,
 }
 
 impl Notes {
     /// Goes on behind what a start found. The file may be there and tell too much, if the member was
     /// forced to start: then the first note corrects it.
-    pub(crate) fn new(member: MemberId, found: Option<Remembered>) -> Self {
-        let newest = Remembered { member: Some(member), ..found.unwrap_or_default() };
-        Self { newest, is_there: found.is_some(), is_under_way: false, next_at: Instant(0) }
+    pub(crate) fn new(identity: Identity, found: Option<Remembered>) -> Self {
+        Self {
+            newest: Remembered { member: Some(identity.member), ..found.unwrap_or_default() },
+            details: Details { cluster: identity.cluster, ..Details::default() },
+            is_there: found.is_some(),
+            is_under_way: false,
+            is_awaited: false,
+            next_at: Instant(0),
+        }
     }
 
     fn is_due(&self, mark: Mark) -> bool {
-        !self.is_under_way && mark.record > 0 && mark != self.newest.mark
+        let has_news = mark != self.newest.mark || self.newest.details != Some(self.details);
+        !self.is_under_way && mark.record > 0 && has_news
+    }
+
+    /// See [`Details::is_dispensable`].
+    pub(crate) fn set_dispensable(&mut self, is_dispensable: bool) {
+        self.details.is_dispensable = is_dispensable;
+    }
+
+    /// Prepared space is durable. Returns true if the WAL may use it at once, which is so only before
+    /// its first record: there is no note until then. Otherwise [`Self::written`] tells.
+    pub(crate) fn prepared(&mut self, extent: Extent, mark: Mark) -> bool {
+        let prepared = &mut self.details.prepared;
+        match prepared.iter_mut().find(|noted| noted.segment == extent.segment) {
+            Some(noted) => *noted = extent,
+            None => *prepared = [prepared[1], extent],
+        }
+        self.is_awaited = mark.record > 0;
+        !self.is_awaited
     }
 
     /// Notes the newest durable record if that is due.
@@ -118,7 +209,7 @@ impl Notes {
         bulk: &mut BulkLane,
         effects: &mut Effects,
     ) {
-        if now >= self.next_at && self.is_due(mark) {
+        if (now >= self.next_at || self.is_awaited) && self.is_due(mark) {
             self.next_at = now + INTERVAL;
             self.write(mark, bulk, effects);
         }
@@ -129,9 +220,9 @@ impl Notes {
         if !self.is_due(mark) {
             return;
         }
-        self.newest = Remembered { number: self.newest.number + 1, mark, ..self.newest };
-        let offset = self.newest.number % 2 * SLOT_BYTES as u64;
-        let note = DiskOp::Write { file: File::Mark, offset, bytes: self.newest.encode() };
+        let (number, details) = (self.newest.number + 1, Some(self.details));
+        self.newest = Remembered { number, mark, details, ..self.newest };
+        let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
         } else {
@@ -143,15 +234,19 @@ impl Notes {
         bulk.submit(Purpose::Note, ops, effects);
     }
 
-    /// The note is durable.
-    pub(crate) fn written(&mut self) {
+    /// The note is durable. Returns true if the WAL has waited for it.
+    pub(crate) fn written(&mut self) -> bool {
         (self.is_there, self.is_under_way) = (true, false);
+        let is_noted = self.newest.details.is_some_and(|it| it.prepared == self.details.prepared);
+        is_noted && core::mem::take(&mut self.is_awaited)
     }
 
-    /// There was no space for the file.
-    pub(crate) fn failed(&mut self) {
+    /// There was no space for the file. Returns true if the WAL has waited for it: it continues
+    /// without the note, because only writes to the WAL can free space.
+    pub(crate) fn failed(&mut self) -> bool {
         self.is_under_way = false;
         self.newest.mark = Mark::default();
+        core::mem::take(&mut self.is_awaited)
     }
 
     /// When the next note is due.
@@ -166,7 +261,21 @@ mod tests {
 
     fn note(number: u64) -> Remembered {
         let mark = Mark { record: 10 * number, segment: 1, last: Index(number) };
-        Remembered { number, mark, member: Some(MemberId(5)) }
+        Remembered { number, mark, member: Some(MemberId(5)), details: None }
+    }
+
+    #[test]
+    fn damage_to_the_details_invalidates_the_note() {
+        let prepared = [1, 2].map(|segment| Extent { segment, length: 4_160 });
+        let details = Some(Details { cluster: ClusterId(7), is_dispensable: true, prepared });
+        let detailed = Remembered { details, ..note(4) };
+        let whole = [detailed.encode(), note(3).encode()].concat();
+        assert_eq!(Remembered::decode(&whole.clone().into()), Some(detailed));
+        for flipped in 52..97 {
+            let mut bytes = whole.clone();
+            bytes[flipped] ^= 1;
+            assert_eq!(Remembered::decode(&bytes.into()), Some(note(3)), "byte {flipped}");
+        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ use super::snapshots::transfer::Transfers;
 use super::{Effect, Effects, Options, ReadId};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Notice, Position, Raft, SnapshotChunk, SnapshotId};
 use crate::store::State;
 use crate::time::Instant;
@@ -66,7 +67,7 @@ impl Storage {
             bulk: BulkLane::new(),
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
             read_back: ReadBack::default(),
-            notes: Notes::new(parts.identity.member, parts.remembered),
+            notes: Notes::new(parts.identity, parts.remembered),
             space: Space::default(),
             leaving: None,
             reset: None,
@@ -139,6 +140,7 @@ impl Storage {
         self.transfers.advance(now, load, applied, state, &mut self.bulk, effects);
         self.transfers.outbound.read_ahead(&mut self.next_read, effects);
         self.read_back.advance(now, &mut self.next_read, effects);
+        self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
 
@@ -187,11 +189,19 @@ impl Storage {
         while let Some(purpose) = self.bulk.durable(ticket) {
             match purpose {
                 Purpose::Prepare => {
-                    self.log.prepared(effects);
-                    self.enter_segment(raft, effects);
+                    let extent = self.log.wal.preparing().expect("it was asked for");
+                    if Bug::UnnotedLength.is_planted()
+                        || self.notes.prepared(extent, self.log.wal.mark())
+                    {
+                        self.use_prepared(raft, effects);
+                    }
                 }
                 Purpose::Checkpoint | Purpose::Removal => {}
-                Purpose::Note => self.notes.written(),
+                Purpose::Note => {
+                    if self.notes.written() {
+                        self.use_prepared(raft, effects);
+                    }
+                }
                 Purpose::Room => self.space.answered(now, true),
                 Purpose::Received(attempt, written) => {
                     let told = self.transfers.on_written(attempt, written);
@@ -211,6 +221,11 @@ impl Storage {
                 }
             }
         }
+    }
+
+    fn use_prepared(&mut self, raft: &Raft, effects: &mut Effects) {
+        self.log.prepared(effects);
+        self.enter_segment(raft, effects);
     }
 
     /// A file was read back: it counts from now on, or it goes. A received snapshot comes back.
@@ -324,7 +339,7 @@ impl Storage {
         now: Instant,
         (lane, ticket): (Lane, Ticket),
         failure: DiskFailure,
-        state: &mut State,
+        (raft, state): (&Raft, &mut State),
         effects: &mut Effects,
     ) -> bool {
         if (lane, failure) != (Lane::Bulk, DiskFailure::Full) {
@@ -340,7 +355,11 @@ impl Storage {
                 self.transfers.drop_inbound(&mut self.bulk, effects);
             }
             Some(Purpose::Removal) => {}
-            Some(Purpose::Note) => self.notes.failed(),
+            Some(Purpose::Note) => {
+                if self.notes.failed() {
+                    self.use_prepared(raft, effects);
+                }
+            }
             Some(Purpose::Room) => self.space.answered(now, false),
             None => return false,
         }

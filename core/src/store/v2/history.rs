@@ -55,6 +55,12 @@ impl History {
         }
     }
 
+    /// Whether the events that both windows hold are equal. A member may keep fewer than another.
+    pub(super) fn ends_like(&self, other: &Self) -> bool {
+        let mut pairs = self.slots.iter().rev().zip(other.slots.iter().rev());
+        self.end() == other.end() && pairs.all(|(mine, theirs)| mine == theirs)
+    }
+
     fn forget(&mut self) {
         if let Some(slot) = self.slots.pop_front() {
             self.oldest += 1;

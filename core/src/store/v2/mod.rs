@@ -56,6 +56,7 @@ pub use statistics::{Statistics, Tally};
 pub use tree::{Listing, ListingId, Visitor};
 pub use watchers::{Heard, WatchId};
 
+use crate::store::state::difference::first_difference;
 use crate::time::WallTime;
 use auth::{Access, Auth, Claim};
 use change::Change;
@@ -129,6 +130,19 @@ impl Store {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.tree.totals().bytes + self.auth.bytes() as u64
+    }
+
+    /// See [`State::difference`](crate::store::State::difference).
+    pub(in crate::store) fn difference(&self, other: &Self) -> Option<&'static str> {
+        let Self { index, tree, history, auth, watchers: _, statistics: _, gets: _, cursor: _ } =
+            self;
+        first_difference([
+            ("v2 index", *index == other.index),
+            ("v2 keys", tree.totals() == other.tree.totals()),
+            ("v2 expiry order", tree.deadlines().eq(other.tree.deadlines())),
+            ("v2 event history", history.ends_like(&other.history)),
+            ("v2 users and roles", *auth == other.auth),
+        ])
     }
 
     /// Whether it has no keys, users or roles.

@@ -332,6 +332,7 @@ impl Watchers {
 
     /// Panics if an invariant is broken.
     pub(super) fn check(&self) {
+        assert!(self.places.values().all(|ids| !ids.is_empty()), "no empty place is kept");
         let placed: usize = self.places.values().map(BTreeSet::len).sum();
         assert_eq!(placed as u64, self.registered, "the count is of those with a place");
         let queued_bytes: usize = self.watchers.values().map(Watcher::queued_bytes).sum();

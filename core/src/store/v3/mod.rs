@@ -40,6 +40,7 @@ mod condition;
 mod content;
 mod counting_filter;
 mod decision;
+mod difference;
 mod evaluation;
 mod hashed;
 mod hashing;

@@ -250,6 +250,10 @@ fn own(families: &mut Families, view: View<'_>) {
     let level = view.replica.state().level().number().into();
     families.gauge("quorra_format_level", "The format level that the cluster uses.", level);
     let measured = &view.statistics.measured;
+    let help = "1 while this member fetches its data after a self-repair, else 0.";
+    families.gauge("quorra_repairing", help, f64::from(view.replica.is_repairing()));
+    let help = "Files that a self-repair has renamed to *.damaged, and that still exist.";
+    families.gauge("quorra_damaged_files", help, measured.damaged_files as f64);
     let names = Step::ALL.map(|(_, name)| [("step", name)]);
     let series = || {
         let seen = Step::ALL.map(|(step, _)| measured.steps.seen(step));

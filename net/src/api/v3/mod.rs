@@ -35,6 +35,7 @@ pub(super) use format::Format;
 pub use parse::logged_write;
 pub(super) use rights::are_open;
 pub(crate) use services::methods;
+pub use services::requests;
 pub(super) use services::{route_of_call, route_of_path};
 
 use super::{Begun, View, respond};

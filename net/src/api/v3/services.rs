@@ -175,6 +175,13 @@ pub(crate) fn methods() -> impl Iterator<Item = (&'static str, &'static str, &'s
     rows().map(move |(service, method)| (service.name, method.name, kind(method)))
 }
 
+/// Every method's gRPC path, and the declaration of its request.
+pub fn requests() -> impl Iterator<Item = (String, &'static schema::Descriptor)> {
+    rows().map(|(service, method)| {
+        (format!("/{}/{}", service.name, method.name), (method.handler.signature().request)())
+    })
+}
+
 fn rows() -> impl Iterator<Item = (&'static Service, &'static Method)> {
     SERVICES.iter().flat_map(|service| service.methods.iter().map(move |method| (service, method)))
 }

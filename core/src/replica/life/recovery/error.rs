@@ -1,5 +1,6 @@
 //! Why a member cannot start, and how its operator can go on.
 
+use alloc::string::{String, ToString};
 use core::fmt;
 
 use crate::disk::File;
@@ -33,6 +34,17 @@ pub enum RecoveryError {
         /// What the log ends with; none if the file is not there.
         found: Option<wal::Mark>,
     },
+    /// A WAL segment is missing, or shorter than it was prepared.
+    Truncated {
+        /// What was prepared.
+        prepared: wal::Extent,
+        /// The length of the file; none if it is missing.
+        found: Option<u64>,
+    },
+    /// The directory is in the middle of a self-repair, and holds only a part of the data.
+    Repairing,
+    /// The `repair` file is damaged, by this rule.
+    RepairFile(&'static str),
 }
 
 /// How to go on with a member that has lost what it had.
@@ -57,11 +69,38 @@ pub struct Damage {
     pub(super) offset: u64,
     /// The rule that is broken, in a few words.
     pub(super) reason: &'static str,
+    /// The file does not hold the bytes that were written.
+    pub(super) is_garbled: bool,
 }
 
 impl From<wal::RecoveryError> for RecoveryError {
     fn from(error: wal::RecoveryError) -> Self {
         Self::Log(error)
+    }
+}
+
+impl RecoveryError {
+    /// What was found, without the advice that follows it.
+    #[must_use]
+    pub fn finding(self) -> String {
+        let text = self.to_string();
+        let found = [WAYS_BACK, REPLACE].into_iter().find_map(|advice| text.strip_suffix(advice));
+        found.unwrap_or(&text).trim_end_matches(['.', ' ']).into()
+    }
+
+    /// The damaged or missing file, if a self-repair could replace it.
+    #[must_use]
+    pub fn damaged_file(self) -> Option<File> {
+        use wal::RecoveryError::Corrupt;
+        match self {
+            Self::Damaged(Damage { file, is_garbled: true, .. }, Corrupt { .. })
+            | Self::Log(Corrupt { file, .. }) => Some(file),
+            Self::Lost { known: wal::Mark { segment, .. }, .. }
+            | Self::Truncated { prepared: wal::Extent { segment, .. }, .. } => {
+                Some(File::Segment(segment))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -78,7 +117,7 @@ impl fmt::Display for RecoveryError {
                 File::Mark
             ),
             Self::Unreadable(file) => write!(f, "{file} cannot be read. {REPLACE}"),
-            Self::Damaged(Damage { file, offset, reason }, log) => {
+            Self::Damaged(Damage { file, offset, reason, .. }, log) => {
                 write!(
                     f,
                     "{file} is corrupt at offset {offset}: {reason}. Recovery without this \
@@ -119,6 +158,21 @@ impl fmt::Display for RecoveryError {
                 found.last,
                 found.record
             ),
+            Self::Truncated { prepared, found: None } => {
+                write!(f, "{} is missing. {WAYS_BACK}", File::Segment(prepared.segment))
+            }
+            Self::Truncated { prepared, found: Some(found) } => write!(
+                f,
+                "{} is truncated: it had {} bytes, and has {found}. {WAYS_BACK}",
+                File::Segment(prepared.segment),
+                prepared.length
+            ),
+            Self::Repairing => f.write_str(
+                "this member has not finished repairing itself, so its data is incomplete. Start \
+                 it without --force-new-cluster while the other members have quorum, or use \
+                 another member's data directory",
+            ),
+            Self::RepairFile(rule) => write!(f, "{} is corrupt: {rule}. {REPLACE}", File::Repair),
         }
     }
 }

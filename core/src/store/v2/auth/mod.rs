@@ -66,7 +66,7 @@ pub struct User {
 }
 
 /// All users and roles.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Auth {
     users: BTreeMap<String, User>,
     roles: BTreeMap<String, Permissions>,

@@ -371,6 +371,14 @@ impl Tree {
         self.deadlines.first().map(|(time, _)| *time)
     }
 
+    /// The nodes that will expire, in that order.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = (WallTime, Path)> {
+        self.deadlines.iter().filter_map(|(time, key)| {
+            let (directory, name) = split(key);
+            Some((*time, self.path(directory)?.child(name)))
+        })
+    }
+
     /// The path of the node that expires first, if that is not behind `cutoff`. Deadlines of
     /// nodes that went with a directory are dropped on the way, at most `budget` of them.
     pub(super) fn next_expired(&mut self, cutoff: WallTime, budget: &mut usize) -> Option<Path> {

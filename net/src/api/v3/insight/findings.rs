@@ -2,11 +2,13 @@
 //! what it has seen and what follows from that, and ends with a command if one fixes it.
 
 mod access;
+mod repair;
 
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::Duration;
 
 use self::access::open_access;
+use self::repair::self_repair;
 use super::cluster::{alarm_name, reachable, span, verdict};
 use super::standing::{Role, Seen, Standing};
 use super::{Query, Step};
@@ -72,6 +74,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(standing.members.iter().filter_map(memory_limit));
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
+    found.extend(self_repair(&standing, view));
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {
@@ -102,14 +105,15 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             false => with_host(seen),
         });
         let silent = silent.collect::<Vec<_>>().join(", ");
+        let own = standing.name(view.replica.id());
         let evidence = match silent.is_empty() {
             true => "All members are reachable, but none has won an election yet.".to_owned(),
             false if any_is_unknown => format!(
-                "This member cannot reach {silent}. A member that is listed by its ID has never \
-                 joined: it is not running, its peer URL is wrong, or it was first started with a \
+                "{own} cannot reach {silent}. A member that is listed by its ID has never \
+                 joined: it is not running, its peer URL is wrong (check http and https), or it was first started with a \
                  different --initial-cluster."
             ),
-            false => format!("This member cannot reach {silent}."),
+            false => format!("{own} cannot reach {silent}."),
         };
         found.push(Finding {
             id: "no-leader",
@@ -146,7 +150,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     for alarm in state.alarms().iter() {
         let (what, follows) = match alarm.kind {
             Kind::NoSpace => (
-                "has exceeded its storage quota",
+                "has reached its storage quota",
                 "Writes that add data are rejected. Delete keys and compact, then run \
                  \"quorractl alarm disarm\".",
             ),

@@ -18,10 +18,12 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
         Inspected::Damaged(error) => {
             let finding = json!({
                 "id": "data-damaged", "level": "bad", "what": format!("{directory} is damaged"),
-                "evidence": format!("{error}."), "follows": "Copy the directory before you change it.",
+                "evidence": format!("{error}."),
+                "follows": "Copy the directory before you change it. If the other members have quorum, \
+                            a start repairs the member unless its vote or identity is in doubt.",
                 "mend": "",
             });
-            let verdict = "Damaged: this member would not start.";
+            let verdict = "Damaged: this member would not start from its own files.";
             return Ok(json!({ "level": "bad", "verdict": verdict, "findings": [finding] }));
         }
     };

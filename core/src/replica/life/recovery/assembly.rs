@@ -1,0 +1,111 @@
+//! The last step of a recovery: from the state and the log that were read to a replica.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::replayed::Replayed;
+use super::{Recovery, RecoveryError, RecoveryStep, alone};
+use crate::disk::File;
+use crate::plant::Bug;
+use crate::raft::{self, Index, LogBatch, Position};
+use crate::replica::Replica;
+use crate::replica::life::origin::{self, FIRST_TERM, Life, Origin};
+use crate::replica::snapshots::outbound::Published;
+use crate::replica::storage::mark::Remembered;
+use crate::store::State;
+use crate::wal::{self, Wal};
+
+/// What recovery found, for [`Replica::assemble`].
+pub(crate) struct Parts {
+    pub(crate) identity: wal::Identity,
+    pub(crate) wal: Option<Wal>,
+    pub(crate) remembered: Option<Remembered>,
+    pub(crate) restored: raft::Restored,
+    pub(crate) state: State,
+    pub(crate) applied: Position,
+    pub(crate) published: Option<Published>,
+    pub(crate) superseded: Vec<File>,
+    /// None once the log holds a command of it.
+    pub(crate) life: Option<Life>,
+    /// A self-repair is not complete.
+    pub(crate) is_repairing: bool,
+}
+
+impl Recovery {
+    /// Puts the replica together. The log of a founder that holds nothing yet is given its first
+    /// entries; that of a member which joins waits for the leader's.
+    pub(super) fn assemble(
+        &self,
+        replayed: Replayed,
+        recovered: wal::Recovered,
+    ) -> Result<RecoveryStep, RecoveryError> {
+        let Replayed { mut state, mut applied, published, mut superseded, mut recent, life } =
+            replayed;
+        let wal::Recovered { wal, mut hard_state, mut last, mut commit_index, .. } = recovered;
+        let mut uncommitted = recovered.uncommitted;
+        let life = life.filter(|life| !uncommitted.iter().any(|entry| life.made(entry)));
+        let is_repairing =
+            life.is_some() && self.origin.as_ref().is_some_and(|origin| origin.repair.is_some());
+        if is_repairing && !self.may_repair() {
+            return Err(RecoveryError::Repairing);
+        }
+        let identity = wal.identity();
+        state.found_cluster(identity.cluster);
+        if Bug::FallenRevision.is_planted() {
+            state.v3_mut().forget_compacted_revision();
+        }
+        let founding = self.origin.as_ref().filter(|_| last == Position::default());
+        let mut first = founding.and_then(Origin::first_batch);
+        let is_anew = wal.mark().record == 0 && applied.index > Index(0);
+        if first.is_none() && self.alone {
+            let term = hard_state.term.next();
+            uncommitted.clear();
+            let batch = alone::batch(&state, identity.member, term, applied.index)?;
+            first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
+        } else if first.is_none() && is_anew {
+            first = Some(origin::batch_behind(applied));
+        }
+        if let Some(batch) = &first {
+            for entry in &batch.entries {
+                state.apply(entry).expect("this member encoded it");
+                recent.push(entry.clone());
+            }
+            let term = batch.hard_state.map_or(FIRST_TERM, |written| written.term);
+            last = Position { term, index: batch.commit_index };
+            applied = last;
+            commit_index = batch.commit_index;
+            hard_state = batch.hard_state.unwrap_or_default();
+        }
+        if self.remembered.is_none() && self.found.iter().any(|found| found.file == File::Mark) {
+            superseded.push(File::Mark);
+        }
+        let life = life.filter(|_| !self.alone);
+        if self.origin.is_some() && life.is_none() {
+            superseded.push(File::Origin);
+        }
+        let restored = raft::Restored {
+            hard_state,
+            base: published.map(|published| published.at).unwrap_or_default(),
+            tail: recent.entries.into_iter().chain(uncommitted).collect(),
+            last,
+            newest: recovered.newest,
+            commit_index,
+            configuration: state.configuration(),
+            applied_index: applied.index,
+        };
+        let parts = Parts {
+            identity,
+            wal: Some(wal),
+            remembered: self.remembered,
+            restored,
+            state,
+            applied,
+            published,
+            superseded,
+            life,
+            is_repairing,
+        };
+        let replica = Replica::assemble(self.options.clone(), parts, first, self.now);
+        Ok(RecoveryStep::Ready(Box::new(replica)))
+    }
+}

@@ -1,0 +1,127 @@
+//! Self-repair: a member with a damaged WAL or checkpoint starts again without its data.
+//!
+//! It keeps its identity, term and vote, and fetches everything else from the leader, like a member
+//! that joins. That is safe only if:
+//!
+//! - the `mark` file names the member, and says that the other voters are a quorum;
+//! - the newest WAL record is intact, is no older than the mark, and no segment that could hold a newer
+//!   one is truncated. Otherwise the member could vote twice in a term.
+//!
+//! The `repair` file is written first and removed last. A start that finds it repeats the steps
+//! between them. From then on the `origin` file tells every start that the data is incomplete.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::RecoveryError;
+use crate::disk::{DiskOp, DiskRead, File};
+use crate::identity::Incarnation;
+use crate::plant::Bug;
+use crate::raft::HardState;
+use crate::replica::life::origin::{Bootstrap, Origin, publish};
+use crate::replica::storage::mark::Remembered;
+use crate::wal::{self, Found, Survey, Surveyed, Wal};
+
+/// Decides whether a member may repair itself.
+pub(super) struct Assessment {
+    pub(super) cause: RecoveryError,
+    bootstrap: Bootstrap,
+    survey: Survey,
+    /// The newest record is at least this one.
+    marked: u64,
+    /// The newest segment that is missing or truncated; zero if there is none.
+    truncated: u64,
+}
+
+/// What an assessment needs next, or its result.
+pub(super) enum Assessed {
+    Read(DiskRead),
+    /// The member may begin again with this origin.
+    Repairable(Origin),
+}
+
+impl Assessment {
+    /// An error says why no repair is possible.
+    pub(super) fn new(
+        cause: RecoveryError,
+        found: &[Found],
+        remembered: Option<Remembered>,
+    ) -> Result<Self, &'static str> {
+        let Some(note @ Remembered { member: Some(member), details: Some(details), .. }) =
+            remembered
+        else {
+            return Err("the mark file does not confirm the member's identity");
+        };
+        if !details.is_dispensable {
+            return Err("the other members are no quorum, or an earlier repair is not complete");
+        }
+        let truncated = truncations(note, found).map(|(prepared, _)| prepared.segment).max();
+        Ok(Self {
+            cause,
+            bootstrap: Bootstrap { cluster: details.cluster, member, members: Vec::new() },
+            survey: Survey::new(found, (details.cluster, member)),
+            marked: note.mark.record,
+            truncated: truncated.unwrap_or(0),
+        })
+    }
+
+    /// Continues with the bytes that the last call asked for. An error says why no repair is possible.
+    pub(super) fn next(
+        &mut self,
+        bytes: Option<Bytes>,
+        incarnation: Incarnation,
+    ) -> Result<Assessed, &'static str> {
+        match self.survey.next(bytes)? {
+            Surveyed::Read(read) => Ok(Assessed::Read(read)),
+            Surveyed::Newest { record, segment, .. }
+                if record < self.marked || segment <= self.truncated =>
+            {
+                Err("the end of the WAL is lost, so the member's vote is unknown")
+            }
+            Surveyed::Newest { hard_state, .. } => {
+                let forgets = Bug::ForgetfulRepair.is_planted();
+                let repair = Some(if forgets { HardState::default() } else { hard_state });
+                let bootstrap = self.bootstrap.clone();
+                Ok(Assessed::Repairable(Origin { bootstrap, incarnation, repair }))
+            }
+        }
+    }
+}
+
+/// The prepared segments that are shorter now, or missing, with the length of each file.
+pub(super) fn truncations(
+    note: Remembered,
+    found: &[Found],
+) -> impl Iterator<Item = (wal::Extent, Option<u64>)> {
+    note.prepared().filter_map(|prepared| {
+        let file = found.iter().find(|found| found.file == File::Segment(prepared.segment));
+        // Old segments are removed, but only while a newer one exists.
+        let is_newer = |it: &Found| matches!(it.file, File::Segment(n) if n > prepared.segment);
+        let is_whole =
+            file.map_or_else(|| found.iter().any(is_newer), |it| it.length >= prepared.length);
+        (!is_whole).then_some((prepared, file.map(|file| file.length)))
+    })
+}
+
+/// The operations that replace the files in `found` with an origin and an empty WAL, and the files
+/// that exist afterwards.
+pub(super) fn start_over(origin: &Origin, found: &[Found]) -> (Vec<DiskOp>, Vec<Found>) {
+    let Bootstrap { cluster, member, .. } = origin.bootstrap;
+    let identity = wal::Identity { cluster, member, incarnation: origin.incarnation };
+    let segment = Wal::first_segment(identity, origin.repair.unwrap_or_default());
+    let files = [(File::Origin, origin.encode()), (File::Segment(1), segment)];
+
+    let mut operations = Vec::new();
+    if found.iter().all(|found| found.file != File::Repair) {
+        operations.extend(publish(File::Repair, origin.encode()));
+    }
+    operations.extend(found.iter().filter_map(|found| match found.file {
+        File::Segment(_) | File::Checkpoint(_) | File::Mark => Some(DiskOp::SetAside(found.file)),
+        File::Origin => Some(DiskOp::Remove(File::Origin)),
+        File::Repair => None,
+    }));
+    operations.extend(files.iter().flat_map(|(file, bytes)| publish(*file, bytes.clone())));
+    operations.push(DiskOp::Remove(File::Repair));
+    (operations, files.map(|(file, bytes)| Found { file, length: bytes.len() as u64 }).into())
+}

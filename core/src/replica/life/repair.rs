@@ -1,0 +1,54 @@
+//! The end of a self-repair (see `recovery::repair` for its beginning).
+//!
+//! The member cannot know how much it had acknowledged. So it proposes a command of its own: once that
+//! is applied, the member has everything that was committed before. Until then it neither votes nor
+//! serves reads.
+
+use crate::plant::Bug;
+use crate::raft::{self, Notice};
+use crate::replica::{Effect, Effects, Replica};
+use crate::store::command::Body;
+use crate::time::Instant;
+
+/// A self-repair that is not complete.
+pub(crate) struct Repair {
+    /// When the command is proposed again. It may be lost, or be hidden by a snapshot.
+    next_attempt: Instant,
+}
+
+impl Repair {
+    pub(crate) fn begin(now: Instant, raft: &mut raft::Raft) -> Self {
+        if !Bug::EarlyRepairVote.is_planted() {
+            // The driver reports the repair. The notice of an outdated directory would mislead.
+            raft.lost_everything(now, &mut raft::Output::default());
+        }
+        Self { next_attempt: now }
+    }
+}
+
+impl Replica {
+    /// Whether this member has set damaged files aside, and has not fetched all its data yet.
+    #[must_use]
+    pub fn is_repairing(&self) -> bool {
+        self.repair.is_some()
+    }
+
+    /// Whether reads must wait for a self-repair.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.is_repairing() && !Bug::EarlyRepairRead.is_planted()
+    }
+
+    pub(crate) fn advance_repair(&mut self, effects: &mut Effects) {
+        let Some(repair) = &mut self.repair else { return };
+        let now = self.now.monotonic;
+        let follows =
+            self.raft.leader().is_some() && self.machine.applied().term == self.raft.term();
+        if self.life.is_none() {
+            self.repair = None;
+            effects.push(Effect::Notice(Notice::Repaired));
+        } else if follows && now >= repair.next_attempt {
+            repair.next_attempt = now + self.options.raft.election_timeout;
+            self.write_own(Body::V2Sync, effects);
+        }
+    }
+}

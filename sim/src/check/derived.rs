@@ -1,0 +1,65 @@
+//! State that is derived from other state must equal its source. The state's hash covers only a part.
+
+use std::collections::BTreeMap;
+
+use quorra_core::plant::Bug;
+use quorra_core::raft::{Entry, Index};
+use quorra_core::replica::Replica;
+use quorra_core::store::State;
+use quorra_core::store::command::{Body, Command};
+
+use super::models::decode;
+use super::{Rule, Verdict};
+
+/// Raft's configuration is a copy of the membership.
+pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
+    let (used, listed) = (replica.raft().configuration(), replica.state().configuration());
+    Rule::Configuration.require(*used == listed, || {
+        format!("the Raft of {} uses {used:?}, but its member list has {listed:?}", replica.id())
+    })
+}
+
+/// Compares a member's state with one that has applied the committed log from its first entry on, and
+/// has never been saved or loaded. Nothing is checked while the member is in the middle of an entry.
+pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) -> Verdict {
+    let Some((applied, _)) = replica.state_hash() else { return Ok(()) };
+    if ledger.range(..=applied).count() as u64 != applied.0 || Bug::DivergentApply.is_planted() {
+        return Ok(());
+    }
+    check_lease_checkpoints(replica, ledger, applied)?;
+    let mut source = State::new(1_000);
+    source.found_cluster(replica.membership().cluster);
+    for (index, entry) in ledger.range(..=applied) {
+        let is_applied = source.apply(entry).is_ok();
+        Rule::SameEntries.require(is_applied, || format!("entry {index} is not a command"))?;
+        while source.has_work() {
+            source.work();
+        }
+    }
+    replica.state().difference(&source).map_or(Ok(()), |part| {
+        Err(Rule::Checkpoint.broken(&format!(
+            "the state of {} at entry {applied} differs from a replay of the log in its {part}",
+            replica.id()
+        )))
+    })
+}
+
+/// Each lease has the remaining time that its newest checkpoint in the log gives.
+fn check_lease_checkpoints(
+    replica: &Replica,
+    ledger: &BTreeMap<Index, Entry>,
+    applied: Index,
+) -> Verdict {
+    replica.state().v3().leases(None).try_for_each(|(id, lease)| {
+        let entries = ledger.range(lease.granted_at..=applied).rev();
+        let mut checkpoints = entries.flat_map(|(_, entry)| match decode(entry) {
+            Ok(Some(Command { body: Body::LeaseCheckpoint(batch), .. })) => batch,
+            _ => Vec::new(),
+        });
+        let newest = checkpoints.find(|it| (it.lease, it.granted_at) == (id, lease.granted_at));
+        let logged = newest.map_or(0, |newest| newest.remaining.min(lease.ttl));
+        Rule::SameState.require(lease.remaining == logged, || {
+            format!("{} has {lease:?}, but the log leaves it {logged} s", replica.id())
+        })
+    })
+}

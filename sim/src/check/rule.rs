@@ -1,0 +1,169 @@
+//! The rules that a verdict can name, each as one sentence.
+//!
+//! A [`Violation`] of a rule has two lines: that sentence, and what was observed. The second line
+//! names members as `m1` and calls as `call 57`, like the trace. It starts with `At 1.234567 s: ` if
+//! the rule was broken earlier than the run ended.
+
+use super::{Verdict, Violation};
+use crate::describe::Time;
+
+/// See the module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`sentence` explains each")]
+pub enum Rule {
+    OneVote,
+    OneLeader,
+    Forward,
+    LogMatching,
+    CompleteLeader,
+    SameEntries,
+    SameState,
+    MembershipChange,
+    Configuration,
+    DurableCommit,
+    DurableClaim,
+    DurableApply,
+    Restart,
+    Starts,
+    Checkpoint,
+    FormatLevel,
+    Linearizable,
+    MonotonicRead,
+    Explained,
+    KeptWrite,
+    AppliedOnce,
+    Compaction,
+    LeaseTtl,
+    KeyTtl,
+    Watch,
+    Permission,
+    Limit,
+    Refusal,
+    Answered,
+    Quiet,
+    Prompt,
+    Idle,
+    LeaseEnds,
+    Recovers,
+    Bounded,
+    Protocol,
+    NoPanic,
+    Deterministic,
+}
+
+impl Rule {
+    /// The rule in words.
+    #[must_use]
+    pub fn sentence(self) -> &'static str {
+        match self {
+            Self::OneVote => "A member votes for at most one candidate in a term.",
+            Self::OneLeader => "A term has at most one leader.",
+            Self::Forward => "A member's term, commit index and applied index never decrease.",
+            Self::LogMatching => "An index and a term identify one log entry, and all before it.",
+            Self::CompleteLeader => "A new leader's log holds every committed entry.",
+            Self::SameEntries => "Members apply only committed entries, and all apply the same.",
+            Self::SameState => "Members that have applied the same entries hold the same state.",
+            Self::MembershipChange => "The membership changes one member at a time, by the log.",
+            Self::Configuration => "Raft's voters and learners are those of the member list.",
+            Self::DurableCommit => "An entry is committed only when a quorum has it on disk.",
+            Self::DurableClaim => {
+                "A member sends a term, vote or acknowledgement only after syncing it."
+            }
+            Self::DurableApply => "A member applies an entry only after syncing it.",
+            Self::Restart => "A restart keeps the term, the vote and the entries that were synced.",
+            Self::Starts => "A member starts, unless damage leaves its identity or vote in doubt.",
+            Self::Checkpoint => {
+                "A state that is loaded from a snapshot equals the one that was saved."
+            }
+            Self::FormatLevel => "No member is given a format level that it does not support.",
+            Self::Linearizable => {
+                "A linearizable call sees every write that completed before it began."
+            }
+            Self::MonotonicRead => {
+                "A member never returns an older revision than it has returned before."
+            }
+            Self::Explained => "Every response is the one that the committed log explains.",
+            Self::KeptWrite => "An acknowledged write is never lost.",
+            Self::AppliedOnce => "A write takes effect at most once, and a rejected write never.",
+            Self::Compaction => "Compacted revisions cannot be read, and all others can.",
+            Self::LeaseTtl => {
+                "A lease lives for its TTL after each renewal, and until it is revoked."
+            }
+            Self::KeyTtl => "A v2 key does not expire before its TTL.",
+            Self::Watch => {
+                "A watch delivers every event of its keys once, in order, by whole revisions."
+            }
+            Self::Permission => "A watch delivers only events that its user may read.",
+            Self::Limit => "A member at its quota or memory limit rejects writes that add data.",
+            Self::Refusal => "A request is rejected only for a reason that holds.",
+            Self::Answered => "Without faults, every call is answered and every stream advances.",
+            Self::Quiet => "Without faults, no election follows the first one, and nobody warns.",
+            Self::Prompt => "An idle cluster answers within a few round trips.",
+            Self::Idle => "An idle cluster closes its WALs, and then neither writes nor spins.",
+            Self::LeaseEnds => {
+                "Without faults, a lease expires on time, and its TTL is checkpointed."
+            }
+            Self::Recovers => "After the faults end, the cluster recovers and serves writes.",
+            Self::Bounded => "A member's disk, memory and work per turn stay within their bounds.",
+            Self::Protocol => "A member follows the protocols that it speaks.",
+            Self::NoPanic => "A member never panics.",
+            Self::Deterministic => "A seed always gives the same run.",
+        }
+    }
+
+    /// The rule is broken, as `observed` describes.
+    #[must_use]
+    pub fn broken(self, observed: &str) -> Violation {
+        Violation(format!("{}\n{observed}", self.sentence()))
+    }
+
+    /// The rule holds if `condition` does.
+    ///
+    /// # Errors
+    /// If it does not.
+    pub fn require(self, condition: bool, observed: impl FnOnce() -> String) -> Verdict {
+        if condition { Ok(()) } else { Err(self.broken(&observed())) }
+    }
+
+    /// The same of something that happened earlier, at this time.
+    ///
+    /// # Errors
+    /// If `condition` does not hold.
+    pub fn require_at(
+        self,
+        time: u64,
+        condition: bool,
+        observed: impl FnOnce() -> String,
+    ) -> Verdict {
+        self.require(condition, || format!("At {}: {}", Time(time), observed()))
+    }
+}
+
+impl Violation {
+    /// The sentence of the rule, and what was observed.
+    #[must_use]
+    pub fn parts(&self) -> (Option<&str>, &str) {
+        self.0.split_once('\n').map_or((None, &self.0), |(rule, observed)| (Some(rule), observed))
+    }
+
+    /// When the rule was broken, if the text says so. Rounded up to a microsecond.
+    #[must_use]
+    pub fn time(&self) -> Option<u64> {
+        let (seconds, _) = self.parts().1.strip_prefix("At ")?.split_once(" s: ")?;
+        Some(seconds.replace('.', "").parse::<u64>().ok()? * 1_000 + 999)
+    }
+}
+
+/// Names the rule of a check whose violations name none.
+pub(crate) trait Under {
+    fn under(self, rule: Rule) -> Self;
+}
+
+impl<T> Under for Result<T, Violation> {
+    fn under(self, rule: Rule) -> Self {
+        self.map_err(|violation| match violation.parts() {
+            (None, observed) => rule.broken(observed),
+            (Some(_), _) => violation,
+        })
+    }
+}

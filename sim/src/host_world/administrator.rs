@@ -1,0 +1,219 @@
+//! The administrator: a client of the RPCs that the workload does not use. It runs the errands of
+//! `errands.txt`, and also compares what members report as their status and hashes.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use prost::Message;
+use quorra_core::raft::Term;
+use quorra_core::store::alarm::Kind;
+use quorra_net::host::Listener;
+use quorra_net::proto::{HashKvResponse, StatusResponse};
+
+use super::errands::{self, Line};
+use super::listening::{Ear, Told};
+use super::talk::field;
+use super::{Guest, HostWorld, http2, services};
+use crate::chance::Chance;
+use crate::check::{Rule, Verdict, Violation};
+use crate::describe::shortened;
+use crate::faults::Fault;
+use crate::world::{Step, World};
+
+/// How long a call may take, in nanoseconds.
+const PATIENCE: u64 = 2_500_000_000;
+/// Methods whose streams do not end by themselves.
+const ENDLESS: [&str; 3] = ["Health/Watch", "\"stream\":true", "ServerReflection"];
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Administrator {
+    /// The alarm that it raises now and then.
+    pub(super) raises: Option<Kind>,
+    errand: Option<Box<Errand>>,
+    /// The hash of each revision, by the revision that was compacted.
+    hashes: BTreeMap<(i64, i64), u32>,
+}
+
+#[derive(Debug)]
+struct Errand {
+    ear: Ear,
+    seat: usize,
+    /// The first one is open.
+    lines: VecDeque<Line>,
+    call: usize,
+    asked: u64,
+    status: u16,
+    response: Vec<u8>,
+}
+
+impl Administrator {
+    pub(super) fn draw(chance: &mut Chance) -> Self {
+        let raises = chance.pick(&[None, None, Some(Kind::NoSpace), Some(Kind::Corrupt)]);
+        Self { raises, errand: None, hashes: BTreeMap::new() }
+    }
+
+    pub(super) fn ear(&mut self) -> Option<&mut Ear> {
+        self.errand.as_mut().map(|errand| &mut errand.ear)
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.errand.is_some()
+    }
+}
+
+impl HostWorld {
+    fn administrator(&mut self, guest: usize) -> &mut Administrator {
+        match &mut self.guests[guest] {
+            Guest::Administrator(administrator) => administrator,
+            _ => unreachable!("guests keep their kind"),
+        }
+    }
+
+    /// It has rested, or has waited for too long.
+    pub(super) fn on_administrator(&mut self, guest: usize) -> Verdict {
+        if let Some(errand) = &self.administrator(guest).errand {
+            let (call, seat, wire, asked) =
+                (errand.call, errand.seat, errand.ear.wire, errand.asked);
+            let silent_since = errand.ear.heard_at.max(asked);
+            self.check_silence((call, seat, wire), silent_since)?;
+            self.drop_errand(guest);
+        } else if self.troubled {
+            self.begin_errand(guest);
+        }
+        self.listen(guest)
+    }
+
+    fn begin_errand(&mut self, guest: usize) {
+        let raises = self.administrator(guest).raises;
+        let is_possible = |(condition, _): &(&str, &str)| match *condition {
+            "NOSPACE" => raises == Some(Kind::NoSpace),
+            "CORRUPT" => raises == Some(Kind::Corrupt),
+            "transfers" => self.swarm.draws(Fault::Transfer),
+            "fixed members" => !self.swarm.draws(Fault::Membership),
+            _ => true,
+        };
+        let (_, script) = self.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
+        let [seat, other] = [(); 2].map(|()| self.chance.index(self.members.len()));
+        let seat = self.leader().filter(|_| self.chance.per_mille(400)).unwrap_or(seat);
+        let newest = self.members.iter().map(|member| member.told.0).max().unwrap_or(0);
+        let variables = [
+            ("$N", (1_000_000 + self.history.next_call()).to_string()),
+            ("$ME", self.members[seat].identity.id.0.to_string()),
+            ("$URL", self.members[seat].identity.peer_urls[0].clone()),
+            ("$OTHER", self.members[other].identity.id.0.to_string()),
+            // Round, so that several members are asked for the same one.
+            ("$REVISION", (newest / 16 * 16).max(1).to_string()),
+            ("$LARGE", "x".repeat(if self.wires.is_narrow() { 0 } else { 70_000 })),
+            ("$MANY", ["{\"key\":\"k\"}"; 129].join(",")),
+        ];
+        let script =
+            variables.iter().fold(script.to_owned(), |text, (name, it)| text.replace(name, it));
+        let lines = script.lines().filter(|line| !line.contains("\"value\":\"\""));
+        let lines = lines.map(|line| Line(line.into())).collect();
+        let wire = self.call_up(guest, seat, Listener::Client);
+        let ear = Ear::over_http2(wire, http2::Habits::draw(&mut self.chance));
+        let errand =
+            Errand { ear, seat, lines, call: 0, asked: 0, status: 0, response: Vec::new() };
+        self.administrator(guest).errand = Some(Box::new(errand));
+        self.ask_next(guest);
+    }
+
+    fn ask_next(&mut self, guest: usize) {
+        let Guest::Administrator(Administrator { errand: Some(errand), .. }) =
+            &mut self.guests[guest]
+        else {
+            return;
+        };
+        let Some(line) = errand.lines.front().filter(|_| self.troubled) else {
+            return self.drop_errand(guest);
+        };
+        (errand.call, errand.asked) = (self.history.next_call(), self.now);
+        errand.response.clear();
+        errand.ear.ask(errand.call as u64, &line.call());
+        let request = &line.request().get(..100).unwrap_or(line.request());
+        self.trace.record(self.now, &Step::Asked { seat: errand.seat, call: errand.call, request });
+        self.wait(guest, self.now + PATIENCE);
+    }
+
+    pub(super) fn drop_errand(&mut self, guest: usize) {
+        if let Some(errand) = self.administrator(guest).errand.take() {
+            self.disconnect(errand.ear.wire);
+            self.rest(guest, self.swarm.think_max * 4);
+        }
+    }
+
+    pub(super) fn on_administrator_told(&mut self, guest: usize, told: Told) -> Verdict {
+        let Some(errand) = &mut self.administrator(guest).errand else { return Ok(()) };
+        let error = match told {
+            Told::Head(status, _) => {
+                errand.status = status;
+                return Ok(());
+            }
+            Told::Line(part) => {
+                errand.response.extend(part);
+                if !ENDLESS.iter().any(|mark| errand.lines[0].0.contains(mark)) {
+                    return Ok(());
+                }
+                errand.ear.cancel(errand.call as u64);
+                None
+            }
+            Told::End(fields) if errand.lines[0].is_grpc() => {
+                let text = field(&fields, "grpc-message").unwrap_or_default();
+                (field(&fields, "grpc-status") != Some("0")).then(|| text.to_owned())
+            }
+            Told::End(_) => {
+                (errand.status != 200).then(|| String::from_utf8_lossy(&errand.response).into())
+            }
+            Told::Over => {
+                self.drop_errand(guest);
+                return Ok(());
+            }
+        };
+        self.judge_errand(guest, error.as_deref())
+    }
+
+    fn judge_errand(&mut self, guest: usize, error: Option<&str>) -> Verdict {
+        let Some(errand) = &mut self.administrator(guest).errand else { return Ok(()) };
+        let Some(line) = errand.lines.pop_front() else { return Ok(()) };
+        let response = Bytes::from(std::mem::take(&mut errand.response));
+        let (call, seat, asked) = (errand.call, errand.seat, errand.asked);
+        self.trace.record(self.now, &Step::Told { call, outcome: &error.unwrap_or("OK") });
+        if !line.expects(error.map_or(Ok(&response), Err)) {
+            let may_be_slow = !self.swarm.is_fast() || asked < self.consensus.led_from();
+            let has_cause = error.is_some_and(|text| {
+                services::is_unavailable(text) && (may_be_slow || !text.contains("timed out"))
+            });
+            self.drop_errand(guest);
+            return Rule::Explained.require(has_cause, || {
+                let (got, wanted) =
+                    (error.map_or_else(|| shortened(&response), str::to_owned), line.expectation());
+                format!("m{seat} answers call {call} with {got}, but it should answer: {wanted}")
+            });
+        }
+        if error.is_none() && line.0.starts_with("Maintenance/Status") {
+            self.check_status((call, seat), &decode(response)?)?;
+        } else if error.is_none() && line.0.starts_with("Maintenance/HashKV") {
+            let HashKvResponse { hash, compact_revision, hash_revision, .. } = decode(response)?;
+            let hashes = &mut self.administrator(guest).hashes;
+            let first = *hashes.entry((hash_revision, compact_revision)).or_insert(hash);
+            Rule::SameState.require(first == hash, || {
+                format!("call {call} gets the hash {hash} of revision {hash_revision}, and an earlier call got {first}")
+            })?;
+        }
+        self.ask_next(guest);
+        Ok(())
+    }
+
+    fn check_status(&self, (call, seat): (usize, usize), status: &StatusResponse) -> Verdict {
+        let leader = self.consensus.leader_of(Term(status.raft_term)).map_or(0, |leader| leader.0);
+        let applied = self.consensus.ledger().last_key_value().map_or(0, |(index, _)| index.0);
+        let is_right = [0, leader].contains(&status.leader)
+            && status.raft_applied_index <= status.raft_index.min(applied);
+        Rule::Explained.require(is_right, || format!("m{seat} answers call {call} with {status:?}"))
+    }
+}
+
+fn decode<M: Message + Default>(message: Bytes) -> Result<M, Violation> {
+    M::decode(message).map_err(|error| Violation(error.to_string()))
+}

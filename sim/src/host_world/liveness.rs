@@ -1,0 +1,71 @@
+//! Without faults, a connection with an open call must not fall silent.
+//!
+//! The rule counts silence, not the time that a call takes: a large response through a small window
+//! is slow, but it never stops.
+
+use quorra_core::store::alarm::Kind;
+use quorra_net::host::Level;
+
+use super::wires::WireId;
+use super::{Guest, HostWorld};
+use crate::check::{Rule, Verdict};
+use crate::describe::Time;
+
+/// The longest silence in a fast world, in nanoseconds.
+pub(super) const FAST_SILENCE: u64 = 2_000_000_000;
+/// The same in other worlds without faults: longer than a member waits before it reports a timeout.
+const SLOW_SILENCE: u64 = 30_000_000_000;
+
+impl HostWorld {
+    /// Whether no fault can delay a call that begins now.
+    pub(super) fn is_undisturbed(&self) -> bool {
+        !self.troubled || self.swarm.is_calm()
+    }
+
+    /// Whether nothing has been slow or without a leader since that time.
+    pub(super) fn is_fast_since(&self, time: u64) -> bool {
+        self.troubled && self.swarm.is_fast() && time >= self.consensus.led_from()
+    }
+
+    /// The alarm that an administrator raises in this world.
+    pub(super) fn raised_alarm(&self) -> Option<Kind> {
+        self.guests.iter().find_map(|guest| match guest {
+            Guest::Administrator(administrator) => administrator.raises,
+            _ => None,
+        })
+    }
+
+    /// A member may warn only if there is something to warn of.
+    pub(super) fn check_log_line(&self, seat: usize, level: Level, line: &str) -> Verdict {
+        let has_cause = || {
+            !self.is_fast_since(self.now)
+                || self.swarm.knobs.quota_bytes.is_some()
+                || self.raised_alarm().is_some()
+                || self.tenants.is_some()
+                || self.guests.iter().any(|guest| matches!(guest, Guest::Hostile(_)))
+        };
+        Rule::Quiet.require(level > Level::Warn || has_cause(), || format!("m{seat} logs: {line}"))
+    }
+
+    /// When a silence that began at that time becomes too long.
+    pub(super) fn silence_ends(&self, since: u64) -> u64 {
+        since + if self.is_fast_since(since) { FAST_SILENCE } else { SLOW_SILENCE }
+    }
+
+    /// Checks a call whose connection has carried nothing since that time.
+    pub(super) fn check_silence(
+        &self,
+        (call, seat, wire): (usize, usize, WireId),
+        since: u64,
+    ) -> Verdict {
+        let hangs =
+            self.is_undisturbed() && self.now >= self.silence_ends(since) && self.is_served(wire);
+        let is_excused = self.shared.has_installed(seat) && self.now < since + SLOW_SILENCE;
+        Rule::Answered.require(!hangs || is_excused, || {
+            format!(
+                "call {call} hangs: m{seat} has sent nothing on its connection since {}",
+                Time(since)
+            )
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! The members' disks at work, and what happens when one is damaged or lost.
+
+use quorra_core::disk::{DiskOp, File, Lane, Ticket};
+use quorra_core::replica::Replica;
+
+use super::{Planned, Signal, Step, World, nemesis};
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict, Violation};
+use crate::core_world::member::{self, Standing, StartError};
+use crate::coverage::Rare;
+use crate::disk::records::FIRST_OFFSET;
+use crate::disk::{Condition, Crash, Damage, Disk};
+use crate::faults::Fault;
+use crate::options::Plant;
+
+/// A vote is sent within this time after its sync, in nanoseconds.
+const VOTE_TIME: u64 = 200_000;
+
+/// A member hands a batch to its disk.
+pub(crate) fn submit(world: &mut impl World, seat: usize, batch: (Lane, Ticket, Vec<DiskOp>)) {
+    let ((stage, member), (lane, ticket, operations)) = (world.at(seat), batch);
+    let step = Step::Submitted { seat, lane, ticket: ticket.0, operations: operations.len() };
+    stage.trace.record(stage.now, &step);
+    if lane == Lane::Log {
+        stage.shared.durability.submitted(member.id, ticket, &operations);
+    }
+    stage.shared.seen.entry(seat).or_default().activity.disk_batches += 1;
+    member.disk.submit(lane, ticket, operations);
+    if stage.plant == Some(Plant::AckBeforeSync) && lane == Lane::Log {
+        world.signal(seat, Signal::Disk(lane, ticket, None));
+    }
+    begin_lane(world, seat, lane);
+}
+
+fn changes_file(operation: &DiskOp) -> bool {
+    matches!(operation, DiskOp::Publish(_) | DiskOp::Remove(_))
+}
+
+fn begins_segment(operation: &DiskOp) -> bool {
+    matches!(operation, DiskOp::Write { file: File::Segment(_), offset, .. } if *offset <= FIRST_OFFSET)
+}
+
+fn begin_lane(world: &mut impl World, seat: usize, lane: Lane) {
+    let (stage, member) = world.at(seat);
+    let Some(duration) = member.disk.begin(lane).map(|it| nanos(it).max(1)) else { return };
+    let moment = match lane {
+        _ if member.disk.running(lane).any(changes_file) => Some(Rare::CrashAtFileChange),
+        Lane::Log if member.disk.running(lane).any(begins_segment) => {
+            Some(Rare::CrashAtSegmentSwitch)
+        }
+        _ => None,
+    };
+    let (done, incarnation) = (stage.now + duration, member.incarnation);
+    world.schedule(done, Planned::LaneDone(seat, incarnation, lane));
+    if let Some(moment) = moment {
+        // Half of these crashes come right after the batch.
+        nemesis::at_moment(world, seat, moment, 2 * duration);
+    }
+}
+
+pub(super) fn on_lane_done(
+    world: &mut impl World,
+    seat: usize,
+    incarnation: u64,
+    lane: Lane,
+) -> Verdict {
+    let (stage, member) = world.at(seat);
+    if member.incarnation != incarnation || member.replica.is_none() {
+        return Ok(());
+    }
+    let is_sampled = member.disk.running(lane).any(changes_file) && stage.chance.per_mille(150);
+    let answer = member.disk.finish(lane);
+    stage.trace.record(stage.now, &Step::Disk { seat, lane, answer });
+    let (ticket, is_synced) =
+        (Ticket(answer.ticket), lane == Lane::Log && answer.failure.is_none());
+    if lane == Lane::Log && !is_synced {
+        stage.shared.durability.failed(member.id);
+    }
+    let changed = is_synced.then(|| stage.shared.durability.synced(member.id, ticket));
+    let changed = changed.unwrap_or_default();
+    if changed.tail {
+        stage.trace.sometimes(Rare::TailReplaced);
+    }
+    let is_checked = is_sampled && !member.disk.is_damaged() && !member.disk.may_have_lost();
+    if !(is_synced && stage.plant == Some(Plant::AckBeforeSync)) {
+        world.signal(seat, Signal::Disk(lane, ticket, answer.failure.map(Into::into)));
+    }
+    if changed.vote {
+        nemesis::at_moment(world, seat, Rare::CrashAfterVote, VOTE_TIME);
+    }
+    if is_checked {
+        let recovered = recover_copy(world, seat)?;
+        world.stage().shared.durability.check_recovered(&recovered)?;
+    }
+    begin_lane(world, seat, lane);
+    Ok(())
+}
+
+/// Recovers a replica from a copy of an intact disk, as the worst power cut would leave it.
+pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Replica>, Violation> {
+    let (stage, member) = world.at(seat);
+    let options = member::options(&stage.swarm.knobs, member.id, member.incarnation + 1, 0);
+    let founders = if member.founder { stage.founders.to_vec() } else { Vec::new() };
+    let bootstrap = Some(member::bootstrap(stage.cluster, member.id, founders));
+    let now = member.clock.read(stage.now);
+    let problem =
+        match member::recover(&mut member.disk.platter(), options, (bootstrap, false), now) {
+            Ok(replica) if !replica.is_repairing() => return Ok(replica),
+            Ok(_) => "it would take its files for damaged".into(),
+            Err(error) => error.to_string(),
+        };
+    Err(Rule::Starts.broken(&format!("m{seat} would not survive a power cut now: {problem}")))
+}
+
+/// A disk goes bad. Its member may learn of it at once, at its next start, or never. If the cluster
+/// cannot do without the disk, only what the member can write again is lost.
+pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
+    if !world.can_spare(seat) {
+        world.at(seat).1.disk.condition.forgetful = true;
+        world.note_fault(seat, || format!("the disk of m{seat} will lose its next snapshot write"));
+        return true;
+    }
+    let damage = Damage::draw(world.stage().chance);
+    if damage.is_found_late {
+        world.crash(seat, Crash::Power);
+        world.start_within(seat, 1_000);
+    }
+    world.at(seat).1.disk.suffer(damage);
+    note_damage(world, seat)
+}
+
+/// Counts and reports what has just happened to a disk. Returns whether it is damaged.
+pub(crate) fn note_damage(world: &mut impl World, seat: usize) -> bool {
+    for fault in world.at(seat).1.disk.take_struck() {
+        world.stage().trace.strike(fault);
+        world.note_fault(seat, || match fault {
+            Fault::DeletedLog => format!("the WAL of m{seat} is deleted"),
+            Fault::TruncatedLog => format!("the end of the WAL of m{seat} is cut off"),
+            _ => format!("a file of m{seat} is damaged: {fault:?}"),
+        });
+    }
+    world.at(seat).1.disk.is_damaged()
+}
+
+/// A member does not start. That is correct only if its disk is to blame.
+pub(crate) fn on_refusal(world: &mut impl World, seat: usize, refusal: StartError) -> Verdict {
+    let (stage, member) = world.at(seat);
+    stage.trace.record(stage.now, &Step::Refused { seat, refusal });
+    if refusal.passes(member.disk) {
+        member.disk.crash(stage.chance.pick(&[Crash::Process, Crash::Power]));
+        world.start_within(seat, 1_000);
+        return Ok(());
+    }
+    Rule::Starts.require(member.disk.is_rotten(), || format!("m{seat} cannot start: {refusal}"))?;
+    stage.trace.sometimes(Rare::RepairRefused);
+    *member.standing = Standing::Wiped;
+    empty(world, seat);
+    Ok(())
+}
+
+/// A machine is lost with its disk, unless the cluster cannot do without it. Returns whether it was.
+pub(crate) fn lose(world: &mut impl World, seat: usize) -> bool {
+    if !world.can_spare(seat) {
+        return false;
+    }
+    world.crash(seat, Crash::Power);
+    empty(world, seat);
+    let (stage, member) = world.at(seat);
+    stage.trace.record(stage.now, &Step::Wiped { seat });
+    stage.trace.strike(Fault::LostDirectory);
+    match stage.plant {
+        Some(Plant::WipedReturns) => world.start_within(seat, 1_000),
+        _ => *member.standing = Standing::Wiped,
+    }
+    true
+}
+
+/// A machine gets a new disk.
+pub(crate) fn empty(world: &mut impl World, seat: usize) {
+    let (stage, member) = world.at(seat);
+    *member.disk = Disk::new(Condition::good(member.disk.condition.latency), stage.chance.fork());
+    world.forget(seat);
+}

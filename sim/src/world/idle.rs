@@ -1,0 +1,80 @@
+//! A cluster without clients and faults comes to rest: it stops writing, and does not spin.
+
+use quorra_core::raft::{Index, Term};
+use quorra_core::replica::{AutoCompaction, Replica};
+
+use super::World;
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
+
+/// The time in which a member closes its WAL and writes its mark, in nanoseconds.
+pub(crate) const SETTLING: u64 = 2_300_000_000;
+/// How long it is watched after that.
+pub(crate) const WATCHED: u64 = 1_000_000_000;
+/// Turns in that time, beside those for heartbeats.
+const TURNS_MAX: u64 = 400;
+
+/// What a process has done since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Activity {
+    pub(super) turns: u64,
+    pub(super) disk_batches: u64,
+}
+
+/// A running member at one moment.
+pub(crate) struct Sample {
+    seat: usize,
+    log: (Term, Index),
+    activity: Activity,
+}
+
+/// Samples the members of the cluster. Empty if one of them has a reason to write.
+pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
+    let Some(leader) = world.leader() else { return Vec::new() };
+    let members = world.at(leader).1.replica.map(|it| it.membership().members.clone());
+    let mut samples = Vec::new();
+    for seat in world.running() {
+        let (stage, member) = world.at(seat);
+        let is_listed = |it: &&Replica| members.iter().any(|all| all.contains_key(&it.id()));
+        let Some(replica) = member.replica.filter(is_listed) else { continue };
+        if replica.state().v2().next_deadline().is_some()
+            || stage.swarm.knobs.auto_compaction != AutoCompaction::Off
+            || member.disk.is_damaged()
+        {
+            return Vec::new();
+        }
+        let log = (replica.raft().term(), replica.raft().last().index);
+        samples.push(Sample { seat, log, activity: stage.shared.activity(seat) });
+    }
+    samples
+}
+
+/// `settled` was sampled when the cluster had settled, `rested` after [`SETTLING`], and now is
+/// [`WATCHED`] later.
+pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample]) -> Verdict {
+    let now = sample(world);
+    let terms = |samples: &[Sample]| Vec::from_iter(samples.iter().map(|it| (it.seat, it.log.0)));
+    if terms(settled) != terms(&now) {
+        return Ok(());
+    }
+    let beats = WATCHED / nanos(world.stage().swarm.knobs.heartbeat_interval) + 1;
+    let turns_max = TURNS_MAX + 20 * beats * now.len() as u64;
+    for ((settled, rested), Sample { seat, log, activity }) in settled.iter().zip(rested).zip(&now)
+    {
+        // A member whose first write has timed out repeats it once.
+        Rule::Idle
+            .require(log.1 <= rested.log.1.next(), || format!("the log of m{seat} still grows"))?;
+        let turns = activity.turns - rested.activity.turns;
+        Rule::Idle
+            .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;
+        if settled.log == *log {
+            let (stage, member) = world.at(*seat);
+            let batches = activity.disk_batches - rested.activity.disk_batches;
+            Rule::Idle.require(batches == 0, || format!("m{seat} still writes to its disk"))?;
+            Rule::Idle.require(stage.shared.durability.is_closed(member.id), || {
+                format!("no record vouches for the newest entries or vote in the WAL of m{seat}")
+            })?;
+        }
+    }
+    Ok(())
+}

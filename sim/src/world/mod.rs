@@ -1,0 +1,268 @@
+//! What the two worlds have in common: faults, disks, and the checks around each start and turn.
+//!
+//! A world implements [`World`], and the functions of this module work on either one.
+
+pub(crate) mod disks;
+pub(crate) mod idle;
+pub(crate) mod nemesis;
+pub(crate) mod processes;
+mod step;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorra_core::disk::{DiskFailure, Lane, Ticket};
+use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::raft::{Index, RoleName};
+use quorra_core::replica::Replica;
+use quorra_core::store::membership::Member as Identity;
+
+use crate::chance::{Chance, nanos};
+use crate::check::Verdict;
+use crate::check::consensus::Consensus;
+use crate::check::durability::Durability;
+use crate::core_world::clock::{Clock, Skew};
+use crate::core_world::member::Standing;
+use crate::coverage::Rare;
+use crate::disk::{Crash, Disk};
+use crate::faults::{Fault, Swarm};
+use crate::network::Network;
+use crate::options::Plant;
+use crate::rollback::Rollback;
+use crate::story::Kind;
+use crate::trace::Trace;
+use crate::versions::Versions;
+pub(crate) use step::Step;
+
+/// An event that both worlds know. A `u64` after a seat is the incarnation that it is meant for.
+#[derive(Debug)]
+pub(crate) enum Planned {
+    /// A disk lane has finished its work.
+    LaneDone(usize, u64, Lane),
+    Strike(Fault),
+    /// A directory is replaced by an older copy, if the cluster can tolerate that by now.
+    Rollback(Box<Rollback>),
+    /// The network heals.
+    Heal,
+    DiskWell(usize),
+    ClockRight(usize),
+    MemoryFreed(usize),
+    /// A member starts, unless it runs.
+    Start(usize),
+    /// A member crashes, and restarts soon.
+    Crash(usize, u64),
+}
+
+/// An input that both worlds give to a process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Signal {
+    Stop,
+    Memory { is_short: bool },
+    Disk(Lane, Ticket, Option<DiskFailure>),
+}
+
+/// The state that this module keeps in a world.
+#[derive(Debug, Default)]
+pub(crate) struct Shared {
+    pub(crate) durability: Durability,
+    /// The seat whose directory may go back in time: the cluster cannot count on its vote.
+    pub(crate) rolled_back: Option<usize>,
+    /// The next member that reaches one of these moments crashes.
+    bad_moments: BTreeSet<Rare>,
+    seen: BTreeMap<usize, processes::Seen>,
+}
+
+impl Shared {
+    fn activity(&self, seat: usize) -> idle::Activity {
+        self.seen.get(&seat).map(|seen| seen.activity).unwrap_or_default()
+    }
+
+    /// Whether the newest process in this seat has installed a snapshot. It cannot know the results of
+    /// the writes in that, so their calls wait for their timeout.
+    pub(crate) fn has_installed(&self, seat: usize) -> bool {
+        self.seen.get(&seat).is_some_and(|seen| seen.has_installed)
+    }
+
+    /// Whether the newest process in this seat was asked to stop.
+    pub(crate) fn is_stopping(&self, seat: usize) -> bool {
+        self.seen.get(&seat).is_some_and(|seen| seen.is_stopping)
+    }
+}
+
+/// The parts of a world that do not belong to one member.
+pub(crate) struct Stage<'a> {
+    pub(crate) now: u64,
+    pub(crate) troubled: bool,
+    pub(crate) plant: Option<Plant>,
+    pub(crate) cluster: ClusterId,
+    pub(crate) swarm: &'a Swarm,
+    pub(crate) founders: &'a [Identity],
+    pub(crate) chance: &'a mut Chance,
+    pub(crate) trace: &'a mut Trace,
+    pub(crate) network: &'a mut Network,
+    pub(crate) consensus: &'a mut Consensus,
+    pub(crate) skew: &'a mut Skew,
+    pub(crate) versions: &'a mut Versions,
+    pub(crate) shared: &'a mut Shared,
+}
+
+/// One member's machine.
+pub(crate) struct Seat<'a> {
+    pub(crate) id: MemberId,
+    pub(crate) incarnation: u64,
+    pub(crate) founder: bool,
+    pub(crate) standing: &'a mut Standing,
+    pub(crate) disk: &'a mut Disk,
+    pub(crate) clock: &'a mut Clock,
+    pub(crate) replica: Option<&'a Replica>,
+    pub(crate) handicap: Option<&'a mut Handicap>,
+}
+
+/// What faults do to a running process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Handicap {
+    /// It stands still until then.
+    pub(crate) paused: u64,
+    /// It dies in its next turn, after so many effects.
+    pub(crate) dies_after: Option<usize>,
+}
+
+/// The body of [`World::at`]. The worlds use the same names for these fields.
+macro_rules! borrow_parts {
+    ($world:ident, $seat:expr, $network:expr, |$process:ident| $replica:expr) => {{
+        let member = &mut $world.members[$seat];
+        let running = member.process.as_mut().map(|$process| ($replica, &mut $process.handicap));
+        let (replica, handicap) = running.unzip();
+        let stage = $crate::world::Stage {
+            now: $world.now,
+            troubled: $world.troubled,
+            plant: $world.plant,
+            cluster: $world.cluster,
+            swarm: &$world.swarm,
+            founders: &$world.founders,
+            chance: &mut $world.chance,
+            trace: &mut $world.trace,
+            network: &mut $network,
+            consensus: &mut $world.consensus,
+            skew: &mut $world.skew,
+            versions: &mut $world.versions,
+            shared: &mut $world.shared,
+        };
+        let seat = $crate::world::Seat {
+            id: member.identity.id,
+            incarnation: member.incarnation,
+            founder: member.founder,
+            standing: &mut member.standing,
+            disk: &mut member.disk,
+            clock: &mut member.clock,
+            replica,
+            handicap,
+        };
+        (stage, seat)
+    }};
+}
+pub(crate) use borrow_parts;
+
+/// What this module needs from a world.
+pub(crate) trait World {
+    /// Borrows the world and one member.
+    fn at(&mut self, seat: usize) -> (Stage<'_>, Seat<'_>);
+
+    /// For each seat, its standing and its replica if it runs.
+    fn replicas(&self) -> impl Iterator<Item = (Standing, Option<&Replica>)>;
+
+    /// How many members and clients have an address in the network.
+    fn places(&self) -> usize;
+
+    fn schedule(&mut self, time: u64, event: Planned);
+
+    /// Starts a member from its disk, unless it runs or is meant to stay down.
+    fn start(&mut self, seat: usize) -> Verdict;
+
+    fn crash(&mut self, seat: usize, how: Crash);
+
+    fn signal(&mut self, seat: usize, signal: Signal);
+
+    /// Applies a fault that each world implements in its own way. Returns whether it had an effect.
+    fn strike(&mut self, fault: Fault, victim: usize) -> bool;
+
+    /// Whether the cluster can do without this member's disk.
+    fn can_spare(&self, seat: usize) -> bool;
+
+    /// Whether this member's directory may go back in time.
+    fn can_roll_back(&self, seat: usize) -> bool;
+
+    /// The member's directory was lost or replaced: the world drops what it remembers of it.
+    fn forget(&mut self, seat: usize);
+
+    /// Whether a staged scene controls the network. Faults wait meanwhile.
+    fn is_staging(&self) -> bool {
+        false
+    }
+
+    fn stage(&mut self) -> Stage<'_> {
+        self.at(0).0
+    }
+
+    /// The seats of the members that run.
+    fn running(&self) -> Vec<usize> {
+        self.replicas().enumerate().filter_map(|(seat, (_, it))| it.map(|_| seat)).collect()
+    }
+
+    /// The leader of the highest term.
+    fn leader(&self) -> Option<usize> {
+        let rafts = self.replicas().enumerate().filter_map(|(seat, it)| Some((seat, it.1?.raft())));
+        let leaders = rafts.filter(|(_, raft)| raft.role() == RoleName::Leader);
+        leaders.max_by_key(|(_, raft)| raft.term()).map(|(seat, _)| seat)
+    }
+
+    /// Plans an event for the end of a fault of random length.
+    fn after_a_while(&mut self, event: Planned) -> u64 {
+        let stage = self.stage();
+        let time = stage.now + nanos(stage.chance.spell() * stage.swarm.outage_factor);
+        self.schedule(time, event);
+        time
+    }
+
+    /// Plans the start of a member, in 1 ms at the earliest.
+    fn start_within(&mut self, seat: usize, milliseconds: u64) {
+        let stage = self.stage();
+        let time = stage.now + stage.chance.between(1_000_000, milliseconds * 1_000_000);
+        self.schedule(time, Planned::Start(seat));
+    }
+
+    /// Adds a fault of a member to the story.
+    fn note_fault(&mut self, seat: usize, text: impl FnOnce() -> String) {
+        let stage = self.stage();
+        stage.trace.note(stage.now, Kind::Fault(seat), text);
+    }
+}
+
+/// Handles a planned event.
+pub(crate) fn happen(world: &mut impl World, event: Planned) -> Verdict {
+    match event {
+        Planned::LaneDone(seat, incarnation, lane) => {
+            disks::on_lane_done(world, seat, incarnation, lane)?;
+        }
+        Planned::Strike(fault) => nemesis::on_strike(world, fault),
+        Planned::Rollback(rollback) => nemesis::on_rollback(world, rollback)?,
+        Planned::Heal if world.is_staging() => {}
+        Planned::Heal => world.stage().network.heal(),
+        Planned::DiskWell(seat) => {
+            let (stage, member) = world.at(seat);
+            member.disk.condition.heal(stage.swarm.disk_latency);
+        }
+        Planned::ClockRight(seat) => {
+            let (stage, member) = world.at(seat);
+            stage.skew.around(member.clock, stage.now, Clock::correct);
+        }
+        Planned::MemoryFreed(seat) => world.signal(seat, Signal::Memory { is_short: false }),
+        Planned::Start(seat) => world.start(seat)?,
+        Planned::Crash(seat, incarnation) => nemesis::on_crash(world, seat, incarnation),
+    }
+    Ok(())
+}
+
+/// The applied index of a replica.
+fn applied(replica: &Replica) -> Index {
+    replica.status().applied_index
+}

@@ -1,0 +1,215 @@
+//! The checks and records around a process: at its start, after each turn, and at its end.
+
+use quorra_core::raft::{Index, Notice};
+use quorra_core::replica::{Options, Replica, StopReason};
+
+use super::idle::Activity;
+use super::{Planned, Signal, Step, World, applied, disks, nemesis};
+use crate::check::{Rule, Verdict, Violation, derived};
+use crate::core_world::member::{self, Standing};
+use crate::coverage::Rare;
+use crate::disk::Crash;
+use crate::faults::Fault;
+
+/// What a membership change is synced within, in nanoseconds.
+const CHANGE_TIME: u64 = 100_000_000;
+
+/// What a process showed after its last turn.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    applied: Index,
+    /// The newest index whose state hash was compared.
+    compared: Option<Index>,
+    /// How many voters and learners it knew.
+    members: (usize, usize),
+    /// It has loaded a snapshot, which was not compared with a replay of the log yet.
+    has_loaded: bool,
+    pub(super) activity: Activity,
+    pub(super) is_stopping: bool,
+    pub(super) has_installed: bool,
+}
+
+/// Recovers a replica from a member's disk. Returns none if the member rightly does not start.
+pub(crate) fn recover(
+    world: &mut impl World,
+    seat: usize,
+    adapt: impl FnOnce(&mut Options),
+) -> Result<Option<Box<Replica>>, Violation> {
+    let (stage, member) = world.at(seat);
+    let (id, incarnation, disk) = (member.id, member.incarnation, member.disk);
+    stage.trace.name(id, seat);
+    let mut options = member::options(&stage.swarm.knobs, id, incarnation, stage.chance.bits());
+    adapt(&mut options);
+    let founders = if member.founder { stage.founders.to_vec() } else { Vec::new() };
+    let bootstrap = Some(member::bootstrap(stage.cluster, id, founders));
+    let may_fail = stage.troubled && stage.swarm.draws(Fault::FailedSync);
+    disk.condition.failing |= may_fail && stage.chance.per_mille(100);
+    if disk.is_repairing {
+        stage.trace.sometimes(Rare::RepairInterrupted);
+    }
+    let was_damaged = disk.is_damaged();
+    let mut replica =
+        match member::recover(disk, options, (bootstrap, false), member.clock.read(stage.now)) {
+            Ok(replica) => replica,
+            Err(refusal) => return disks::on_refusal(world, seat, refusal).map(|()| None),
+        };
+    stage.versions.start(seat, &mut replica);
+    let (applied, repairs) = (applied(&replica), replica.is_repairing());
+    let last = replica.raft().last().index.0;
+    let step = Step::Started { seat, incarnation, applied: applied.0, last, repairs };
+    stage.trace.record(stage.now, &step);
+    Rule::Starts.require(was_damaged || !repairs, || format!("m{seat} sets intact files aside"))?;
+    stage.shared.durability.started(&replica, disk.may_have_lost())?;
+    disk.is_repairing = repairs;
+    disk.started();
+    let has_loaded = disk.checkpoints() > 0;
+    if has_loaded {
+        stage.trace.sometimes(Rare::StartFromSnapshot);
+    }
+    stage.shared.seen.insert(seat, Seen { applied, has_loaded, ..Seen::default() });
+    Ok(Some(replica))
+}
+
+/// The process in a seat has ended.
+pub(crate) fn crashed(world: &mut impl World, seat: usize, how: Crash) {
+    let (stage, member) = world.at(seat);
+    member.disk.crash(how);
+    stage.trace.strike_all(member.disk.take_struck());
+    stage.trace.record(stage.now, &Step::Crashed { seat, how });
+    if let Some(timeline) = &mut stage.trace.timeline {
+        timeline.crashed(stage.now, seat, how);
+    }
+    stage.consensus.ended(member.id);
+}
+
+/// Compares what a member shows with its disk, and with what any member has ever shown.
+pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
+    let leader = world.leader();
+    let (stage, member) = world.at(seat);
+    let Some(replica) = member.replica else { return Ok(()) };
+    if let Some(timeline) = &mut stage.trace.timeline {
+        timeline.runs(stage.now, seat, member.id);
+    }
+    let (seen, raft) = (stage.shared.seen.entry(seat).or_default(), replica.raft());
+    seen.activity.turns += 1;
+    let view = member::view(replica, seen.compared);
+    let (commit, applied) = (view.commit_index.0, view.applied_index.0);
+    let hash = view.state_hash.map_or(0, |(_, hash)| hash);
+    let step = Step::Shows { seat, term: view.term.0, leads: view.leads, commit, applied, hash };
+    stage.trace.record(stage.now, &step);
+    if view.leads && leader != Some(seat) {
+        stage.trace.sometimes(Rare::TwoLeaders);
+    }
+    stage.versions.observe(seat, replica)?;
+    stage.consensus.shows(stage.now, member.id, view, |index| raft.entry(index))?;
+    stage.shared.durability.shows(replica, view.applied_index)?;
+    if view.base_index > seen.applied && view.applied_index >= view.base_index {
+        stage.trace.sometimes(Rare::SnapshotInstalled);
+        (seen.has_loaded, seen.has_installed) = (true, true);
+    }
+    seen.applied = view.applied_index;
+    let Some((compared, _)) = view.state_hash else { return Ok(()) };
+    let is_first = seen.compared.replace(compared).is_none();
+    stage.consensus.names(member.id, view.applied_index, replica.membership())?;
+    derived::check_configuration(replica)?;
+    if std::mem::take(&mut seen.has_loaded) {
+        derived::check_state(replica, stage.consensus.ledger())?;
+    }
+    let members = (raft.configuration().voters.len(), raft.configuration().learners.len());
+    if std::mem::replace(&mut seen.members, members) != members
+        && !is_first
+        && replica.has_caught_up()
+    {
+        nemesis::at_moment(world, seat, Rare::CrashAfterMembershipChange, CHANGE_TIME);
+    }
+    Ok(())
+}
+
+/// A member reports something. It may blame its disk only if that has had a fault.
+pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> Verdict {
+    let (stage, member) = world.at(seat);
+    stage.trace.record(stage.now, &Step::Notice { seat, notice });
+    match notice {
+        Notice::TimeForgotten => stage.skew.counts(stage.now),
+        Notice::SteppedDown { .. } => stage.trace.sometimes(Rare::SteppedDown),
+        Notice::Repaired => {
+            stage.trace.sometimes(Rare::Repaired);
+            member.disk.is_repairing = false;
+        }
+        Notice::Incomplete => {
+            stage.trace.sometimes(Rare::LossNoticed);
+            Rule::Restart.require(member.disk.has_suffered(), || {
+                format!("m{seat} reports that it has lost entries, but its disk has had no fault")
+            })?;
+        }
+        Notice::Unreadable { file, reason } => {
+            stage.trace.sometimes(Rare::SnapshotRejected);
+            let has_cause = member.disk.has_suffered()
+                || [Fault::BitRot, Fault::FailedReads, Fault::FailedSync, Fault::FullDisk]
+                    .into_iter()
+                    .any(|fault| stage.swarm.draws(fault));
+            Rule::Checkpoint.require(has_cause, || {
+                format!("m{seat} cannot read its own {file:?} on an intact disk: {reason}")
+            })?;
+        }
+        Notice::Misbehaved { peer, reason } => {
+            Rule::Protocol.require(!stage.swarm.is_calm(), || {
+                format!("m{seat} reports that {peer} has broken the peer protocol: {reason}")
+            })?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Sends SIGTERM. The cluster does not count as recovered until the process has exited.
+pub(crate) fn ask_to_stop(world: &mut impl World, seat: usize) {
+    world.stage().shared.seen.entry(seat).or_default().is_stopping = true;
+    world.signal(seat, Signal::Stop);
+}
+
+/// A member exits of its own accord.
+pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -> Verdict {
+    let (stage, member) = world.at(seat);
+    stage.trace.record(stage.now, &Step::Stopped { seat, reason });
+    match reason {
+        StopReason::Removed => {
+            *member.standing = Standing::Removed;
+            world.crash(seat, Crash::Process);
+        }
+        StopReason::Disk(..) => {
+            let how = stage.chance.pick(&[Crash::Process, Crash::Power]);
+            let has_cause =
+                stage.swarm.draws(Fault::FailedSync) || stage.swarm.draws(Fault::FullDisk);
+            Rule::Recovers
+                .require(has_cause, || format!("m{seat} exits, although its disk works"))?;
+            world.crash(seat, how);
+            world.start_within(seat, 2_000);
+        }
+        StopReason::Asked => {
+            let time = stage.now + 1_000_000;
+            world.crash(seat, Crash::Process);
+            world.schedule(time, Planned::Start(seat));
+        }
+        StopReason::Superseded => {
+            let text = format!("m{seat} exits as a duplicate, but no other process has its ID");
+            return Err(Rule::Protocol.broken(&text));
+        }
+        StopReason::UnknownCommand(index) => {
+            return Err(Rule::FormatLevel.broken(&format!("m{seat} cannot read entry {index}")));
+        }
+        StopReason::Overruled(index) => {
+            let text = format!("m{seat} has committed another entry {index} than its leader");
+            return Err(Rule::SameEntries.broken(&text));
+        }
+    }
+    Ok(())
+}
+
+/// Compares the state of every running member with a replay of the log.
+pub(crate) fn check_states(world: &mut impl World) -> Verdict {
+    world.running().into_iter().try_for_each(|seat| {
+        let (stage, member) = world.at(seat);
+        member.replica.map_or(Ok(()), |it| derived::check_state(it, stage.consensus.ledger()))
+    })
+}
