@@ -81,12 +81,12 @@ mod tests {
     #[test]
     fn a_dropped_lock_is_free_while_a_copy_of_its_descriptor_is_open() {
         let directory = std::env::temp_dir().join(format!("quorra-lock-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let lock = Lock::new(&directory, Access::Exclusive).unwrap();
-        let _inherited = lock.held.lock().unwrap()[0].try_clone().unwrap();
+        std::fs::create_dir_all(&directory).expect("it works");
+        let lock = Lock::new(&directory, Access::Exclusive).expect("it works");
+        let _inherited = lock.held.lock().expect("it works")[0].try_clone().unwrap();
         assert!(matches!(Lock::new(&directory, Access::Shared), Err(DataDirError::Locked(_))));
         drop(lock);
-        Lock::new(&directory, Access::Exclusive).unwrap();
-        std::fs::remove_dir(directory).unwrap();
+        Lock::new(&directory, Access::Exclusive).expect("it works");
+        std::fs::remove_dir(directory).expect("it works");
     }
 }
