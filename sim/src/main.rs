@@ -35,7 +35,7 @@ fn simulate(mut options: Options) -> Result<bool, String> {
         let seed = options.seeds.start;
         let smallest = shrink::shrink(seed, &options);
         options.case =
-            smallest.ok_or(format!("seed {seed} breaks no rule: nothing to shrink"))?.case;
+            smallest.ok_or_else(|| format!("seed {seed} breaks no rule: nothing to shrink"))?.case;
         options.brief = !options.trace;
     }
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));

@@ -34,7 +34,7 @@ td:first-child { white-space: nowrap; text-align: right; color: #59636e }
 tr.call { color: #6f42c1; background: #f3eefc } tr.fault { color: #b3530b } tr.broken { color: #c4222f }
 ";
 
-/// The page of a run that has kept its story. `replay` is the command that repeats the run.
+/// The HTML timeline of a recorded run. `replay` is the command that repeats the run.
 #[must_use]
 pub fn render(report: &Report, replay: &str) -> String {
     let Some(story) = &report.story else { return String::new() };
@@ -53,8 +53,11 @@ pub fn render(report: &Report, replay: &str) -> String {
     body += &format!("<p>Replay: <code>{}</code></p>", escape(replay));
     let chart = |window| Chart::new(window).draw(story, &calls, verdict.map(|_| end));
     body += &format!("<h2>The run</h2>{}", chart(0..=end + end / 12 + 1));
-    let first =
-        calls.values().map(|call| call.started).min().unwrap_or(end.saturating_sub(200_000_000));
+    let first = calls
+        .values()
+        .map(|call| call.started)
+        .min()
+        .unwrap_or_else(|| end.saturating_sub(200_000_000));
     let margin = (end.saturating_sub(first) / 4).max(1_000_000);
     if verdict.is_some() && first > end / 2 {
         let window = first.saturating_sub(2 * margin)..=end + margin;
@@ -118,7 +121,7 @@ impl Chart {
         calls: &BTreeMap<usize, &Call>,
         broken: Option<u64>,
     ) -> String {
-        let end = broken.unwrap_or(*self.window.end());
+        let end = broken.unwrap_or_else(|| *self.window.end());
         self.network(story, end);
         for (seat, roles) in &story.roles {
             self.label(0.0, "", &format!("m{seat}"));

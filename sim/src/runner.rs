@@ -157,10 +157,11 @@ fn enclosed<T>(_: u64, run: impl FnOnce() -> T) -> T {
 }
 
 fn report(seed: u64, verdict: Verdict, swarm: Swarm, mut trace: Trace) -> Report {
-    let ended = verdict.as_ref().err().and_then(Violation::time).unwrap_or(trace.now());
+    let ended = verdict.as_ref().err().and_then(Violation::time).unwrap_or_else(|| trace.now());
     let verdict = verdict.map_err(|violation| {
         let (rule, observed) = violation.parts();
-        let time = violation.time().map_or(format!("At {}: ", Time(ended)), |_| String::new());
+        let time =
+            violation.time().map_or_else(|| format!("At {}: ", Time(ended)), |_| String::new());
         Violation(format!("{}\n{time}{}", rule.unwrap_or_default(), trace.with_names(observed)))
     });
     if let Some(mut story) = trace.story.take() {

@@ -102,7 +102,7 @@ impl<'a> Claims<'a> {
                 }
                 Response::V3(Err(Error::LeaseExists)) => {}
                 Response::V3(Err(_)) => {
-                    unexplained(Rule::Refusal, Some(operation), "is a valid request")?
+                    unexplained(Rule::Refusal, Some(operation), "is a valid request")?;
                 }
                 Response::V2(Ok(event)) => {
                     let claim = (operation, Ok(&**event));

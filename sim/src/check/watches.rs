@@ -160,7 +160,7 @@ impl Watch {
                 let may_be_gone = sent.is_none() && compactions.last() >= Some(&revision);
                 Rule::Watch.require_at(*time, sent.as_ref() == wanted || may_be_gone, || {
                     let [sent, wanted] = [sent.as_ref(), wanted]
-                        .map(|record| record.map_or("none".into(), Describe::describe));
+                        .map(|record| record.map_or_else(|| "none".into(), Describe::describe));
                     let event = change.describe();
                     format!("call {call} gets {event} with previous value {sent}, not {wanted}")
                 })?;

@@ -131,7 +131,7 @@ impl HostWorld {
         (errand.call, errand.asked) = (self.history.next_call(), self.now);
         errand.response.clear();
         errand.ear.ask(errand.call as u64, &line.call());
-        let request = &line.request().get(..100).unwrap_or(line.request());
+        let request = &line.request().get(..100).unwrap_or_else(|| line.request());
         self.trace.record(self.now, &Step::Asked { seat: errand.seat, call: errand.call, request });
         self.wait(guest, self.now + PATIENCE);
     }

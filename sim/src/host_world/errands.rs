@@ -78,7 +78,7 @@ fn encode(descriptor: &Descriptor, message: &Value) -> Vec<u8> {
     for (name, value) in message.as_object().expect("a message is an object") {
         let field = descriptor.fields.iter().find(|field| field.name == name);
         let field = field.unwrap_or_else(|| panic!("{} has no field {name}", descriptor.name));
-        for value in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+        for value in value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice) {
             let content = match (field.kind, value) {
                 (FieldKind::Message(inner), _) => Ok(encode(inner(), value)),
                 (FieldKind::Enum(values), Value::String(name)) => {

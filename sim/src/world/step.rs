@@ -126,7 +126,9 @@ impl trace::Step for Step<'_> {
             | Self::Stopped { seat, .. }
             | Self::Refused { seat, .. }
             | Self::Joins { seat } => Kind::Member(seat),
-            Self::Phase(phase) => return story.note(time, Kind::Phase, phase.into()),
+            Self::Phase(phase) => {
+                return story.note(time, Kind::Phase, format!("next phase: {phase}"));
+            }
             _ => return,
         };
         story.note(time, kind, self.to_string());
