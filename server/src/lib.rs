@@ -35,6 +35,7 @@ pub mod process;
 pub mod proxy;
 pub mod reactor;
 mod reloading;
+pub mod replacement;
 pub mod shell;
 pub mod signals;
 pub mod start;

@@ -99,6 +99,13 @@ impl MemberTls {
         })
     }
 
+    /// How this member connects to the client port of another one.
+    pub(crate) fn as_client(&self) -> Result<Option<ClientTls>, String> {
+        // These lists restrict clients, not servers.
+        let (allowed_common_names, allowed_host_names) = (Vec::new(), Vec::new());
+        dialing(&Settings { allowed_common_names, allowed_host_names, ..self.sides[0].clone() })
+    }
+
     /// Listens at every URL of that kind.
     pub fn listen(&self, config: &Config, kind: Listener) -> Result<Vec<Listening>, String> {
         let (tls, urls, flag) = match kind {

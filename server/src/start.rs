@@ -31,8 +31,9 @@ use crate::otlp::Exporter;
 use crate::peer_secret;
 use crate::proxy;
 use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
+use crate::replacement::rejoin::Rejoin;
 use crate::signals::Early;
-use crate::tls::{ClientTls, watch_expiry};
+use crate::tls::watch_expiry;
 use crate::tokens::{AuthToken, Tokens};
 use crate::urls::Scheme;
 use crate::workers::Workers;
@@ -142,7 +143,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let early = listens_early.then(|| listen(config, &tls)).transpose()?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let found = data_dir.found()?;
-    let first = match first_start(config, &found, data_dir.has_run(), tls.dialing.as_ref())? {
+    let first = match first_start(config, &found, data_dir.has_run(), &tls)? {
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
             drop((early, data_dir));
@@ -184,6 +185,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     if was_removed {
         report_removal(&data_dir);
     }
+    let may_be_learner = !was_removed && replica.member().is_none_or(|own| own.is_learner);
+    let rejoin = if may_be_learner { Rejoin::new(config, &tls)? } else { None };
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
     // Ids of spans are seen outside: they must not give the replica's seed away.
@@ -218,6 +221,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let workers = workers.map_err(system)?;
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     let expiry = watch_expiry(tls.sides).map_err(system)?;
+    rejoin.map(Rejoin::promote_later).transpose().map_err(system)?;
     let ended = Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
         .map(|reactor| reactor.within(Memory::limited(config.memory_bytes_max)))
         .map(|reactor| reactor.with_exporter(exporter).with_expiry(expiry))
@@ -237,8 +241,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
 fn report_removal(data_dir: &DataDir) {
     log::error!(
         "this member has been permanently removed from its cluster, and its data cannot be used \
-         again. To rejoin, delete the data directory ({}), run \"quorractl member add\", and start \
-         with --initial-cluster-state=existing",
+         again. To rejoin, delete the data directory ({}). Then start with --rejoin-wiped, or \
+         run \"quorractl member add\" and start with --initial-cluster-state=existing",
         data_dir.deletion_command()
     );
 }
@@ -282,7 +286,7 @@ fn first_start(
     config: &Config,
     found: &[Found],
     has_run: bool,
-    tls: Option<&ClientTls>,
+    tls: &MemberTls,
 ) -> Result<Option<Start>, String> {
     if replica::needs_bootstrap(found, has_run, config.force_new_cluster) {
         if let Some(etcds) = unused_etcd_directory(config) {
@@ -292,7 +296,12 @@ fn first_start(
                  {etcds}"
             );
         }
-        return bootstrap::checked(config, tls).map(Some);
+        if let Some(rejoin) = Rejoin::new(config, tls)?
+            && let Some(first) = rejoin.prepare()?
+        {
+            return Ok(Some(Start::Member(first)));
+        }
+        return bootstrap::checked(config, tls.dialing.as_ref()).map(Some);
     }
     log::info!(
         "found existing data in {0}, so the --initial-* flags are ignored. To bootstrap a new \

@@ -9,10 +9,12 @@ mod initial_cluster;
 mod running;
 mod v3_discovery;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::Bootstrap;
+use quorra_core::store::membership::Member;
 
 use crate::flags::{Config, InitialState};
 use crate::tls::ClientTls;
@@ -53,6 +55,16 @@ pub fn peer_urls(config: &Config) -> Result<Vec<Url>, String> {
         (None, None) => InitialCluster::parse(&config.initial_cluster)?,
     };
     Ok(cluster.peer_urls())
+}
+
+/// The members of a running cluster, as the first of these peers that answers knows them.
+pub(crate) fn running_members(
+    peers: &[Url],
+    source: Option<IpAddr>,
+    tls: Option<&ClientTls>,
+    timeout: Duration,
+) -> Option<Vec<Member>> {
+    Running::fetch(peers, source, tls, timeout).map(|running| running.members)
 }
 
 /// The first configuration of a member of a new cluster, from the flags of `snapshot restore`. No
@@ -115,8 +127,16 @@ fn form(
         tls,
         BOOTSTRAPPED_TIMEOUT,
     );
-    if running.is_some_and(|running| running.has_published(bootstrap.member)) {
-        return Err(format!("member {} has already been bootstrapped", bootstrap.member));
+    let Some(running) = running else { return Ok(bootstrap) };
+    // A member that was replaced before has another ID than its flags give.
+    let peer_urls = urls::strings(cluster.urls_of(&config.name)?);
+    let is_own = |member: &&Member| {
+        member.id == bootstrap.member
+            || running.cluster == bootstrap.cluster && member.peer_urls == peer_urls
+    };
+    if let Some(own) = running.members.iter().find(is_own).filter(|it| running.has_published(it.id))
+    {
+        return Err(already_bootstrapped(own.id, &config.name));
     }
     Ok(bootstrap)
 }
@@ -157,11 +177,16 @@ fn join(
     }
     if running.has_published(own.id) {
         // What it has voted for and acknowledged is gone: it must not come back as who it was.
-        return Err(format!(
-            "member {0} has already been bootstrapped, and cannot rejoin without its data. Run \
-             \"quorractl member remove {0}\", and add it as a new member",
-            own.id
-        ));
+        return Err(already_bootstrapped(own.id, &config.name));
     }
     Ok(Bootstrap { cluster: running.cluster, member: own.id, members: Vec::new() })
+}
+
+/// The first words are etcd's.
+fn already_bootstrapped(id: MemberId, name: &str) -> String {
+    format!(
+        "member {id} has already been bootstrapped, and cannot return without its data. Check \
+         --data-dir. If the data is lost, start this member with --rejoin-wiped, or run \
+         \"quorractl member replace {name}\""
+    )
 }

@@ -40,7 +40,7 @@ pub(super) fn is_etcds(
 pub(super) struct Running {
     /// Its id.
     pub(super) cluster: ClusterId,
-    members: Vec<Member>,
+    pub(super) members: Vec<Member>,
 }
 
 impl fmt::Display for Running {

@@ -5,6 +5,7 @@
 //! waits has [`Limits`], and an answer has a bound.
 
 mod incoming;
+pub mod reason;
 mod stream;
 
 use std::collections::BTreeMap;

@@ -134,6 +134,8 @@ pub struct Config {
     pub lease_checkpoint_interval: Option<Duration>,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
+    /// `--rejoin-wiped`
+    pub rejoin_wiped: bool,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
     /// `--enable-v2`
@@ -266,6 +268,7 @@ impl Config {
                 auto_promote: values.boolean("auto-promote"),
             },
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
+            rejoin_wiped: values.boolean("rejoin-wiped"),
             force_new_cluster: values.boolean("force-new-cluster"),
             v2: values.boolean("enable-v2"),
             v2_is_explicit: given.contains_key("enable-v2"),

@@ -22,6 +22,8 @@ pub struct Security {
     pub peer_auto_tls: bool,
     /// `--peer-secret-file`
     pub peer_secret_file: Option<PathBuf>,
+    /// `--rejoin-password-file`
+    pub rejoin_password_file: Option<PathBuf>,
     /// `--self-signed-cert-validity`, in years.
     pub self_signed_years: u32,
 }
@@ -85,6 +87,7 @@ impl Security {
             peers,
             client_auto_tls: values.boolean("auto-tls"),
             peer_auto_tls: values.boolean("peer-auto-tls"),
+            rejoin_password_file: file(values, "rejoin-password-file"),
             peer_secret_file: file(values, "peer-secret-file"),
             self_signed_years: values.number_within(
                 "self-signed-cert-validity",

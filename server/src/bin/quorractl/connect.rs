@@ -1,10 +1,10 @@
 //! What both APIs need before they ask: a client with its certificates, and endpoints by name.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorra::client::{Client, ClientError};
+use quorra::client::Client;
+pub(crate) use quorra::client::reason::{describe, is_distrust};
 use quorra::dns::{self, Resolver};
 use quorra::flags::ServiceRecords;
 use quorra::tls::{ClientTls, ClientTlsOptions};
@@ -12,7 +12,6 @@ use quorra::urls::Url;
 
 use crate::endpoints::Endpoint;
 use crate::flags::Flags;
-use crate::go;
 
 /// A client that trusts and shows what the flags name; `server_name` is whom every server must be,
 /// if not whom its URL names.
@@ -93,36 +92,4 @@ pub(crate) fn discover(flags: &Flags<'_>, insecure: bool) -> Result<Discovered, 
         }
     }
     Ok(Discovered { endpoints, server_name: (!insecure).then_some(records.domain) })
-}
-
-/// Whether the server was reached, but one side does not trust the other.
-pub(crate) fn is_distrust(error: &ClientError) -> bool {
-    match error {
-        // So the TLS of a stream reports whatever is wrong with it.
-        ClientError::Dial(_, error) | ClientError::Io(error) => {
-            error.kind() == io::ErrorKind::InvalidData
-        }
-        ClientError::Malformed(_) => false,
-    }
-}
-
-/// The client's error in the words of Go's.
-pub(crate) fn describe(error: &ClientError) -> String {
-    match error {
-        ClientError::Dial(address, reason) if is_distrust(error) => {
-            format!("tls: {address}: {reason}")
-        }
-        ClientError::Io(reason) if is_distrust(error) => format!("tls: {reason}"),
-        ClientError::Dial(address, error) => format!("dial tcp {address}: {}", dial_reason(error)),
-        ClientError::Io(error) => go::system_error(error),
-        ClientError::Malformed(reason) => (*reason).to_string(),
-    }
-}
-
-fn dial_reason(error: &io::Error) -> String {
-    let reason = go::system_error(error);
-    match error.raw_os_error() {
-        Some(_) => format!("connect: {reason}"),
-        None => reason,
-    }
 }

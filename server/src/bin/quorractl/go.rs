@@ -10,6 +10,8 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
+pub(crate) use quorra::client::reason::system_error;
+
 /// A document as `encoding/json` writes it: characters that mean something to HTML are escaped.
 pub(crate) fn json(document: &impl Serialize) -> String {
     let mut bytes = Vec::new();
@@ -241,22 +243,6 @@ pub(crate) fn duration(duration: Duration) -> String {
         fraction => format!(".{fraction}"),
     };
     format!("{before}{}{fraction}{unit}", nanos / scale)
-}
-
-/// The system's reason in the words of Go's `syscall`: lower case, without its number.
-pub(crate) fn system_error(error: &io::Error) -> String {
-    if error.kind() == io::ErrorKind::TimedOut {
-        return "i/o timeout".to_string();
-    }
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or(&text);
-    let mut characters = text.chars();
-    characters
-        .next()
-        .map(|first| first.to_ascii_lowercase())
-        .into_iter()
-        .chain(characters)
-        .collect()
 }
 
 /// How a program has ended, as `os.ProcessState` says it.

@@ -61,7 +61,7 @@ pub(super) struct Flag {
 
 /// Flags that etcd 3.7 does not have, besides `--experimental-*` and `--proxy*`: those that it has
 /// removed, and Quorra's own.
-const UNKNOWN_TO_ETCD: [&str; 12] = [
+const UNKNOWN_TO_ETCD: [&str; 14] = [
     "debug",
     "discovery",
     "discovery-proxy",
@@ -73,6 +73,8 @@ const UNKNOWN_TO_ETCD: [&str; 12] = [
     "enable-discovery-service",
     "memory-limit",
     "peer-secret-file",
+    "rejoin-password-file",
+    "rejoin-wiped",
     "ui",
 ];
 

@@ -69,7 +69,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
             };
             let (answers, failure) = ask_each(&clients, "hash", call);
             style.print(&Hashes(answers), out)?;
-            failure.map_or(Ok(()), |error| Err(error.failure(ERROR, "")))
+            failure.map_or(Ok(()), |error| Err(Failure::of_call(&error, ERROR, "")))
         }
     }
 }
@@ -80,7 +80,7 @@ pub(super) fn each(client: &Client, flags: &Flags<'_>) -> Result<Vec<Client>, Fa
         return Ok(client.endpoints.iter().map(|endpoint| client.at(endpoint)).collect());
     }
     let listed = member::listed(client, false).map_err(|error| {
-        error.failure(ERROR, "failed to fetch endpoints from etcd cluster member list: ")
+        Failure::of_call(&error, ERROR, "failed to fetch endpoints from etcd cluster member list: ")
     })?;
     if listed.members.iter().all(|member| member.client_urls.is_empty()) {
         let reason = "no member has published its client URLs yet. The cluster may still be electing \

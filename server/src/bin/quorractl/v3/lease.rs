@@ -71,11 +71,11 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 
 /// As etcdctl's exit code has it, what fails here is the connection.
 fn connection(error: CallError) -> Failure {
-    error.failure(BAD_CONNECTION, "")
+    Failure::of_call(&error, BAD_CONNECTION, "")
 }
 
 fn wrapped(error: &CallError, words: &str) -> Failure {
-    let mut failure = error.failure(ERROR, &format!("{words} ("));
+    let mut failure = Failure::of_call(error, ERROR, &format!("{words} ("));
     failure.message.insert(failure.message.len() - 1, ')');
     failure
 }

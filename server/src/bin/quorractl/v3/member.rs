@@ -47,11 +47,15 @@ pub(super) fn command() -> Command {
         verb("member remove", "Remove a member.", "ID"),
         verb("member update", "Change the peer URLs of a member.", "ID").arg(peer_urls()),
         verb("member promote", "Promote a learner to a voting member.", "ID"),
+        super::replace::command(),
     ])
 }
 
 /// Performs a verb below it.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    if path[1] == "replace" {
+        return super::replace::run(flags, out);
+    }
     let style = Style::of(flags)?;
     match path[1] {
         "list" => {
@@ -93,17 +97,36 @@ fn add(style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if !style.is_simple() {
         return Ok(());
     }
-    let id = answer.member.as_ref().map(|member| member.id).unwrap_or_default();
-    let pairs = answer.members.iter().flat_map(|member| {
-        let name = if member.id == id { name } else { &member.name };
-        member.peer_urls.iter().map(move |url| format!("{name}={url}"))
-    });
-    let pairs = pairs.collect::<Vec<_>>().join(",");
-    writeln!(out, "\nETCD_NAME={}", go::quote(name.as_bytes()))?;
-    writeln!(out, "ETCD_INITIAL_CLUSTER={}", go::quote(pairs.as_bytes()))?;
-    writeln!(out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={}", go::quote(urls.as_bytes()))?;
-    writeln!(out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
+    // As in etcdctl, the URLs are repeated as they were given.
+    let new = Member { peer_urls: vec![urls.into()], ..answer.member.unwrap_or_default() };
+    writeln!(out)?;
+    for (variable, value) in start_settings(name, &new, &answer.members) {
+        writeln!(out, "{variable}={}", go::quote(value.as_bytes()))?;
+    }
     Ok(())
+}
+
+/// The variables with which a member that was just added is started.
+pub(super) fn start_settings(
+    name: &str,
+    new: &Member,
+    members: &[Member],
+) -> [(&'static str, String); 4] {
+    let pairs = members.iter().flat_map(|member| {
+        // A member that is being replaced at another address must not share the new one's name.
+        let own = match member.id == new.id {
+            true => name.to_owned(),
+            false if member.name == name => format!("{:x}", member.id),
+            false => member.name.clone(),
+        };
+        member.peer_urls.iter().map(move |url| format!("{own}={url}"))
+    });
+    [
+        ("ETCD_NAME", name.into()),
+        ("ETCD_INITIAL_CLUSTER", pairs.collect::<Vec<_>>().join(",")),
+        ("ETCD_INITIAL_ADVERTISE_PEER_URLS", new.peer_urls.join(",")),
+        ("ETCD_INITIAL_CLUSTER_STATE", "existing".into()),
+    ]
 }
 
 fn peer_urls<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
@@ -112,7 +135,7 @@ fn peer_urls<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
 }
 
 /// What stands between commas. Each must be a URL before the cluster is asked.
-fn checked(text: &str) -> Result<Vec<String>, Failure> {
+pub(super) fn checked(text: &str) -> Result<Vec<String>, Failure> {
     for url in text.split(',') {
         let (scheme, _) = url.trim().split_once(':').unwrap_or_default();
         let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())

@@ -27,6 +27,7 @@ mod named;
 mod print;
 mod put;
 mod range;
+mod replace;
 mod role;
 mod session;
 mod snapshot;

@@ -135,7 +135,7 @@ fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         let text = "snapshot must be requested to one selected node, not multiple";
         return Err(failed(INTERRUPTED, format!("{text} [{names}]")));
     }
-    wait(client.connect()).map_err(|error| error.failure(INTERRUPTED, ""))?;
+    wait(client.connect()).map_err(|error| Failure::of_call(&error, INTERRUPTED, ""))?;
     // Unlike other commands it takes as long as it must, unless the flag is given.
     let limit = flags.duration_or("command-timeout", "COMMAND_TIMEOUT", Duration::MAX);
     let limit = limit.map_err(|reason| failed(ERROR, reason))?;
@@ -207,7 +207,7 @@ fn unwritten(path: &Path, error: &io::Error) -> Failure {
 
 /// Writes what the member sends, and says of which release it is.
 fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Failure> {
-    let lost = |error: CallError| error.failure(INTERRUPTED, "");
+    let lost = |error: CallError| Failure::of_call(&error, INTERRUPTED, "");
     let mut file = create(path)?;
     let (mut bytes, mut version) = (0, String::new());
     let streamed = wait(client.within(limit, async {

@@ -1,0 +1,178 @@
+//! Which membership changes replace a member, and in which order.
+//!
+//! The plan depends only on the member list, so an interrupted replacement continues where it was.
+//! No step lowers the number of live voters: only a member that is down is removed before its
+//! successor votes.
+
+use std::fmt;
+
+use quorra_net::proto::Member;
+
+/// One step of a replacement. The new member is the one with the plan's peer URLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Remove the member with this ID.
+    Remove(u64),
+    /// Add the new member as a learner.
+    Add,
+    /// Wait until the new member has started and caught up.
+    Await,
+    /// Make the new member a voter.
+    Promote,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Remove(id) => write!(f, "remove the old member {id:x}"),
+            Self::Add => f.write_str("add the new member as a learner"),
+            Self::Await => f.write_str("wait for the new member to start and catch up"),
+            Self::Promote => f.write_str("promote the new member"),
+        }
+    }
+}
+
+/// What is left to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Of the new member, sorted.
+    pub peer_urls: Vec<String>,
+    /// Empty if a running voter has the name and those URLs.
+    pub steps: Vec<Step>,
+}
+
+impl Plan {
+    /// The plan for the member `name`. Without `peer_urls`, the new member takes those of the old one.
+    ///
+    /// # Errors
+    /// If it is not clear which member is meant.
+    pub fn new(
+        members: &[Member],
+        name: &str,
+        mut peer_urls: Vec<String>,
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Result<Self, String> {
+        if peer_urls.is_empty() {
+            peer_urls = implied_urls(members, name)?;
+        }
+        peer_urls.sort();
+        let at_address = members.iter().find(|member| has_urls(member, &peer_urls));
+        if let Some(other) = at_address.filter(|it| !it.name.is_empty() && it.name != name) {
+            return Err(format!("these peer URLs belong to the member {}", other.name));
+        }
+        let mut elsewhere =
+            members.iter().filter(|member| member.name == name && !has_urls(member, &peer_urls));
+        let old = elsewhere.next();
+        if elsewhere.next().is_some() {
+            return Err(format!(
+                "several members are named {name}. Use \"member remove\" with an ID"
+            ));
+        }
+        let mut steps = match at_address {
+            None => vec![Step::Add, Step::Await, Step::Promote],
+            // Two members cannot have one URL, so a failed one must go first.
+            Some(it) if !it.name.is_empty() && !is_up(it) => {
+                vec![Step::Remove(it.id), Step::Add, Step::Await, Step::Promote]
+            }
+            Some(it) => [(it.name.is_empty(), Step::Await), (it.is_learner, Step::Promote)]
+                .into_iter()
+                .filter_map(|(is_due, step)| is_due.then_some(step))
+                .collect(),
+        };
+        if let Some(old) = old {
+            // A promotion beside a voter that is down would raise the quorum.
+            let early =
+                steps.iter().position(|step| *step == Step::Promote).filter(|_| !is_up(old));
+            steps.insert(early.unwrap_or(steps.len()), Step::Remove(old.id));
+        }
+        Ok(Self { peer_urls, steps })
+    }
+
+    /// The new member, if it is listed.
+    #[must_use]
+    pub fn successor<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
+        members.iter().find(|member| has_urls(member, &self.peer_urls))
+    }
+}
+
+fn has_urls(member: &Member, sorted: &[String]) -> bool {
+    let mut own = member.peer_urls.clone();
+    own.sort();
+    own == sorted
+}
+
+/// Those of the member of that name. After an interruption, those of the learner that has no name yet.
+fn implied_urls(members: &[Member], name: &str) -> Result<Vec<String>, String> {
+    let named: Vec<&Member> = members.iter().filter(|member| member.name == name).collect();
+    let waiting: Vec<&Member> =
+        members.iter().filter(|member| member.name.is_empty() && member.is_learner).collect();
+    match (&named[..], &waiting[..]) {
+        ([member], _) | ([], [member]) => Ok(member.peer_urls.clone()),
+        ([], _) => Err(format!(
+            "no member is named {name}. Check \"member list\". To continue a replacement that has \
+             already removed it, give --peer-urls"
+        )),
+        _ => Err(format!("several members are named {name}. Give the new one's --peer-urls")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Step::{Add, Await, Promote, Remove};
+    use super::*;
+
+    /// Each member is `ID NAME URL`, and `learner` or `down` may follow. `-` is no name.
+    fn steps(list: &[&str], name: &str, url: Option<&str>) -> Result<Vec<Step>, String> {
+        let member = |line: &&str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            Member {
+                id: words[0].parse().expect("an ID"),
+                name: words[1].replace('-', ""),
+                peer_urls: vec![words[2].into()],
+                is_learner: words.contains(&"learner"),
+                ..Member::default()
+            }
+        };
+        let members: Vec<Member> = list.iter().map(member).collect();
+        let is_up =
+            |it: &Member| !list.iter().any(|line| member(line) == *it && line.ends_with("down"));
+        Plan::new(&members, name, url.map(String::from).into_iter().collect(), is_up)
+            .map(|it| it.steps)
+    }
+
+    #[test]
+    fn a_failed_member_is_replaced_at_its_address_from_any_step() {
+        let rows: [(&[&str], _, &[Step]); 5] = [
+            (&["1 a u", "3 c w down"], None, &[Remove(3), Add, Await, Promote]),
+            (&["1 a u"], Some("w"), &[Add, Await, Promote]),
+            (&["1 a u", "4 - w learner down"], None, &[Await, Promote]),
+            (&["1 a u", "4 c w learner"], None, &[Promote]),
+            (&["1 a u", "4 c w"], None, &[]),
+        ];
+        for (list, url, expected) in rows {
+            assert_eq!(steps(list, "c", url).as_deref(), Ok(expected), "{list:?}");
+        }
+    }
+
+    #[test]
+    fn a_live_member_is_removed_only_after_its_successor_votes() {
+        let rows: [(&[&str], &[Step]); 4] = [
+            (&["3 c w"], &[Add, Await, Promote, Remove(3)]),
+            (&["3 c w down"], &[Add, Await, Remove(3), Promote]),
+            (&["3 c w", "4 c x learner"], &[Promote, Remove(3)]),
+            (&["3 c w", "4 c x"], &[Remove(3)]),
+        ];
+        for (list, expected) in rows {
+            assert_eq!(steps(list, "c", Some("x")).as_deref(), Ok(expected), "{list:?}");
+        }
+    }
+
+    #[test]
+    fn an_unclear_request_is_refused() {
+        let error = |list, url| steps(list, "c", url).expect_err("it is unclear");
+        assert!(error(&["1 a u"], None).starts_with("no member is named c"));
+        assert_eq!(error(&["1 a u", "3 c w"], Some("u")), "these peer URLs belong to the member a");
+        assert!(error(&["2 c v", "3 c w"], None).starts_with("several members"));
+        assert!(error(&["2 c v", "3 c w"], Some("x")).starts_with("several members"));
+    }
+}
