@@ -81,12 +81,14 @@ mod tests {
     #[test]
     fn a_dropped_lock_is_free_while_a_copy_of_its_descriptor_is_open() {
         let directory = std::env::temp_dir().join(format!("quorra-lock-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).expect("it works");
-        let lock = Lock::new(&directory, Access::Exclusive).expect("it works");
-        let _inherited = lock.held.lock().expect("it works")[0].try_clone().unwrap();
+        std::fs::create_dir_all(&directory).expect("the directory is writable");
+        let lock = Lock::new(&directory, Access::Exclusive).expect("nothing holds it");
+        let _inherited = lock.held.lock().expect("no thread has panicked")[0]
+            .try_clone()
+            .expect("a descriptor is free");
         assert!(matches!(Lock::new(&directory, Access::Shared), Err(DataDirError::Locked(_))));
         drop(lock);
-        Lock::new(&directory, Access::Exclusive).expect("it works");
-        std::fs::remove_dir(directory).expect("it works");
+        Lock::new(&directory, Access::Exclusive).expect("it was released");
+        std::fs::remove_dir(directory).expect("it is empty");
     }
 }
