@@ -30,6 +30,7 @@ pub mod manual;
 pub mod memory;
 pub mod network;
 pub mod otlp;
+pub mod password_file;
 pub mod peer_secret;
 pub mod process;
 pub mod proxy;

@@ -88,6 +88,31 @@ impl Plan {
         Ok(Self { peer_urls, steps })
     }
 
+    /// The plan that removes the members with these names and adds none. Those that are down go first,
+    /// so that every step keeps quorum.
+    ///
+    /// # Errors
+    /// If the other members would not have quorum.
+    pub fn retirement(
+        members: &[Member],
+        names: &[&str],
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Result<Self, String> {
+        let (mut leaving, mut staying): (Vec<_>, Vec<_>) =
+            members.iter().partition(|member| names.contains(&member.name.as_str()));
+        staying.retain(|member| !member.is_learner);
+        let (voters, live) = (staying.len(), staying.iter().filter(|it| is_up(it)).count());
+        if !leaving.is_empty() && live <= voters / 2 {
+            return Err(format!(
+                "only {live} of the {voters} remaining voters are running, which is no quorum, so \
+                 nothing was changed. Start them first, or retire fewer members"
+            ));
+        }
+        leaving.sort_by_key(|member| is_up(member));
+        let steps = leaving.iter().map(|member| Step::Remove(member.id)).collect();
+        Ok(Self { peer_urls: Vec::new(), steps })
+    }
+
     /// The new member, if it is listed.
     #[must_use]
     pub fn successor<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
@@ -165,6 +190,21 @@ mod tests {
         for (list, expected) in rows {
             assert_eq!(steps(list, "c", Some("x")).as_deref(), Ok(expected), "{list:?}");
         }
+    }
+
+    #[test]
+    fn members_retire_only_if_the_others_have_quorum() {
+        let member =
+            |(id, name): (u64, &str)| Member { id, name: name.into(), ..Member::default() };
+        let members: Vec<_> = (1..).zip(["a", "b", "c", "d", "e"]).map(member).collect();
+        let retire = |names: &[&str], down: &str| {
+            Plan::retirement(&members, names, |it| !down.contains(&it.name)).map(|it| it.steps)
+        };
+        assert_eq!(retire(&["d", "e", "gone"], "ae"), Ok(vec![Remove(5), Remove(4)]));
+        assert_eq!(retire(&["gone"], "ab"), Ok(vec![]));
+        let error = |names, down| retire(names, down).expect_err("quorum would be lost");
+        assert!(error(&["d", "e"], "ab").starts_with("only 1 of the 3 "));
+        assert!(error(&["a", "b", "c", "d", "e"], "").starts_with("only 0 of the 0 "));
     }
 
     #[test]

@@ -12,12 +12,12 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::membership::Member;
 
 use super::{Error, Plan, Step, Survey, perform};
-use crate::bootstrap;
 use crate::flags::Config;
 use crate::grpc::{Dialer, Endpoint, Failover, Settings, wait};
 use crate::network::MemberTls;
 use crate::tls::ClientTls;
 use crate::urls::{self, Url};
+use crate::{bootstrap, password_file};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other members may take to notice that the old process has gone.
@@ -48,10 +48,8 @@ impl Rejoin {
             return Err(text.into());
         }
         let password = config.security.rejoin_password_file.as_ref().map(|path| {
-            let text = std::fs::read_to_string(path)
-                .map_err(|error| format!("--rejoin-password-file {}: {error}", path.display()))?;
-            let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-            Ok::<_, String>(text.trim_end_matches(['\r', '\n']).to_owned())
+            password_file::read(path)
+                .map_err(|error| format!("--rejoin-password-file {}: {error}", path.display()))
         });
         let dialer = Dialer {
             tls: tls.as_client()?,

@@ -77,3 +77,27 @@ fn etcdutls_verbs_work_on_files() {
         assert_eq!(run(&cluster, line.as_bytes()).0, code, "{line}");
     }
 }
+
+#[test]
+fn root_is_created_from_a_password_file_and_members_retire_by_name() {
+    let mut cluster = Cluster::new("ctl-root", 1).with(&["--bcrypt-cost", "4"]);
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    std::fs::write(cluster.path().join("pw"), "a:b\r\n").expect("the directory takes files");
+    let rows = [
+        ("auth enable --create-root", 128, "needs --user root"),
+        ("user add root:older", 0, "created"),
+        ("auth enable --create-root --user root --password-file pw", 0, "Enabled"),
+        ("auth enable --create-root --user root --password-file pw", 0, "Enabled"),
+        ("auth enable --create-root --user root:older", 2, "authentication failed"),
+        ("put k v --user root:a:b", 0, "OK"),
+        ("put k v --user root --password-file missing", 1, "--password-file missing: "),
+        ("put k v --user root --password-file pw --password x", 1, "only one of"),
+        ("member retire gone --user root:a:b -w json", 0, r#"{"step":"nothing"}"#),
+        ("member retire infra0 --user root:a:b", 1, "nothing was changed"),
+    ];
+    for (line, code, part) in rows {
+        let said = run(&cluster, line.as_bytes());
+        assert!(said.0 == code && said.1.contains(part), "{line}: {said:?}");
+    }
+}

@@ -133,6 +133,12 @@ pub(crate) fn global() -> Vec<Arg> {
              colon.",
         )
         .value_name("PASSWORD"),
+        text(
+            "password-file",
+            "File with the password for --user. Unlike --password, it does not show in the \
+             process list.",
+        )
+        .value_name("FILE"),
         boolean("debug", "Print each request and its endpoint to stderr."),
         text(
             "output",

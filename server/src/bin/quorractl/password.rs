@@ -3,6 +3,26 @@
 use std::io::{self, IsTerminal, Write};
 
 use crate::failure::Failure;
+use crate::flags::Flags;
+
+/// The name and the password for `--user`, from whichever flag or variable gives the password.
+pub(crate) fn of_user(
+    user: &str,
+    flags: &Flags<'_>,
+    out: &mut dyn Write,
+) -> Result<(String, String), Failure> {
+    let file = flags.text_or("password-file", &["PASSWORD_FILE"]);
+    let password = match (flags.text_or("password", &["PASSWORD"]), file) {
+        (None, None) => return credentials(user, "Password: ", out),
+        (Some(password), None) => password.to_owned(),
+        (None, Some(file)) => quorra::password_file::read(file.as_ref())
+            .map_err(|error| Failure::new(1, format!("Error: --password-file {file}: {error}")))?,
+        (Some(_), Some(_)) => {
+            return Err(Failure::new(1, "Error: give only one of --password and --password-file"));
+        }
+    };
+    Ok((user.to_owned(), password))
+}
 
 /// A name and a password from `NAME[:PASSWORD]`; the prompt asks for one that is missing.
 pub(crate) fn credentials(

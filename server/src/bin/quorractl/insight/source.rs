@@ -89,10 +89,7 @@ impl Source {
             return Ok(());
         }
         let Some(user) = flags.text_or("user", &["USER", "USERNAME"]) else { return Ok(()) };
-        let (name, password) = match flags.text_or("password", &["PASSWORD"]) {
-            Some(password) => (user.to_owned(), password.to_owned()),
-            None => password::credentials(user, "Password: ", out)?,
-        };
+        let (name, password) = password::of_user(user, flags, out)?;
         let login = json!({ "name": name, "password": password });
         match self.call("auth/authenticate", &login) {
             Ok(answer) => {

@@ -194,10 +194,7 @@ impl Cluster {
         }
         let mut client = connect::client(flags, dial_timeout, found.server_name).map_err(wrong)?;
         if let Some(user) = flags.text_or("user", &["USERNAME", "USER"]) {
-            let (name, password) = match flags.text_or("password", &["PASSWORD"]) {
-                Some(password) => (user.to_string(), password.to_string()),
-                None => password::credentials(user, "Password: ", out)?,
-            };
+            let (name, password) = password::of_user(user, flags, out)?;
             client.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
         }
         Ok(Self {

@@ -5,16 +5,17 @@ use std::io::{self, Write};
 use clap::Command;
 use quorra_net::proto::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
-    AuthStatusResponse, AuthUserGrantRoleRequest, Declared,
+    AuthStatusResponse, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserGrantRoleRequest, Declared,
 };
 
 use super::client::Client;
 use super::named::{change, query};
-use super::none;
 use super::print::{Out, Printable, Style};
+use super::{BAD_ARGUMENTS, failed, none};
 use crate::api::warn_of_open_v2;
 use crate::failure::Outcome;
-use crate::flags::{Flags, verb};
+use crate::flags::{Flags, boolean, verb};
 
 /// The role that may do everything; nobody can shut themselves out without it.
 const ROOT: &str = "root";
@@ -22,7 +23,13 @@ const ROOT: &str = "root";
 /// The verb.
 pub(super) fn command() -> Command {
     Command::new("auth").about("Enable or disable v3 authentication.").subcommands([
-        verb("auth enable", "Enable v3 authentication. The user root must exist.", ""),
+        verb("auth enable", "Enable v3 authentication. The user root must exist.", "").arg(
+            boolean(
+                "create-root",
+                "First create the user root, with the password that is given for --user root. \
+                 If authentication is already enabled, only check that password.",
+            ),
+        ),
         verb(
             "auth disable",
             "Disable v3 authentication, which gives every client full access.",
@@ -39,6 +46,9 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     let client = Client::open(flags, out)?;
     match path[1] {
         "enable" => {
+            if flags.is_set("create-root") {
+                create_root(&client)?;
+            }
             // As in etcdctl: a root that is not allowed everything yet is from now on.
             if let Err(error) = change(&client, "AuthEnable", &AuthEnableRequest {}) {
                 if !error.says("etcdserver: root user does not have root role") {
@@ -62,6 +72,28 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
             style.print(&answer, out)
         }
     }
+}
+
+/// Makes sure that root exists, with the password of the client's login.
+fn create_root(client: &Client) -> Outcome {
+    let login = client.settings().user.clone();
+    let Some((name, password)) = login.filter(|(name, it)| name == ROOT && !it.is_empty()) else {
+        return Err(failed(BAD_ARGUMENTS, "--create-root needs --user root and a password"));
+    };
+    let status: AuthStatusResponse = query(client, "AuthStatus", &AuthStatusRequest {})?;
+    if status.enabled {
+        return Ok(());
+    }
+    let request =
+        AuthUserAddRequest { name: name.clone(), password: password.clone(), ..Default::default() };
+    match change(client, "UserAdd", &request) {
+        Err(error) if error.says("etcdserver: user name already exists") => {
+            let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+            change(client, "UserChangePassword", &request)
+        }
+        result => result,
+    }?;
+    Ok(())
 }
 
 impl Printable for AuthStatusResponse {

@@ -97,10 +97,7 @@ impl Client {
             Some(user) if token.is_none() => Some(user),
             _ => None,
         };
-        let user = user.map(|user| match flags.text_or("password", &["PASSWORD"]) {
-            Some(password) => Ok((user.to_string(), password.to_string())),
-            None => password::credentials(user, "Password: ", out),
-        });
+        let user = user.map(|user| password::of_user(user, flags, out));
         let settings = Settings {
             dialer: dialer(flags, tls)?,
             command_timeout: seconds(flags, "command-timeout", 5)?,

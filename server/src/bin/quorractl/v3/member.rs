@@ -34,9 +34,15 @@ pub(super) fn command() -> Command {
          quorum but may be stale [default: l].",
     )
     .value_name("LEVEL");
-    Command::new("member").about("Manage the members of the cluster.").subcommands([
-        verb("member list", "List the members.", "").arg(consistency),
-        verb("member add", "Add a member, and print the settings with which to start it.", "NAME")
+    Command::new("member")
+        .about("Manage the members of the cluster.")
+        .subcommands([
+            verb("member list", "List the members.", "").arg(consistency),
+            verb(
+                "member add",
+                "Add a member, and print the settings with which to start it.",
+                "NAME",
+            )
             .args([
                 peer_urls(),
                 boolean(
@@ -44,17 +50,19 @@ pub(super) fn command() -> Command {
                     "Add the member as a learner, which does not vote until it is promoted.",
                 ),
             ]),
-        verb("member remove", "Remove a member.", "ID"),
-        verb("member update", "Change the peer URLs of a member.", "ID").arg(peer_urls()),
-        verb("member promote", "Promote a learner to a voting member.", "ID"),
-        super::replace::command(),
-    ])
+            verb("member remove", "Remove a member.", "ID"),
+            verb("member update", "Change the peer URLs of a member.", "ID").arg(peer_urls()),
+            verb("member promote", "Promote a learner to a voting member.", "ID"),
+        ])
+        .subcommands(super::replace::commands())
 }
 
 /// Performs a verb below it.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    if path[1] == "replace" {
-        return super::replace::run(flags, out);
+    match path[1] {
+        "replace" => return super::replace::replace(flags, out),
+        "retire" => return super::replace::retire(flags, out),
+        _ => {}
     }
     let style = Style::of(flags)?;
     match path[1] {

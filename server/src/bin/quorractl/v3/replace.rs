@@ -1,4 +1,4 @@
-//! `member replace`: removes a member, adds its successor as a learner, and promotes that.
+//! `member replace` and `member retire`: membership changes by name, which can be run again.
 
 use std::io::Write;
 
@@ -13,16 +13,20 @@ use super::{BAD_ARGUMENTS, BAD_CONNECTION, BAD_FEATURE, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 
-/// The verb.
-pub(super) fn command() -> Command {
+/// The verbs.
+pub(super) fn commands() -> [Command; 2] {
     let about = "Replace a member: add a learner, wait until it has started, promote it, and remove \
                  the old member. If it is interrupted, run it again.";
     let peer_urls = "Peer URLs of the new member, separated by commas. The default is those of the old \
                      member, which must then be down.";
-    verb("member replace", about, "NAME").args([
-        valued("peer-urls", peer_urls).value_name("URLS"),
-        boolean("dry-run", "List the steps, and change nothing."),
-    ])
+    let retire =
+        "Remove members by name, one at a time. A name that is not in the cluster is skipped.";
+    let dry_run = || boolean("dry-run", "List the steps, and change nothing.");
+    [
+        verb("member replace", about, "NAME")
+            .args([valued("peer-urls", peer_urls).value_name("URLS"), dry_run()]),
+        verb("member retire", retire, "NAME...").arg(dry_run()),
+    ]
 }
 
 /// Prints each step as it begins: as a sentence, or as one line of JSON.
@@ -64,22 +68,13 @@ impl Progress<'_> {
     }
 }
 
-/// Performs it.
-pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+/// Performs `member replace`.
+pub(super) fn replace(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let name = only(flags, "member replace needs the name of one member")?;
     if name.is_empty() {
         return Err(failed(BAD_ARGUMENTS, "the member's name is empty"));
     }
-    let is_json = match flags.text_or("write-out", &["WRITE_OUT"]) {
-        None | Some("simple") => false,
-        Some("json") => true,
-        Some(other) => {
-            return Err(failed(
-                BAD_FEATURE,
-                format!("--write-out must be simple or json, not {other}"),
-            ));
-        }
-    };
+    let is_json = is_json(flags)?;
     let peer_urls = flags.text("peer-urls").map(checked).transpose()?.unwrap_or_default();
     let client = Client::open(flags, out)?;
     let survey = Survey::take(&client).map_err(failure)?;
@@ -114,6 +109,41 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         &format!("{name} is replaced, and has the ID {id}."),
         &json!({ "step": "done", "id": id }),
     )
+}
+
+/// Performs `member retire`.
+pub(super) fn retire(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let names = flags.arguments();
+    if names.is_empty() || names.contains(&"") {
+        return Err(failed(BAD_ARGUMENTS, "member retire needs the names of members"));
+    }
+    let is_json = is_json(flags)?;
+    let client = Client::open(flags, out)?;
+    let survey = Survey::take(&client).map_err(failure)?;
+    let plan = Plan::retirement(&survey.members, &names, |member| survey.is_up(member));
+    let plan = plan.map_err(|reason| failed(ERROR, reason))?;
+    let mut progress = Progress { out, is_json };
+    if plan.steps.is_empty() {
+        let text = "No member has one of these names, so nothing was changed.";
+        return progress.print(text, &json!({ "step": "nothing" }));
+    }
+    for (place, step) in plan.steps.iter().copied().enumerate() {
+        progress.step(step, place, plan.steps.len())?;
+        if !flags.is_set("dry-run") {
+            perform(&client, &plan, step).map_err(failure)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_json(flags: &Flags<'_>) -> Result<bool, Failure> {
+    match flags.text_or("write-out", &["WRITE_OUT"]) {
+        None | Some("simple") => Ok(false),
+        Some("json") => Ok(true),
+        Some(other) => {
+            Err(failed(BAD_FEATURE, format!("--write-out must be simple or json, not {other}")))
+        }
+    }
 }
 
 /// A mistyped name must not add a member. An even number of voters shows that one is missing.
