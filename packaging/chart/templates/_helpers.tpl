@@ -1,0 +1,108 @@
+{{/* The name of the StatefulSet and the Service. Longer ones would overflow the labels that Kubernetes derives. */}}
+{{- define "quorra.name" -}}
+{{- ternary .Release.Name (print .Release.Name "-quorra") (contains "quorra" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "quorra.selector" -}}
+app.kubernetes.io/name: quorra
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/component: member
+{{- end }}
+
+{{- define "quorra.scheme" -}}
+{{ .Values.tlsSecret | empty | ternary "http" "https" }}
+{{- end }}
+
+{{/* A member's host name is its pod's name in this domain. */}}
+{{- define "quorra.domain" -}}
+{{ include "quorra.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* What the pods of members and of jobs have in common. */}}
+{{- define "quorra.pod" -}}
+automountServiceAccountToken: false
+# A Service named etcd would otherwise add variables that look like settings.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+volumes:
+  {{- with .Values.tlsSecret }}
+  - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+  {{- end }}
+  {{- with .Values.rootPasswordSecret }}
+  - {name: root, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+  {{- end }}
+{{- end }}
+
+{{/* What their containers have in common. It ends in the list of volume mounts. */}}
+{{- define "quorra.container" -}}
+image: {{ print .Values.image.repository ":" .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+volumeMounts:
+  {{- if .Values.tlsSecret }}
+  - {name: tls, mountPath: /secrets/tls, readOnly: true}
+  {{- end }}
+  {{- if .Values.rootPasswordSecret }}
+  - {name: root, mountPath: /secrets/root, readOnly: true}
+  {{- end }}
+{{- end }}
+
+{{/* The variables with which quorractl logs in, as items of a container's env. */}}
+{{- define "quorra.credentials" -}}
+{{- if .Values.tlsSecret }}
+- {name: ETCDCTL_CACERT, value: /secrets/tls/ca.crt}
+- {name: ETCDCTL_CERT, value: /secrets/tls/tls.crt}
+- {name: ETCDCTL_KEY, value: /secrets/tls/tls.key}
+{{- end }}
+{{- if .Values.rootPasswordSecret }}
+- {name: ETCDCTL_USER, value: root}
+- {name: ETCDCTL_PASSWORD_FILE, value: /secrets/root/password}
+{{- end }}
+{{- end }}
+
+{{/* A hook that runs one quorractl command. Takes a dict of chart, name, hooks and arguments. */}}
+{{- define "quorra.job" -}}
+{{- $chart := .chart }}
+{{- $name := include "quorra.name" $chart }}
+{{- $endpoints := list }}
+{{- range until (int $chart.Values.replicas) }}
+{{- $url := printf "%s://%s-%d.%s:2379" (include "quorra.scheme" $chart) $name . (include "quorra.domain" $chart) }}
+{{- $endpoints = append $endpoints $url }}
+{{- end }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ .name }}
+  annotations:
+    helm.sh/hook: {{ .hooks }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # The job must not outlive Helm's default timeout, or it could act after the upgrade was given up.
+  activeDeadlineSeconds: 280
+  backoffLimit: 10
+  template:
+    spec:
+      restartPolicy: OnFailure
+      {{- include "quorra.pod" $chart | nindent 6 }}
+      containers:
+        - name: quorractl
+          command: {{ prepend .arguments "quorractl" | toJson }}
+          {{- include "quorra.container" $chart | nindent 10 }}
+          env:
+            - {name: ETCDCTL_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+            - {name: ETCDCTL_DIAL_TIMEOUT, value: 10s}
+            - {name: ETCDCTL_COMMAND_TIMEOUT, value: 30s}
+            {{- include "quorra.credentials" $chart | indent 12 }}
+{{- end }}

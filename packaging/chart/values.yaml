@@ -1,0 +1,42 @@
+# Number of members: 1, 3 or 5. Change it with helm upgrade, never with kubectl scale.
+replicas: 3
+
+image:
+  # Build the image with packaging/image, and push it to your registry.
+  repository: quorra
+  tag: latest
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Name of a secret with tls.crt, tls.key and ca.crt. If it is set, clients and members use TLS, and must present a
+# certificate of that CA. It cannot be set or cleared after the install.
+tlsSecret: ""
+
+# Name of a secret whose key "password" holds the password of root. If it is set, authentication is enabled.
+rootPasswordSecret: ""
+
+# The volume of each member. Neither setting can be changed after the install.
+storage:
+  size: 10Gi
+  # Empty means the default storage class.
+  className: ""
+
+# "new" lets members without data form a cluster, and "existing" only lets them join one. Empty means "new" in
+# helm install, and "existing" in helm upgrade.
+clusterState: ""
+
+# Further settings of the members, as environment variables. For example, ETCD_AUTO_COMPACTION_RETENTION: 1h.
+env:
+  # The v2 API has its own users, so the root password does not protect it.
+  ETCD_ENABLE_V2: "false"
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+
+# These go into the members' pods as they are. A member's memory limit follows that of its container.
+resources: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Empty means that members prefer separate nodes.
+affinity: {}
