@@ -15,22 +15,28 @@ tlsSecret: ""
 # Name of a secret whose key "password" holds the password of root. If it is set, authentication is enabled.
 rootPasswordSecret: ""
 
+# Name of a secret whose key "secret" holds at least 16 random bytes. If it is set, only a pod that has them is accepted
+# as a member. It cannot be set or cleared after the install.
+peerSecret: ""
+
 # The volume of each member. Neither setting can be changed after the install.
 storage:
   size: 10Gi
   # Empty means the default storage class.
   className: ""
 
-# "new" lets members without data form a cluster, and "existing" only lets them join one. Empty means "new" in
-# helm install, and "existing" in helm upgrade.
+# "new" lets members without data form a cluster, and "existing" only lets them join one. Empty means "new" in a
+# helm install that finds no volumes, and "existing" otherwise.
 clusterState: ""
 
 # Further settings of the members, as environment variables. For example, ETCD_AUTO_COMPACTION_RETENTION: 1h.
 env:
   # The v2 API has its own users, so the root password does not protect it.
   ETCD_ENABLE_V2: "false"
+  # Scaling from 1 to 5 adds four learners at once.
+  ETCD_MAX_LEARNERS: "4"
 
-# The DNS domain of the Kubernetes cluster.
+# The DNS domain of the Kubernetes cluster. It cannot be changed after the install.
 clusterDomain: cluster.local
 
 # These go into the members' pods as they are. A member's memory limit follows that of its container.
@@ -40,3 +46,8 @@ nodeSelector: {}
 tolerations: []
 # Empty means that members prefer separate nodes.
 affinity: {}
+
+# These go into the pods of the hooks, which run quorractl.
+jobs:
+  resources: {}
+  podAnnotations: {}

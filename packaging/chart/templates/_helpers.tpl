@@ -1,5 +1,8 @@
 {{/* The name of the StatefulSet and the Service. Longer ones would overflow the labels that Kubernetes derives. */}}
 {{- define "quorra.name" -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" .Release.Name) }}
+{{- fail "the release name is part of DNS names, so it must start with a letter and have no dots" }}
+{{- end }}
 {{- ternary .Release.Name (print .Release.Name "-quorra") (contains "quorra" .Release.Name) | trunc 52 | trimSuffix "-" -}}
 {{- end }}
 
@@ -40,6 +43,9 @@ volumes:
   {{- with .Values.rootPasswordSecret }}
   - {name: root, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
   {{- end }}
+  {{- with .Values.peerSecret }}
+  - {name: peer, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+  {{- end }}
 {{- end }}
 
 {{/* What their containers have in common. It ends in the list of volume mounts. */}}
@@ -72,7 +78,7 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
-{{/* A hook that runs one quorractl command. Takes a dict of chart, name, hooks and arguments. */}}
+{{/* A hook that runs one quorractl command. Takes a dict of chart, name, hooks, weight and arguments. */}}
 {{- define "quorra.job" -}}
 {{- $chart := .chart }}
 {{- $name := include "quorra.name" $chart }}
@@ -87,12 +93,15 @@ metadata:
   name: {{ $name }}-{{ .name }}
   annotations:
     helm.sh/hook: {{ .hooks }}
+    helm.sh/hook-weight: {{ quote .weight }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   # The job must not outlive Helm's default timeout, or it could act after the upgrade was given up.
   activeDeadlineSeconds: 280
   backoffLimit: 10
   template:
+    metadata:
+      annotations: {{ toJson $chart.Values.jobs.podAnnotations }}
     spec:
       restartPolicy: OnFailure
       {{- include "quorra.pod" $chart | nindent 6 }}
@@ -100,6 +109,7 @@ spec:
         - name: quorractl
           command: {{ prepend .arguments "quorractl" | toJson }}
           {{- include "quorra.container" $chart | nindent 10 }}
+          resources: {{ toJson $chart.Values.jobs.resources }}
           env:
             - {name: ETCDCTL_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
             - {name: ETCDCTL_DIAL_TIMEOUT, value: 10s}

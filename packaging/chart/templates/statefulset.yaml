@@ -1,11 +1,6 @@
 {{- $name := include "quorra.name" . }}
 {{- $scheme := include "quorra.scheme" . }}
 {{- $own := printf "%s://$(ETCD_NAME).%s" $scheme (include "quorra.domain" .) }}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (print $name "-bootstrap") }}
-{{- if not (contains (print "=" $scheme "://") .data.ETCD_INITIAL_CLUSTER) }}
-{{- fail "tlsSecret cannot be set or cleared after the install, because the members' URLs would change. Install another release, and copy the data to it" }}
-{{- end }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,6 +37,9 @@ spec:
           command: [quorra]
           {{- include "quorra.container" . | nindent 10 }}
             - {name: data, mountPath: /data}
+            {{- if .Values.peerSecret }}
+            - {name: peer, mountPath: /secrets/peer, readOnly: true}
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           envFrom:
             - configMapRef: {name: {{ $name }}-bootstrap}
@@ -56,7 +54,9 @@ spec:
             - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $own }}:2380"}
             # A pod with an empty volume adds itself, both after a loss and after scaling up.
             - {name: ETCD_REJOIN_WIPED, value: "true"}
-            - {name: ETCD_MAX_LEARNERS, value: "4"}
+            {{- if .Values.peerSecret }}
+            - {name: ETCD_PEER_SECRET_FILE, value: /secrets/peer/secret}
+            {{- end }}
             {{- if .Values.tlsSecret }}
             {{- range list "ETCD" "ETCD_PEER" }}
             - {name: {{ . }}_CERT_FILE, value: /secrets/tls/tls.crt}
