@@ -80,6 +80,22 @@ groups:
           summary: "{{ $labels.instance }} has found damaged files, and has begun a self-repair."
           description: Check its disk. Then delete the *.damaged files in its data directory.
 
+      - alert: QuorraBackupFailing
+        expr: max by (job) (quorra_backup_failing) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.job }} is failing."
+          description: Newer writes cannot be restored. Run "quorractl doctor" for the error.
+
+      - alert: QuorraBackupLagging
+        expr: time() - max by (job) (quorra_backup_complete_timestamp_seconds and quorra_backup_active == 1) > 900
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.job }} lacks the writes of the last 15 minutes."
+          description: Run "quorractl doctor". Check the speed of the backup target.
+
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info
         labels: {severity: warning}

@@ -57,6 +57,9 @@ cluster() {
   retry ctl put greeting hello
 }
 
+# Before `hosts`: a directory /mnt/backups that all hosts share.
+shared_disk() { mkdir -p "$STAGE/mnt/backups"; mount --bind "$STAGE/mnt" /mnt; }
+
 running_cluster() { hosts; cluster quorra ETCD_ENABLE_V2=false "$@"; }
 
 # single_member UNIT: the same on infra1 alone.
@@ -99,14 +102,16 @@ scene__clustering__dns_discovery() { wipe_all; dns; }
 
 scene__security() { hosts; }
 scene__monitoring() { running_cluster; }
-scene__backup() { running_cluster; }
+scene__backup() { shared_disk; running_cluster; }
 scene__upgrade() { running_cluster; }
 
 scene__restore() {
-  running_cluster
-  quorractl --endpoints 10.0.0.1:2379 snapshot save backup.db
+  shared_disk
+  running_cluster ETCD_BACKUP_TO=file:///mnt/backups/production
   ctl del greeting
+  ctl backup now
 }
+scene__import() { hosts; cluster etcd; }
 
 scene__replace_member() { running_cluster; on infra3 systemctl stop quorra; }
 

@@ -9,7 +9,7 @@
 //! | level | version | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
-//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory |
+//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory; the commands and the checkpoint chunk of a live import |
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!
@@ -45,6 +45,8 @@ pub const REPAIR_ORIGIN_VERSION: u32 = 2;
 pub const MARK_MAGIC: &[u8; 8] = b"QuorraMk";
 /// The version of the v2 store's dump inside a snapshot file.
 pub const V2_DUMP_VERSION: u8 = 1;
+/// The version of a backup's log pieces. Their entries, like a full backup, have the cluster's level.
+pub const BACKUP_LOG_VERSION: u8 = 1;
 
 /// A format level that this version supports.
 #[derive(

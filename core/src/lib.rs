@@ -17,6 +17,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod backup;
 pub mod codec;
 pub mod disk;
 pub mod format;

@@ -133,6 +133,10 @@ pub const DISCOVERY_SIZE_MAX: usize = 1_000;
 pub const DISCOVERY_TOKEN_BYTES_MAX: u64 = 1 << 20;
 /// What all discovery tokens hold together; beyond it neither tokens nor members are taken.
 pub const DISCOVERY_REGISTRY_BYTES_MAX: u64 = 64 << 20;
+/// A log piece of a backup is closed when it holds this much.
+pub const BACKUP_PIECE_BYTES: usize = 4 << 20;
+/// A step of a live import is closed, at the end of a revision, when it holds this much.
+pub const IMPORT_STEP_BYTES: usize = 512 << 10;
 /// The default of `--quota-backend-bytes` (etcd: 2 GiB).
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 

@@ -66,6 +66,8 @@ bugs! {
     ForgottenStart,
     /// A member votes although others remember more of its log than it holds.
     IncompleteVoter,
+    /// A leader backs up entries that are not committed yet.
+    UncommittedBackup,
     /// A new leader does not give leases their full time.
     ShortLeases,
     /// A member that leads again goes on with the times that it had for leases.

@@ -4,12 +4,13 @@
 //! said in `quorra-net`; this crate waits, and carries bytes. One thread runs the `reactor` and
 //! with it the whole member; beside it are only the two threads of the disk's lanes, the
 //! two that hash passwords ([`workers`]), one that exports traces if there are any ([`otlp`]),
-//! one that reads when certificates end, and short-lived ones that resolve names.
+//! one that reads when certificates end, those of [`backup`] and [`live_import`], and short-lived ones that resolve names.
 //!
 //! A start, from top to bottom: [`flags`], the data directory, [`bootstrap`] (only for a member
 //! without data), recovery, `reactor`. Deliberately absent: any decision about protocol or
 //! consensus.
 
+pub mod backup;
 pub mod bootstrap;
 pub mod client;
 pub mod clock;
@@ -25,10 +26,12 @@ pub mod flags;
 mod generated_page;
 pub mod grpc;
 pub mod inspection;
+pub mod live_import;
 pub mod logging;
 pub mod manual;
 pub mod memory;
 pub mod network;
+mod operations;
 pub mod otlp;
 pub mod password_file;
 pub mod peer_secret;

@@ -27,6 +27,7 @@ use crate::flags::{self, Asked, Config, ProxyMode};
 use crate::logging;
 use crate::memory::Memory;
 use crate::network::MemberTls;
+use crate::operations::Operations;
 use crate::otlp::Exporter;
 use crate::peer_secret;
 use crate::proxy;
@@ -136,6 +137,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         AuthToken::Simple => None,
         AuthToken::Signed(settings) => Some(Tokens::new(settings.clone())?),
     };
+    let operations = Operations::read(config)?;
     // Nobody can register twice with a discovery service, and a conversion cannot be undone: what
     // may fail here fails before.
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
@@ -151,6 +153,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         }
         None => None,
     };
+    operations.preflight(first.as_ref())?;
     let listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
     log_listeners(config);
     let is_noted = found.iter().any(|found| matches!(found.file, File::Mark | File::Origin));
@@ -167,8 +170,9 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let seed = entropy.seed().map_err(|error| error.to_string())?;
     let options = replica_options(config, first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, found, first, clock.now());
-    let replica = recover(forced(config, recovery), &data_dir)?;
+    let mut replica = recover(forced(config, recovery), &data_dir)?;
     data_dir.count(incarnation).map_err(|error| error.to_string())?;
+    operations.enable(&mut replica)?;
     let status = replica.status();
     log::info!(
         member:% = status.member,
@@ -218,7 +222,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         dial_tls: tls.dialing,
     };
     let workers = Workers::start(entropy, config.bcrypt_cost, tokens, waiter.wake());
-    let workers = workers.map_err(system)?;
+    let mut workers = workers.map_err(system)?;
+    operations.start(&mut workers, data_dir.paths())?;
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     let expiry = watch_expiry(tls.sides).map_err(system)?;
     rejoin.map(Rejoin::promote_later).transpose().map_err(system)?;

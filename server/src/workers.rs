@@ -17,7 +17,9 @@ use quorra_core::replica::{Job, JobId, JobResult, Password};
 use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::time::WallTime;
 
+use crate::backup;
 use crate::entropy::Entropy;
+use crate::live_import::Importer;
 use crate::tokens::Tokens;
 
 /// What is to be hashed.
@@ -35,6 +37,24 @@ pub struct Workers {
     /// None if tokens are not signed.
     tokens: Option<Sender<(JobId, Job)>>,
     results: Receiver<(JobId, JobResult)>,
+    courier: Courier,
+    pub(crate) backups: Option<backup::Worker>,
+    pub(crate) importer: Option<Importer>,
+}
+
+/// Brings the result of a job to the event loop.
+#[derive(Clone)]
+pub(crate) struct Courier {
+    sender: Sender<(JobId, JobResult)>,
+    wake: Arc<dyn Fn() + Send + Sync>,
+}
+
+impl Courier {
+    pub(crate) fn deliver(&self, id: JobId, result: JobResult) {
+        // Fails only when the event loop has ended.
+        let _gone = self.sender.send((id, result));
+        (self.wake)();
+    }
 }
 
 impl Workers {
@@ -49,29 +69,38 @@ impl Workers {
         let (jobs, queue) = channel();
         let (sender, results) = channel();
         let queue = Arc::new(Mutex::new(queue));
-        let wake = Arc::new(wake);
+        let courier = Courier { sender, wake: Arc::new(wake) };
         for _ in 0..PASSWORD_JOBS_MAX {
-            let (queue, sender, wake) = (Arc::clone(&queue), sender.clone(), Arc::clone(&wake));
+            let (queue, courier) = (Arc::clone(&queue), courier.clone());
             let work = move || {
                 while let Some((id, hashing)) = next(&queue) {
-                    // Fails only when the reactor is gone.
-                    let _gone = sender.send((id, perform(hashing, cost)));
-                    wake();
+                    courier.deliver(id, perform(hashing, cost));
                 }
             };
             thread::Builder::new().name("password".into()).spawn(work)?;
         }
         let tokens = tokens.map(|tokens| {
-            let (jobs, queue) = channel();
+            let ((jobs, queue), courier) = (channel(), courier.clone());
             let work = move || {
                 while let Ok((id, job)) = queue.recv() {
-                    let _gone = sender.send((id, with_token(&tokens, job)));
-                    wake();
+                    courier.deliver(id, with_token(&tokens, job));
                 }
             };
             thread::Builder::new().name("token".into()).spawn(work).map(|_| jobs)
         });
-        Ok(Self { entropy, jobs, tokens: tokens.transpose()?, results })
+        Ok(Self {
+            entropy,
+            jobs,
+            tokens: tokens.transpose()?,
+            results,
+            courier,
+            backups: None,
+            importer: None,
+        })
+    }
+
+    pub(crate) fn courier(&self) -> Courier {
+        self.courier.clone()
     }
 
     /// Does a job now, if that is a matter of no time, or as soon as a thread is free.
@@ -89,6 +118,17 @@ impl Workers {
                     }));
                 };
                 assert!(tokens.send((id, job)).is_ok(), "the thread ends with the reactor");
+                return Ok(None);
+            }
+            Job::Backup(task) => {
+                self.backups.as_ref().expect("backups were enabled with a worker").begin(id, task);
+                return Ok(None);
+            }
+            Job::Import(report) => {
+                self.importer
+                    .as_ref()
+                    .expect("the import was enabled with a thread")
+                    .begin(id, report);
                 return Ok(None);
             }
             Job::HashPassword(password) => Hashing::New(password),

@@ -73,6 +73,10 @@ rare! {
     RepairInterrupted,
     /// A damaged member refuses to start.
     RepairRefused,
+    /// Retention deletes a piece of a backup.
+    BackupPruned,
+    /// A leader cannot continue a backup, and starts another series.
+    BackupSeriesRestarted,
     /// A store reaches its quota, and an operator frees space.
     QuotaFreed,
     /// A response waits for a stream's flow-control window.

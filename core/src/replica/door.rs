@@ -1,5 +1,6 @@
 //! The replica's door: everything that can come in, and everything that can go out.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -9,7 +10,8 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use super::{Reply, Request};
+use super::{ImportNext, ImportReport, Reply, Request};
+use crate::backup;
 use crate::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
 use crate::format::Level;
 use crate::identity::{Incarnation, MemberId};
@@ -63,6 +65,11 @@ pub enum Job {
     },
     /// Find out what a signed token says.
     ReadToken(String),
+    /// Work on the backup target. Only after [`Replica::enable_backups`](super::Replica::enable_backups).
+    Backup(backup::Task),
+    /// Return the next step of a live import. Only after
+    /// [`Replica::enable_import`](super::Replica::enable_import).
+    Import(Box<ImportReport>),
 }
 
 /// What a signed token says.
@@ -95,6 +102,8 @@ impl Job {
                 let (user, revision) = (said.0.into(), said.1.parse().ok()?);
                 Some(Bearer { user, revision, end: WallTime(i64::MAX) })
             })),
+            Self::Backup(_) => JobResult::Backup(backup::Done::Failed("there is no target".into())),
+            Self::Import(_) => JobResult::Import(ImportNext::Report),
         }
     }
 }
@@ -112,6 +121,10 @@ pub enum JobResult {
     Token(Option<String>),
     /// See [`Job::ReadToken`]; none if it was not signed by our key, or has expired.
     Bearer(Option<Bearer>),
+    /// See [`Job::Backup`].
+    Backup(backup::Done),
+    /// See [`Job::Import`].
+    Import(ImportNext),
 }
 
 /// What members say to each other.

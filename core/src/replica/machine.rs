@@ -340,6 +340,7 @@ fn response(outcome: Outcome) -> Result<Response, Failure> {
         Outcome::V3Auth(answer) => Ok(Response::V3Auth(answer)),
         Outcome::Alarmed(alarm::Kind::NoSpace) => Err(Failure::NoSpace),
         Outcome::Alarmed(alarm::Kind::Corrupt) => Err(Failure::Corrupt),
+        Outcome::Importing => Err(Failure::Importing),
         Outcome::Maintenance(told) => Ok(Response::Maintenance(told)),
         Outcome::LeaseGranted { lease, ttl } => {
             let remaining = i64::try_from(ttl).unwrap_or(i64::MAX);

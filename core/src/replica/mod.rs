@@ -31,8 +31,10 @@
 //! - Each request is replied to once (a watch: opened once), whatever happens; when its outcome is
 //!   unknown, it is told so after etcd's time.
 
+mod backups;
 mod clients;
 mod door;
+mod importer;
 mod life;
 mod machine;
 mod outcome;
@@ -40,8 +42,10 @@ mod snapshots;
 mod storage;
 mod view;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+pub use backups::BackupStatus;
 pub use clients::leases::LeasesKept;
 pub use clients::request::{
     Asker, Credential, Failure, Header, LeaseTime, Need, Read, Reply, Request, Response, Status,
@@ -50,6 +54,7 @@ pub use door::{
     Bearer, Effect, Effects, Input, Job, JobId, JobResult, Message, Password, ReadId, RequestId,
     StopReason,
 };
+pub use importer::{ImportNext, ImportReport};
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
 pub use life::levels::Levels;
@@ -58,6 +63,7 @@ pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep,
 pub use life::reports::Report;
 pub use machine::Operation;
 
+use backups::Backups;
 use clients::credentials::Credentials;
 use clients::jobs::Jobs;
 use clients::leases::Leases;
@@ -66,6 +72,7 @@ use clients::reads::{EarlyReads, Purpose, Reads};
 use clients::sessions::Sessions;
 use clients::watches::Watches;
 use clients::writes::Writes;
+use importer::Importer;
 use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
 use life::duties::Duties;
@@ -117,6 +124,8 @@ pub struct Replica {
     repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
+    backups: Option<Box<Backups>>,
+    importer: Option<Importer>,
     leader_changed_at: Option<Instant>,
     /// Who waits until somebody else leads, and for how long.
     handovers: Vec<(RequestId, MemberId, Instant)>,
@@ -177,6 +186,8 @@ impl Replica {
             repair,
             clock,
             reports: Reports::default(),
+            backups: None,
+            importer: None,
             leader_changed_at: None,
             handovers: Vec::new(),
             alarming: Vec::new(),
@@ -212,6 +223,9 @@ impl Replica {
             Input::Durable(lane, ticket) => self.on_durable(lane, ticket, effects),
             Input::Failed(lane, ticket, failure) => {
                 self.on_failed(lane, ticket, failure, effects);
+            }
+            Input::Read(id, bytes) if self.backups.as_ref().is_some_and(|it| it.owns(id)) => {
+                self.with_backups(effects, |backups, context| backups.on_read(bytes, context));
             }
             Input::Read(id, bytes) => {
                 let (now, way) = (now.monotonic, (&mut self.raft, &mut self.out));
@@ -250,6 +264,8 @@ impl Replica {
             self.storage.deadline(),
             self.compactor.deadline(),
             self.report_due(),
+            self.backups.as_ref().and_then(|backups| backups.deadline()),
+            self.importer.as_ref().and_then(Importer::deadline),
             duty,
             handover,
             farewell,
@@ -474,6 +490,10 @@ impl Replica {
         self.drain_raft(effects);
         self.apply(effects);
         self.keep_leases(effects);
+        let leads_in = self.leads_in();
+        self.advance_import(leads_in, effects);
+        let backs_up_in = leads_in.filter(|_| !self.is_importing());
+        self.with_backups(effects, |backups, context| backups.advance(backs_up_in, context));
         self.submit(effects);
         self.drain_raft(effects);
         if self.reads.len() > 0 && self.raft.fenced_at().is_none() {
@@ -525,7 +545,10 @@ impl Replica {
         }
         let header = self.header();
         for (request, outcome) in settled {
-            effects.push(Effect::Reply(request, Reply { header, outcome }));
+            match &mut self.importer {
+                Some(importer) if request == importer::HASH_REQUEST => importer.on_hash(outcome),
+                _ => effects.push(Effect::Reply(request, Reply { header, outcome })),
+            }
         }
         self.tell_no_space(effects);
         match applied {

@@ -7,7 +7,7 @@ use super::clients::admission;
 use super::life::duties;
 use super::{Header, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
-use crate::raft::{Index, Position, Raft, RoleName};
+use crate::raft::{Index, Position, Raft, RoleName, Term};
 use crate::store::State;
 use crate::store::alarm::{Alarm, Kind};
 use crate::store::command::Body;
@@ -97,6 +97,13 @@ impl Replica {
         self.raft.role() == RoleName::Leader
             && self.machine.applied().term == self.raft.term()
             && self.state().cluster_key().is_none()
+    }
+
+    /// The term in which this member leads, once it has applied all earlier terms, and unless it is fenced.
+    pub(super) fn leads_in(&self) -> Option<Term> {
+        let term = self.raft.term();
+        let leads = self.raft.role() == RoleName::Leader && self.machine.applied().term == term;
+        (leads && !self.is_fenced()).then_some(term)
     }
 
     /// What was carried out of v3's API in the last turn, whoever asked for it.

@@ -14,19 +14,23 @@
 //! **The invariant**: what is written can be read. A chunk's size is looked at behind every item,
 //! so that it exceeds what is wanted by one item at most; `limits` says how large that may be.
 
+mod loading;
+
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use crc32c::crc32c;
 
+pub use self::loading::{Loader, Remains, Summary, Verifier, summary};
+use super::live_import::Progress;
 use super::state::{Particulars, State};
-use super::{v2, v3};
-use crate::codec::{DecodeError, Reader, Write};
+use super::v3;
+use crate::codec::Write;
 use crate::format::{CHECKPOINT_VERSION as VERSION, Level};
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
-use crate::raft::{Index, Position, Term};
+use crate::raft::Position;
 
 /// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
 const MAGIC: &[u8; 7] = b"quorra\0";
@@ -55,6 +59,8 @@ mod kind {
     pub(super) const AUTHORS: u8 = 9;
     /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
+    /// The progress of a live import, after the authors.
+    pub(super) const IMPORT: u8 = 11;
 }
 
 /// Pulls a checkpoint out of a state that goes on changing.
@@ -67,6 +73,7 @@ pub struct Writer {
     is_v2_closed: bool,
     auth: Rc<v3::auth::Auth>,
     authors: Rc<v3::Authors>,
+    live_import: Option<Progress>,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
     hashes: (u64, Option<u64>),
@@ -137,6 +144,7 @@ impl Writer {
             is_v2_closed: particulars.is_v2_closed,
             auth,
             authors,
+            live_import: particulars.live_import.clone(),
             v3,
             hashes,
             chunk,
@@ -184,6 +192,11 @@ impl Writer {
         if is_header && !self.authors.is_empty() {
             open_chunk(&mut self.chunk, kind::AUTHORS);
             self.authors.write(&mut self.chunk);
+            out.extend_from_slice(&self.close_chunk());
+        }
+        if let Some(import) = self.live_import.take() {
+            open_chunk(&mut self.chunk, kind::IMPORT);
+            import.write(&mut self.chunk);
             out.extend_from_slice(&self.close_chunk());
         }
         match self.stage {
@@ -271,263 +284,6 @@ fn open_chunk(chunk: &mut Vec<u8>, kind: u8) {
     assert!(chunk.is_empty(), "a chunk is closed before the next one is opened");
     chunk.put_bytes(&[0; FRONT_BYTES]);
     chunk.put_byte(kind);
-}
-
-/// Tells whether a checkpoint's bytes, fed in any pieces, would make a state. It is the loader, and
-/// refuses what that refuses, but keeps neither keys nor values. What it does keep, directories and
-/// removals, may be many: [`Remains`].
-#[derive(Debug)]
-pub struct Verifier(Loader);
-
-impl Verifier {
-    /// Before the first byte.
-    #[must_use]
-    pub fn new() -> Self {
-        Self(Loader { verifies: true, ..Loader::new(SLICE_KEYS) })
-    }
-
-    /// See [`Loader::feed`].
-    ///
-    /// # Errors
-    /// See there.
-    pub fn feed(&mut self, bytes: Bytes) -> Result<(), DecodeError> {
-        self.0.feed(bytes)
-    }
-
-    /// Which entry the state would stand behind, and what is left to be taken apart.
-    ///
-    /// # Errors
-    /// See [`Loader::finish`].
-    pub fn finish(self) -> Result<(Position, Remains), DecodeError> {
-        let (at, state, census) = self.0.complete()?;
-        Ok((at, Remains { state, census }))
-    }
-}
-
-/// What a [`Verifier`] has kept: to drop it in one go could take long.
-#[derive(Debug)]
-pub struct Remains {
-    state: State,
-    census: v3::Census,
-}
-
-impl Remains {
-    /// Drops a slice of it. True when nothing large is left.
-    pub fn dismantle(&mut self) -> bool {
-        self.census.dismantle(SLICE_KEYS) && self.state.dismantle()
-    }
-}
-
-impl Default for Verifier {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-/// Makes a state of a checkpoint's bytes, fed in any pieces.
-#[derive(Debug)]
-pub struct Loader {
-    slice_keys: usize,
-    /// For a [`Verifier`]: the state has its hash, and is empty otherwise.
-    verifies: bool,
-    /// What was fed and is not yet a whole chunk.
-    fed: BytesMut,
-    chunks: u64,
-    head: Option<Head>,
-    v3: Option<v3::Loader>,
-    v2: Option<v2::Loader>,
-    trailer: Option<Trailer>,
-    /// A chunk with a valid checksum could not be loaded.
-    is_misunderstood: bool,
-}
-
-#[derive(Debug)]
-struct Head {
-    at: Position,
-    particulars: Particulars,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Trailer {
-    keys: u64,
-    hash: u64,
-}
-
-impl Loader {
-    /// Before the first byte.
-    #[must_use]
-    pub fn new(slice_keys: usize) -> Self {
-        Self {
-            slice_keys,
-            verifies: false,
-            fed: BytesMut::new(),
-            chunks: 0,
-            head: None,
-            v3: None,
-            v2: None,
-            trailer: None,
-            is_misunderstood: false,
-        }
-    }
-
-    /// The next bytes.
-    ///
-    /// # Errors
-    /// When they are not those of a checkpoint. Nothing more can be fed then.
-    pub fn feed(&mut self, bytes: Bytes) -> Result<(), DecodeError> {
-        self.fed.extend_from_slice(&bytes);
-        while let Some(payload) = self.take_chunk()? {
-            // Zeros pass for an empty chunk, which no version writes.
-            let is_written = !payload.is_empty();
-            self.load(payload).inspect_err(|_| self.is_misunderstood = is_written)?;
-            self.chunks += 1;
-        }
-        Ok(())
-    }
-
-    /// Everything was fed: goes on to make a state of it, by up to that many changes. True if there is
-    /// little left to do for [`Self::finish`].
-    ///
-    /// # Errors
-    /// When no state can be made of it.
-    pub fn found(&mut self, changes: usize) -> Result<bool, DecodeError> {
-        self.v3.as_mut().map_or(Ok(true), |v3| v3.found(changes))
-    }
-
-    /// How many of the bytes that were fed are not understood yet.
-    #[must_use]
-    pub fn unread(&self) -> usize {
-        self.fed.len()
-    }
-
-    /// After the last byte or an error: whether the bytes are not those that were written. If a
-    /// checkpoint fails to load without that, a newer version may have written it.
-    pub(crate) fn is_garbled(&self) -> bool {
-        !self.is_misunderstood && (self.trailer.is_none() || !self.fed.is_empty())
-    }
-
-    /// The next whole chunk's payload.
-    fn take_chunk(&mut self) -> Result<Option<Bytes>, DecodeError> {
-        let error = |rule| DecodeError { rule, offset: 0 };
-        let Some((front, behind)) = self.fed.split_first_chunk::<FRONT_BYTES>() else {
-            return Ok(None);
-        };
-        let [a, b, c, d, e, f, g, h] = *front;
-        let checksum = u32::from_le_bytes([e, f, g, h]);
-        let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).unwrap_or(usize::MAX);
-        if length > CHECKPOINT_CHUNK_BYTES_MAX {
-            return Err(error("a snapshot chunk is too long"));
-        }
-        let Some(payload) = behind.get(..length) else { return Ok(None) };
-        if crc32c(payload) != checksum {
-            return Err(error("the checksum of a snapshot chunk does not match"));
-        }
-        self.fed.advance(FRONT_BYTES);
-        Ok(Some(self.fed.split_to(length).freeze()))
-    }
-
-    fn load(&mut self, payload: Bytes) -> Result<(), DecodeError> {
-        let mut reader = Reader::new(payload);
-        let kind = reader.u8()?;
-        match (kind, &mut self.v3, &mut self.v2) {
-            _ if self.trailer.is_some() => {
-                Err(reader.error("there is a chunk after the snapshot's trailer"))
-            }
-            (kind::HEADER, None, None) => self.load_head(&mut reader),
-            (kind::LEVEL, Some(_), None) if self.chunks == 1 => self.load_level(&mut reader),
-            (kind::SWEPT, Some(v3), None) => v3.load_swept(&mut reader),
-            (kind::V3_AUTH, Some(_), None) if self.chunks <= 3 => self.load_auth(&mut reader),
-            (kind::AUTHORS, Some(_), None) if self.chunks <= 4 => self.load_authors(&mut reader),
-            (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
-            (kind::V3, Some(v3), None) => v3.load(&mut reader),
-            (kind::V3_REST, Some(v3), None) => v3.load_rest(&mut reader),
-            (kind::V2, Some(_), None) => {
-                let v2 = if self.verifies { v2::Loader::verifying() } else { v2::Loader::new() };
-                self.v2.insert(v2).load(&mut reader)
-            }
-            (kind::V2, Some(_), Some(v2)) => v2.load(&mut reader),
-            (kind::TRAILER, Some(_), Some(_)) => self.load_trailer(&mut reader),
-            _ => Err(reader.error("a snapshot chunk has an unexpected type")),
-        }
-    }
-
-    fn load_head(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let is_ours = reader.bytes(MAGIC.len())? == MAGIC[..];
-        let version = reader.u8()?;
-        if !is_ours || !(1..=VERSION).contains(&version) {
-            return Err(reader.error("the file is not a snapshot, or has an unknown version"));
-        }
-        let index = Index(reader.u64()?);
-        let at = Position { term: Term(reader.u64()?), index };
-        let v3 = v3::Loader::new(reader.i64()?, reader.i64()?, version)?;
-        self.v3 = Some(if self.verifies { v3.verifying() } else { v3 });
-        let particulars = Particulars::read(reader, version)?;
-        self.head = Some(Head { at, particulars });
-        reader.end()
-    }
-
-    fn load_level(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let (level, is_v2_closed) = (Level::read(reader)?, reader.flag()?);
-        if let Some(head) = &mut self.head {
-            head.particulars.level = level;
-            head.particulars.is_v2_closed = is_v2_closed;
-        }
-        reader.end()
-    }
-
-    fn load_auth(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let auth = v3::auth::record::read_all(reader)?;
-        if let Some(head) = &mut self.head {
-            head.particulars.auth = Rc::new(auth);
-        }
-        reader.end()
-    }
-
-    fn load_authors(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let authors = v3::Authors::read(reader)?;
-        if let Some(head) = &mut self.head {
-            head.particulars.authors = Rc::new(authors);
-        }
-        reader.end()
-    }
-
-    fn load_trailer(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        if reader.u64()? != self.chunks {
-            return Err(reader.error("the snapshot is missing chunks"));
-        }
-        self.trailer = Some(Trailer { keys: reader.u64()?, hash: reader.u64()? });
-        reader.end()
-    }
-
-    /// The state, and the entry it stands behind.
-    ///
-    /// # Errors
-    /// When something is missing, or the state is not the one that was written.
-    pub fn finish(self) -> Result<(Position, State), DecodeError> {
-        self.complete().map(|(at, state, _)| (at, state))
-    }
-
-    fn complete(self) -> Result<(Position, State, v3::Census), DecodeError> {
-        let error = |rule| DecodeError { rule, offset: 0 };
-        let (Some(head), Some(v3), Some(v2), Some(trailer)) =
-            (self.head, self.v3, self.v2, self.trailer)
-        else {
-            return Err(error("the snapshot ends before its trailer"));
-        };
-        if !self.fed.is_empty() {
-            return Err(error("there is data after the snapshot's trailer"));
-        }
-        if v3.keys() != trailer.keys {
-            return Err(error("the snapshot is missing keys"));
-        }
-        let Head { at, particulars } = head;
-        let (v2, (v3, census)) = (v2.finish()?, v3.finish(self.slice_keys)?);
-        let state = State::restored((v2, v3), particulars, self.slice_keys);
-        if state.hash() != Some(trailer.hash) {
-            return Err(error("the hash of the snapshot's state does not match"));
-        }
-        Ok((at, state, census))
-    }
 }
 
 /// Makes the checksums of a checkpoint's chunks right again after damage, so that a loader meets

@@ -15,6 +15,7 @@ pub mod downgrade;
 pub mod export;
 mod hash;
 pub mod import;
+pub mod live_import;
 pub mod membership;
 mod state;
 pub mod v2;

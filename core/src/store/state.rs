@@ -5,6 +5,7 @@ pub(super) mod difference;
 mod judgement;
 mod outcome;
 mod particulars;
+mod renewal;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -111,6 +112,13 @@ impl State {
         self.v2.work(self.slice_keys);
         let finished = self.v3.work().into_iter();
         finished.map(|(work, outcome)| (work, Outcome::V3(outcome))).collect()
+    }
+
+    /// Works off everything at once, and drops the answers.
+    pub fn finish_work(&mut self) {
+        while self.has_work() {
+            self.work();
+        }
     }
 
     /// Whether [`Self::work`] has something to do.

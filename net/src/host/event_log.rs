@@ -7,6 +7,7 @@ use quorra_core::raft::Notice;
 use quorra_core::replica::Replica;
 use quorra_core::store::alarm::{self, Kind};
 use quorra_core::store::command::Body;
+use quorra_core::store::live_import::Phase;
 use quorra_core::store::membership::Change;
 use quorra_core::store::{v2, v3};
 use quorra_core::time::Instant;
@@ -19,6 +20,7 @@ pub(super) struct EventLog {
     /// When the compaction began that is not finished.
     compacting_since: Option<Instant>,
     has_warned_of_v2: bool,
+    import: Option<Phase>,
 }
 
 impl EventLog {
@@ -38,6 +40,10 @@ impl EventLog {
                 }
                 _ => {}
             }
+        }
+        let phase = replica.state().live_import().map(|import| import.phase);
+        if let Some(phase) = phase.filter(|_| std::mem::replace(&mut self.import, phase) != phase) {
+            events.push(info("the import is in a new phase").with("phase", phase.name()));
         }
         let store = replica.state().v3();
         if let Some(since) = self.compacting_since.take_if(|_| !store.is_compacting()) {

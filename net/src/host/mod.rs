@@ -422,6 +422,7 @@ impl Host {
         self.has_asked = false;
         self.step(now, replica::Input::Flush);
         self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
+        self.close_v2();
         self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());
         let events = self.event_log.of_turn(now.monotonic, &self.replica);

@@ -61,6 +61,7 @@ impl Coded for Failure {
                 put(out, &(15_u32, u32::from(needed.number()), lagging));
             }
             Self::MemoryLimit(member) => put(out, &(16_u32, member)),
+            Self::Importing => put(out, &17_u32),
         }
     }
 
@@ -86,6 +87,7 @@ impl Coded for Failure {
                 Self::FormatLevel { needed, lagging: fields.take()? }
             }
             16 => Self::MemoryLimit(fields.take()?),
+            17 => Self::Importing,
             _ => return Err(UNKNOWN),
         })
     }

@@ -7,6 +7,7 @@
 //! from the store's records, sized first, and large ones only as the connection drains
 //! ([`Pieces`]). A property test holds those writers to the declarations, byte for byte.
 
+pub mod admin;
 mod answer;
 mod declare;
 pub mod insight;

@@ -17,7 +17,7 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::membership::Member;
 
 use crate::flags::{Config, InitialState};
-use crate::tls::ClientTls;
+use crate::tls::{ClientTls, Settings};
 use crate::urls::{self, Url};
 use initial_cluster::InitialCluster;
 use running::Running;
@@ -79,6 +79,24 @@ pub(crate) fn founder(
     cluster.check_unique()?;
     cluster.check_advertised(name, &Url::parse_list(peer_urls)?)?;
     described(name, &cluster, token)
+}
+
+/// The first configuration of a member of a restored cluster. `salt` makes its IDs new.
+pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String> {
+    if config.initial_cluster.is_empty() {
+        return Err("a restore cannot discover the members. List them in --initial-cluster".into());
+    }
+    let cluster = InitialCluster::parse(&config.initial_cluster)?;
+    cluster.check_unique()?;
+    described(&config.name, &cluster, &format!("{}{salt}", config.token))
+}
+
+/// The cluster of the first other member in `--initial-cluster` that answers.
+pub(crate) fn running_cluster(config: &Config) -> Option<ClusterId> {
+    let others = InitialCluster::parse(&config.initial_cluster).ok()?.others(&config.name);
+    let self_signed = config.security.peer_auto_tls;
+    let tls = ClientTls::of_peers(&Settings { self_signed, ..config.security.peers.clone() }).ok();
+    Running::fetch(&others, None, tls.as_ref(), BOOTSTRAPPED_TIMEOUT).map(|running| running.cluster)
 }
 
 /// The cluster that the flags would found, if they list its members. Nobody is asked.

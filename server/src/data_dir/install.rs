@@ -28,7 +28,7 @@ const ARCHIVE: &str = "archive";
 /// In the staging directory: the member's files are those of version 0.1.0.
 const MIGRATION: &str = "migration";
 
-pub(super) fn is_staged(paths: &Paths) -> bool {
+pub(crate) fn is_staged(paths: &Paths) -> bool {
     paths.member.join(STAGED).exists()
 }
 

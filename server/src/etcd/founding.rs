@@ -25,7 +25,7 @@ pub fn found(root: &Path, bootstrap: &Bootstrap, state: State) -> Result<(), Dat
 
 /// The same in a locked directory. Nothing is committed before the state was read back. Returns where
 /// etcd's files are now.
-pub(super) fn install_state(
+pub(crate) fn install_state(
     directory: &mut DataDir,
     bootstrap: &Bootstrap,
     state: State,

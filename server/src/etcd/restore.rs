@@ -4,12 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorra_core::limits;
+use quorra_core::store::State;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{current_revision, import, import_v2};
 use quorra_core::store::membership::Membership;
 
-use super::Snapshot;
 use super::founding::install_state;
+use super::{FileError, Snapshot};
 use crate::bootstrap;
 use crate::data_dir::DataDir;
 
@@ -82,19 +83,42 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
     };
     let members = bootstrap.members.iter().map(|member| (member.id, member.clone())).collect();
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
-    let v2 = import_v2(&bolt).map_err(|error| named(&error))?;
-    let has_v2 = v2.is_some();
-    let (mut state, orphans) =
-        import(&bolt, membership, v2.unwrap_or_default(), compact_revision, limits::SLICE_KEYS)
-            .map_err(|error| named(&error))?;
-    if !has_v2 {
-        state.close_unused_v2();
-    }
+    let (state, restored) =
+        read(&bolt, membership, compact_revision).map_err(|error| named(&error))?;
     let mut directory = DataDir::lock(&asked.data_dir, wal_dir)?;
     // An empty `member/` would pass for a new member.
     install_state(&mut directory, &bootstrap, state)
         .inspect_err(|_| drop(fs::remove_dir(&directory.target().member)))?;
-    Ok(Restored { orphans, has_v2 })
+    Ok(restored)
+}
+
+fn read(
+    bolt: &Bolt<'_, Snapshot>,
+    membership: Membership,
+    compact_revision: i64,
+) -> Result<(State, Restored), FileError> {
+    let v2 = import_v2(bolt)?;
+    let has_v2 = v2.is_some();
+    let (mut state, orphans) =
+        import(bolt, membership, v2.unwrap_or_default(), compact_revision, limits::SLICE_KEYS)?;
+    if !has_v2 {
+        state.close_unused_v2();
+    }
+    Ok((state, Restored { orphans, has_v2 }))
+}
+
+/// The state in a snapshot file, without members. A copy of etcd's `db` has no checksum, and is refused.
+pub(crate) fn load(path: &Path) -> Result<State, String> {
+    let snapshot = Snapshot::open(path).map_err(|error| error.to_string())?;
+    let bolt = Bolt::open(&snapshot)
+        .map_err(|error| format!("it is not a snapshot, or is damaged: {error}"))?;
+    snapshot.check().map_err(|_| {
+        "its checksum is wrong or missing, so it may be damaged. For a copy of etcd's db file, use \
+         \"snapshot restore --skip-hash-check\""
+    })?;
+    read(&bolt, Membership::default(), -1)
+        .map(|(state, _)| state)
+        .map_err(|error| error.to_string())
 }
 
 /// Whether nothing is there but what a freshly formatted volume has.

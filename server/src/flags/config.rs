@@ -12,7 +12,7 @@ use quorra_net::http::Pings;
 use super::addresses::{self, Advertised};
 use super::security::Security;
 use super::values::Values;
-use super::{Given, Source, V3Discovery, gates, logging, syntax, tracing};
+use super::{Given, Source, V3Discovery, gates, logging, operations, syntax, tracing};
 use crate::otlp;
 use crate::tokens::AuthToken;
 use crate::urls::Url;
@@ -136,6 +136,10 @@ pub struct Config {
     pub strict_reconfig_check: bool,
     /// `--rejoin-wiped`
     pub rejoin_wiped: bool,
+    /// `--backup-to` and its family.
+    pub backup: Option<crate::backup::Settings>,
+    /// `--import-from` and its family.
+    pub import: Option<crate::live_import::Settings>,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
     /// `--enable-v2`
@@ -269,6 +273,8 @@ impl Config {
             },
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             rejoin_wiped: values.boolean("rejoin-wiped"),
+            backup: operations::backup(&values, warnings)?,
+            import: operations::import(&values, warnings)?,
             force_new_cluster: values.boolean("force-new-cluster"),
             v2: values.boolean("enable-v2"),
             v2_is_explicit: given.contains_key("enable-v2"),

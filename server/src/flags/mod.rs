@@ -12,6 +12,7 @@ mod file;
 mod gates;
 mod help;
 mod logging;
+mod operations;
 #[cfg(test)]
 mod reference;
 mod security;

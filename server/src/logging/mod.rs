@@ -64,6 +64,10 @@ impl Log for Logger {
     }
 
     fn log(&self, record: &Record<'_>) {
+        // What libraries log is not meant for operators, and may hold signed URLs.
+        if record.module_path().is_some_and(|path| !path.starts_with("quorra")) {
+            return;
+        }
         if self.enabled(record.metadata()) {
             let line = line(self.format, record, SystemTime::now());
             let mut sinks = self.sinks.lock().unwrap_or_else(PoisonError::into_inner);

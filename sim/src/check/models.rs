@@ -156,6 +156,7 @@ impl Models {
             | Body::LeaseCheckpoint(_)
             | Body::ClusterKey(_)
             | Body::Downgrade(_)
+            | Body::Import(_)
             | Body::FormatLevel(_) => None,
             Body::Publish { member, .. } => {
                 if self.members.contains(*member) {

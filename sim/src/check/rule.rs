@@ -26,6 +26,7 @@ pub enum Rule {
     Restart,
     Starts,
     Checkpoint,
+    Backup,
     FormatLevel,
     Linearizable,
     MonotonicRead,
@@ -57,6 +58,9 @@ impl Rule {
     pub fn sentence(self) -> &'static str {
         match self {
             Self::OneVote => "A member votes for at most one candidate in a term.",
+            Self::Backup => {
+                "A backup catches up, and each of its points restores the committed state."
+            }
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
             Self::LogMatching => "An index and a term identify one log entry, and all before it.",

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use quorra_core::disk::Lane;
 use quorra_core::raft::{Notice, RoleName};
-use quorra_core::replica::{Effect, Effects, Input, Reply, Request, RequestId, Response};
+use quorra_core::replica::{Effect, Effects, Input, Job, Reply, Request, RequestId, Response};
 use quorra_core::store::v2::{Action, Assembly, Event as Told, Progress};
 
 use super::event::Event;
@@ -71,6 +71,7 @@ impl CoreWorld {
             }
             Effect::Send(to, message) => self.send(seat, to, message)?,
             Effect::Reply(id, reply) => self.on_reply(seat, id, reply)?,
+            Effect::Job(id, Job::Backup(task)) => self.begin_backup(seat, id, task),
             Effect::Job(id, job) => {
                 let result = job.simulated();
                 self.tell(seat, incarnation, |inbox| &mut inbox.disk, Input::Job(id, result));

@@ -49,8 +49,12 @@ impl CoreWorld {
         self.settle("a majority is healed").under(Rule::Recovers)?;
         self.members.iter_mut().for_each(|member| member.held_down = false);
         self.settle("everyone is healed").under(Rule::Recovers)?;
-        self.stay_idle()?;
-        if self.swarm.has(Part::Scenes) {
+        self.check_backups()?;
+        // Backups are not idle, and keep the WAL longer than the scenes allow.
+        if self.backups.is_none() {
+            self.stay_idle()?;
+        }
+        if self.swarm.has(Part::Scenes) && self.backups.is_none() {
             self.play_scenes().under(Rule::Recovers)?;
         }
         processes::check_states(self)?;

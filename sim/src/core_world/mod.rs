@@ -13,6 +13,7 @@
 //! the rest joins it. At last every machine loses power at once, and everything that was ever
 //! acknowledged must still be there.
 
+mod backups;
 mod claims;
 mod clients;
 pub(crate) mod clock;
@@ -53,6 +54,7 @@ use crate::trace::Trace;
 use crate::versions::Versions;
 use crate::workload::Workload;
 use crate::world::{self, Shared, World};
+use backups::Backups;
 use clients::Client;
 use clock::{Clock, Skew};
 use event::Event;
@@ -85,6 +87,7 @@ pub struct CoreWorld {
     clients: Vec<Client>,
     workload: Workload,
     callers: Option<Callers>,
+    backups: Option<Backups>,
     waiting: BTreeMap<RequestId, (usize, u64, Waiting)>,
     next_request: u64,
     history: History,
@@ -142,6 +145,7 @@ impl CoreWorld {
             clients: (0..swarm.clients).map(|_| Client::default()).collect(),
             workload: Workload::new(seed, &swarm, chance.fork()),
             callers: Callers::of(seed).filter(|_| swarm.has(Part::V2Users)),
+            backups: Backups::of(seed),
             waiting: BTreeMap::new(),
             next_request: 0,
             history: History::default(),
@@ -227,6 +231,9 @@ impl CoreWorld {
             Event::Doubt(seat, until) => {
                 self.on_doubt(seat, until);
                 Ok(())
+            }
+            Event::Backup(seat, incarnation, id, task) => {
+                self.on_backup(seat, incarnation, id, *task)
             }
             Event::Dial => self.on_dial(),
         }

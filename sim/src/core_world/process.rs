@@ -33,7 +33,8 @@ impl CoreWorld {
             return Ok(());
         }
         member.incarnation += 1;
-        let Some(replica) = processes::recover(self, seat, |_| {})? else { return Ok(()) };
+        let Some(mut replica) = processes::recover(self, seat, |_| {})? else { return Ok(()) };
+        self.backups.iter().for_each(|backups| backups.enable(&mut replica));
         self.members[seat].process = Some(Process {
             replica,
             inbox: Inbox::default(),

@@ -283,7 +283,8 @@ impl Replica {
         if !leads && Bug::StaleRevocation.is_planted() {
             return self.revoke_although_deposed(effects);
         }
-        if !leads || self.machine.applied().term != term {
+        // The leases of an import belong to its source until it is finished.
+        if !leads || self.machine.applied().term != term || self.state().is_importing() {
             self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted());
             return;
         }

@@ -104,6 +104,8 @@ pub enum Request {
     TransferLeadership(MemberId),
     /// As many random bytes, fit for secrets; asked of the driver.
     Secret(usize),
+    /// Makes a full backup due now. Only the leader takes it, and only if backups are enabled.
+    Backup,
 }
 
 impl Request {
@@ -431,6 +433,8 @@ pub enum Failure {
     },
     /// The command would add data, and this member has reached its memory limit.
     MemoryLimit(MemberId),
+    /// A live import is not finished.
+    Importing,
 }
 
 impl Failure {
@@ -453,7 +457,7 @@ impl Failure {
             | Self::Membership(_)
             | Self::Learner
             | Self::Corrupt => Level::One,
-            Self::FormatLevel { .. } | Self::MemoryLimit(_) => Level::Two,
+            Self::FormatLevel { .. } | Self::MemoryLimit(_) | Self::Importing => Level::Two,
         }
     }
 

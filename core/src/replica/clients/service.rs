@@ -78,6 +78,13 @@ impl Replica {
             Request::Secret(length) => {
                 effects.push(Effect::Job(self.jobs.begin(id), Job::Secret(length)));
             }
+            Request::Backup => {
+                let is_due = self.backups.as_mut().is_some_and(|backups| backups.hurry());
+                self.reply(id, is_due.then_some(Response::Done).ok_or(Failure::NotLeader), effects);
+            }
+            Request::LeaseTime { .. } if self.is_importing() => {
+                self.reply(id, Err(Failure::Importing), effects);
+            }
             Request::LeaseTime { lease, renews } => {
                 let question = Purpose::LeaseTime { lease, renews };
                 self.ask_lease(self.new_read(AskedBy::Client(id), question));
@@ -202,7 +209,9 @@ impl Replica {
         body: Body,
         effects: &mut Effects,
     ) {
-        let told = match self.levels.refuse(&body, self.machine.state()) {
+        let is_closed = self.is_importing() && body.is_client_write();
+        let refusal = self.levels.refuse(&body, self.machine.state());
+        let told = match refusal.or_else(|| is_closed.then_some(Failure::Importing)) {
             Some(failure) => request.map(|request| (request, failure)),
             None => {
                 let (proposals, mut way) = self.way(effects);
@@ -281,6 +290,9 @@ impl Replica {
         if let Err(refusal) = self.judge_read(read, by.caller()) {
             return self.refuse_read(id, read, refusal, effects);
         }
+        if self.import_forbids(read) {
+            return self.reply(id, Err(Failure::Importing), effects);
+        }
         let state = self.machine.state_mut();
         let outcome = match read {
             Read::V3Range { range, .. } => state.range(range),
@@ -340,6 +352,10 @@ impl Replica {
                 let told = told.unwrap_or_else(|error| Response::V3(Err(error)));
                 self.reply(request, Ok(told), effects);
             }
+            (_, JobResult::Backup(done)) => {
+                self.with_backups(effects, |backups, context| backups.on_done(id, done, context));
+            }
+            (_, JobResult::Import(next)) => self.on_import_next(id, next, effects),
             (_, JobResult::Bearer(bearer)) => self.on_bearer(id, bearer, effects),
             (_, result) => self.on_credentials(id, result, effects),
         }

@@ -184,6 +184,7 @@ impl Replica {
             Request::Read(Read::CheckDowngrade(_) | Read::V3Hash { .. } | Read::CaughtUp)
             | Request::V3Auth { .. }
             | Request::TransferLeadership(_)
+            | Request::Backup
             | Request::Permission(Need::Root) => Guard::Root,
             Request::LeaseTime { lease, renews: true } => Guard::Lease(*lease),
             // Which leases he may see is looked at once, when they are told.

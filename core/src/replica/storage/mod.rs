@@ -4,6 +4,7 @@
 //! the other, it is a state kept here: a checkpoint was read back before the log below it is cut, and
 //! so was a received snapshot before it becomes the state.
 
+mod backup;
 pub(super) mod bulk_lane;
 pub(super) mod checkpoints;
 mod log_lane;
@@ -53,6 +54,8 @@ pub(super) struct Storage {
     slice_keys: usize,
     /// The log may hold what a checkpoint has made superfluous: since the member ended, or because it could not go then.
     has_leftovers: bool,
+    /// The backup needs the WAL after this entry.
+    kept_for_backup: Option<Index>,
 }
 
 impl Storage {
@@ -76,6 +79,7 @@ impl Storage {
             entries_kept: options.entries_kept,
             slice_keys: options.slice_keys,
             has_leftovers: true,
+            kept_for_backup: None,
         }
     }
 
@@ -306,7 +310,9 @@ impl Storage {
             self.has_leftovers = true;
             return;
         }
-        let ops = self.log.wal.cut(base.index);
+        let cut = self.kept_for_backup.map_or(base.index, |kept| kept.min(base.index));
+        self.has_leftovers |= cut < base.index;
+        let ops = self.log.wal.cut(cut);
         self.bulk.submit(Purpose::Removal, ops, effects);
     }
 

@@ -1,10 +1,12 @@
 use super::*;
+use crate::codec::DecodeError;
 use crate::identity::MemberId;
 use crate::peer_key::PeerKey;
 use crate::raft::Entry;
+use crate::raft::{Index, Term};
 use crate::store::command::{Body, Command, Identity, entry_kind};
-use crate::store::downgrade;
 use crate::store::membership::{Change, Member};
+use crate::store::{downgrade, v2};
 use crate::time::WallTime;
 use alloc::format;
 use alloc::vec;

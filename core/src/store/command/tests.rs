@@ -1,4 +1,7 @@
 use super::*;
+use crate::peer_key::KEY_BYTES;
+use crate::store::alarm::Alarm;
+use crate::store::membership::Member;
 use crate::store::v2::auth::{self, PasswordHash, Permissions};
 use crate::store::v2::{Condition, Path};
 use crate::store::v3::auth::{Access, Change as V3Change, Permission};
@@ -115,7 +118,7 @@ fn the_bytes_of_version_1_stay() {
     let key = PeerKey::new(&[0xab; KEY_BYTES]).expect("it has the length of a key");
     let alarm = |kind| Alarm { kind, member: MemberId(9) };
     let permission = Permission::new(Access::Write, "a".into(), "b".into());
-    let rows: [(Body, &str); 34] = [
+    let rows: [(Body, &str); 35] = [
         (Body::V3(kv::Write::Compact { revision: 300, physical: true }), "0ed80401"),
         (Body::Alarm(alarm::Change::Raise(alarm(alarm::Kind::NoSpace))), "0f000900000000000000"),
         (Body::Alarm(alarm::Change::Disarm(alarm(alarm::Kind::Corrupt))), "10010900000000000000"),
@@ -204,6 +207,7 @@ fn the_bytes_of_version_1_stay() {
         (Body::Downgrade(downgrade::Change::Begin("3.6.0".into())), "2005332e362e30"),
         (Body::Downgrade(downgrade::Change::Cancel), "2000"),
         (Body::FormatLevel(Level::Two), "2202"),
+        (Body::Import(live_import::Command::Finish.into()), "2302"),
         (Body::ClusterKey(key), &format!("0d{}", "ab".repeat(32))),
         (Body::LeaseGrant { lease: LeaseId(7), ttl: 300 }, "110700000000000000ac02"),
         (Body::LeaseRevoke { lease: LeaseId(-7), expired: None }, "12f9ffffffffffffff00"),

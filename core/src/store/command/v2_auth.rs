@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use super::{put_texts, read_texts};
+use super::layout::{put_texts, read_texts};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::store::v2::auth::record::{put_permissions, read_permissions};
 use crate::store::v2::auth::{Change, PasswordHash, Permissions};

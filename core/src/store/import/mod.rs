@@ -8,6 +8,7 @@
 #![deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions)]
 
 mod auth;
+mod feed;
 mod record;
 mod replay;
 mod role;
@@ -19,6 +20,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use feed::{Feed, auth_step};
 pub use record::Message;
 use record::read_revision;
 pub use replay::{Replay, ReplayError, Request};

@@ -226,9 +226,7 @@ impl<'a> Replay<'a> {
 pub(super) fn changes_keys(state: &mut State, change: impl FnOnce(&mut v3::Store)) -> bool {
     let revision = state.revision();
     change(state.v3_mut());
-    while state.has_work() {
-        state.work();
-    }
+    state.finish_work();
     state.revision() != revision
 }
 

@@ -66,7 +66,9 @@ impl State {
         let directories = directories + self.v2.take_visited();
         let is_configuration = entry.kind == EntryKind::Configuration;
         let configuration = is_configuration.then(|| self.particulars.membership.configuration());
-        let lease = lease.filter(|_| !matches!(outcome, Outcome::V3(Err(_)) | Outcome::Alarmed(_)));
+        let is_refused =
+            matches!(outcome, Outcome::V3(Err(_)) | Outcome::Alarmed(_) | Outcome::Importing);
+        let lease = lease.filter(|_| !is_refused);
         let session = match (&outcome, login) {
             (Outcome::V3Auth(v3::auth::Information::Token(token)), Some((user, mark))) => {
                 Some(Session::Begun { token: token.clone(), user, mark })
@@ -95,6 +97,9 @@ impl State {
     }
 
     fn carry_out(&mut self, body: Body, at: Index, user: &Bytes) -> Outcome {
+        if self.is_importing() && body.is_client_write() {
+            return Outcome::Importing;
+        }
         if let Body::V3(write) = &body
             && let Some(kind) = self.alarm_against(write)
         {
@@ -175,6 +180,10 @@ impl State {
             }
             Body::FormatLevel(level) => {
                 self.raise_level(level);
+                Outcome::Done
+            }
+            Body::Import(command) => {
+                self.advance_import(*command);
                 Outcome::Done
             }
             Body::Membership(change) => Outcome::Members(self.change_members(change)),

@@ -23,6 +23,7 @@ impl State {
             downgrade,
             level,
             is_v2_closed,
+            live_import,
         } = particulars;
         let theirs = &other.particulars;
         first_difference([
@@ -37,6 +38,7 @@ impl State {
             ("downgrade target", *downgrade == theirs.downgrade),
             ("format level", *level == theirs.level),
             ("v2 switch", *is_v2_closed == theirs.is_v2_closed),
+            ("live import", *live_import == theirs.live_import),
         ])
         .or_else(|| v2.difference(&other.v2))
         .or_else(|| v3.difference(&other.v3))

@@ -80,8 +80,13 @@ impl State {
 
     /// Whether a command can only be judged once all removals are carried out: a lease may seem to
     /// have keys until then that it has not, and how long that takes differs from member to member.
+    /// Some steps of a live import also wait, until nothing reads the history.
     #[must_use]
     pub fn has_to_wait(&self, payload: &Bytes) -> bool {
+        if self.is_importing() && !self.v3.is_at_rest() {
+            let body = Command::decode(payload.clone()).map(|command| command.body);
+            return matches!(body, Ok(Body::Import(command)) if command.changes_past());
+        }
         if !self.v3_auth().is_enabled() || !self.v3.has_removals() {
             return false;
         }

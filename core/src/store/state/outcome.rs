@@ -32,6 +32,8 @@ pub enum Outcome {
     V3Auth(v3::auth::Information),
     /// Of a v3 write that an alarm forbids.
     Alarmed(alarm::Kind),
+    /// Of a write before a live import is finished.
+    Importing,
     /// Of what operators change of the cluster as a whole.
     Maintenance(Maintenance),
     /// A lease was granted.
@@ -63,7 +65,7 @@ impl Outcome {
     pub(crate) fn has_succeeded(&self) -> bool {
         match self {
             Self::V3(Err(error)) => *error == v3::Error::Compacted,
-            Self::Alarmed(_) | Self::Members(Err(_)) => false,
+            Self::Alarmed(_) | Self::Importing | Self::Members(Err(_)) => false,
             Self::Maintenance(Maintenance::Downgrade(outcome)) => outcome.is_ok(),
             _ => true,
         }

@@ -14,6 +14,7 @@ use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
 use crate::store::alarm::Alarms;
 use crate::store::downgrade::Downgrade;
+use crate::store::live_import::Progress;
 use crate::store::membership::Membership;
 use crate::store::v3::Authors;
 use crate::store::v3::auth::Auth;
@@ -40,6 +41,8 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) level: Level,
     /// Stored with the level. No part of the hash.
     pub(in crate::store) is_v2_closed: bool,
+    /// Stored in a checkpoint chunk of its own.
+    pub(in crate::store) live_import: Option<Progress>,
 }
 
 impl State {
@@ -126,6 +129,7 @@ impl Particulars {
             self.alarms.hash(),
             self.auth.hash(),
             self.downgrade.hash(),
+            self.live_import.as_ref().map_or(0, Progress::hash),
             // Zero at level 1, where members of 0.1.0 compare this hash with theirs.
             u64::from(self.level.number() - 1),
         ];
@@ -199,6 +203,7 @@ impl Particulars {
             authors,
             level: Level::One,
             is_v2_closed: false,
+            live_import: None,
         })
     }
 }

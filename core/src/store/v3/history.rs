@@ -139,6 +139,20 @@ impl History {
         Revision { main, sub: end - start }
     }
 
+    /// Adds a version to what a compaction has left. False unless the history has nothing else, and
+    /// the place follows all others.
+    pub(super) fn push_settled(&mut self, place: Revision, record: &Record) -> bool {
+        let fits = self.settled == self.revision
+            && (2..=self.settled).contains(&place.main)
+            && self.remains.last_place().is_none_or(|last| last < place);
+        if fits {
+            let slot = Slot::Put(record.clone());
+            self.bytes += slot_bytes(&slot);
+            self.remains.push(place, place.sub, slot);
+        }
+        fits
+    }
+
     /// The place of the newest change, if the newest main revision has one.
     pub(super) fn newest(&self) -> Revision {
         self.last_of(self.revision)

@@ -16,7 +16,7 @@ use crate::codec::DecodeError;
 use crate::raft::Index;
 
 /// No history came so far: as many are left to go on with.
-const REVISION_MAX: i64 = 1 << 62;
+pub(super) const REVISION_MAX: i64 = 1 << 62;
 
 /// A store in the making.
 #[derive(Debug)]

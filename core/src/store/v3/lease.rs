@@ -200,6 +200,13 @@ impl Leases {
         true
     }
 
+    /// Adds a lease, or changes its terms and keeps its keys.
+    pub(super) fn set(&mut self, id: LeaseId, lease: Lease) {
+        let keys = self.end(id).unwrap_or_default();
+        self.grant(id, lease);
+        self.keys.insert(id, keys);
+    }
+
     /// Notes what a lease has left, if it is still there.
     pub(super) fn checkpoint(&mut self, checkpoint: LeaseCheckpoint) {
         let LeaseCheckpoint { lease: id, granted_at, remaining } = checkpoint;

@@ -28,6 +28,7 @@
 //! **The invariant**: answers, revisions and hashes are a function of the sequence of writes. Where
 //! work was cut into slices can never be seen.
 
+mod adoption;
 mod assembly;
 pub mod auth;
 mod author;
@@ -74,6 +75,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use adoption::Pair;
 pub use author::{Author, Authors, Authorship};
 pub use blocks::Blocks;
 pub use browsing::{Page, Row, Since, Version};

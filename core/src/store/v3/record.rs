@@ -21,7 +21,7 @@ const KEY_LENGTH_AT: usize = AUTHORSHIP_BYTES + 4 * 8;
 const HEADER_BYTES: usize = KEY_LENGTH_AT + 4;
 const NANOSECONDS: i64 = 1_000_000;
 /// The version number of a [placeholder](Record::placeholder). No key is put that often.
-const PLACEHOLDER_VERSION: i64 = i64::MAX;
+pub(super) const PLACEHOLDER_VERSION: i64 = i64::MAX;
 
 impl Record {
     /// Copies key and value into a new block. When it was made, and by whom, is told by [`Self::by`].

@@ -7,6 +7,7 @@
 
 mod api;
 mod families;
+mod operations;
 mod store;
 
 use bytes::Bytes;
@@ -49,6 +50,7 @@ fn page(view: View<'_>) -> Bytes {
     network(&mut families, view);
     process(&mut families, view);
     own(&mut families, view);
+    operations::put(&mut families, view);
     api::put(&mut families, view);
     Bytes::from(families.into_text())
 }

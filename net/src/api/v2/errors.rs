@@ -145,7 +145,7 @@ fn internal_text(failure: Failure) -> String {
         Failure::Membership(_) => "etcdserver: membership change refused",
         Failure::Corrupt => "etcdserver: corrupt cluster",
         Failure::Learner => "etcdserver: rpc not supported for learner",
-        Failure::FormatLevel { .. } | Failure::MemoryLimit(_) => {
+        Failure::FormatLevel { .. } | Failure::MemoryLimit(_) | Failure::Importing => {
             return crate::api::v3::text_of(failure);
         }
     };

@@ -187,6 +187,10 @@ pub(super) fn of_replica(failure: Failure) -> Status {
         Failure::BadTransferee => (Code::FailedPrecondition, "etcdserver: bad leader transferee"),
         Failure::Membership(refusal) => of_membership(refusal),
         Failure::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
+        Failure::Importing => (
+            Code::FailedPrecondition,
+            "etcdserver: the import from etcd is not finished; run quorractl import status",
+        ),
         Failure::Learner => (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
         Failure::FormatLevel { needed, lagging: Some(member) } => {
             let text = format!(

@@ -5,6 +5,7 @@
 //! what the store hands out. Every error has its code and its text in one place (`errors`).
 //! Module `services` is the table of all methods, and `unary` shows how one is written.
 
+mod admin;
 mod auth;
 mod begin;
 mod call;

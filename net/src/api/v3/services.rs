@@ -12,7 +12,7 @@ use super::method::{Method, Route, Service, changes, reads};
 use super::reflection::{self, Catalog};
 use super::stream::lasting;
 use super::{
-    auth, cluster, contest, downgrade, health, insight, keep_alive, kv, lease, listing,
+    admin, auth, cluster, contest, downgrade, health, insight, keep_alive, kv, lease, listing,
     maintenance, snapshot, watch,
 };
 use crate::grpc::{Code, Status};
@@ -32,6 +32,7 @@ static SERVICES: &[Service] = &[
     Service { name: "v3lockpb.Lock", methods: LOCK },
     Service { name: "v3electionpb.Election", methods: ELECTION },
     Service { name: "quorra.Insight", methods: insight::METHODS },
+    Service { name: "quorra.Admin", methods: admin::METHODS },
     Service { name: "grpc.reflection.v1.ServerReflection", methods: REFLECTION },
     Service { name: "grpc.reflection.v1alpha.ServerReflection", methods: REFLECTION },
 ];

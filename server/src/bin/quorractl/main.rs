@@ -16,6 +16,7 @@ mod insight;
 mod password;
 #[cfg(test)]
 mod reference;
+mod restore_point;
 mod v2;
 mod v3;
 

@@ -5,6 +5,8 @@ use super::{Kind, Support};
 
 const MEMBER: Support = Support::Works("Member");
 const CLUSTERING: Support = Support::Works("Clustering");
+const BACKUP: Support = Support::Works("Backup");
+const IMPORT: Support = Support::Works("Live import from etcd");
 const PROXY: Support = Support::Works("Proxy (v2)");
 pub(super) const SECURITY: Support = Support::Works("Security");
 const PROFILING: Support = Support::Works("Profiling and Monitoring");
@@ -186,6 +188,38 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Restart as a one-member cluster with this member's data, removing all other members. Use \
          it for one start only, after quorum is lost for good. Never use it while the other \
          members still have quorum: it creates a second cluster, and both accept writes."),
+    (BACKUP, "backup-to", "URL", Text, "",
+        "Back up continuously to file:///DIRECTORY or s3://BUCKET/PREFIX. The leader does it, so \
+         give every member the same backup flags. S3 is configured by the usual AWS_* variables and \
+         files."),
+    (BACKUP, "backup-every", "DURATION", Duration, "1h",
+        "Time between two full backups."),
+    (BACKUP, "backup-log-every", "DURATION", Duration, "10s",
+        "Time between two uploads of the committed log. A disaster loses the writes of about this \
+         time."),
+    (BACKUP, "backup-keep", "PERIODS", Text, "24h,7d,5w",
+        "What to keep: every point of so many hours, and one full backup for each of so many days \
+         and weeks."),
+    (BACKUP, "backup-spool", "BYTES", Size, "1GiB",
+        "Most WAL to keep while the backup target is unreachable. Beyond it the backup gets a gap, \
+         and continues with a full backup."),
+    (BACKUP, "backup-key-file", "FILE", Text, "",
+        "Encrypt the backup with the first key in this file, which 'age-keygen -o FILE' creates. \
+         Without a copy of the file, the backup cannot be restored."),
+    (IMPORT, "import-from", "URLS", Text, "",
+        "Client URLs of a running etcd cluster, separated by commas. A new cluster copies its v3 \
+         data and follows it, and rejects writes until 'quorractl import finish'. Give every member \
+         the same import flags."),
+    (IMPORT, "import-cacert", "FILE", Text, "",
+        "CA certificates that verify the members of --import-from. The default is the system's CAs."),
+    (IMPORT, "import-cert", "FILE", Text, "",
+        "Client certificate to present to --import-from."),
+    (IMPORT, "import-key", "FILE", Text, "",
+        "Private key for --import-cert."),
+    (IMPORT, "import-user", "NAME", Text, "root",
+        "User to log in as at --import-from. It needs the role root."),
+    (IMPORT, "import-password-file", "FILE", Text, "",
+        "File with the password of --import-user."),
     (PROXY, "proxy", "MODE", OneOf(&["off", "readonly", "on"]), "off",
         "Run as a v2 proxy for the members in --initial-cluster instead of as a member: 'on' \
          forwards all requests, 'readonly' forwards only GET requests, and 'off' runs a member."),

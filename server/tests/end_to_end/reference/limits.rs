@@ -438,6 +438,11 @@ fn operations() -> Vec<Row> {
             "The download is aborted.",
         ),
         row(
+            "WAL that is kept for an unreachable backup target",
+            "`--backup-spool`".to_owned(),
+            "The backup gets a gap, and continues with a full backup.",
+        ),
+        row(
             "Rows in one response of the diagnostics API",
             count(integer("net/src/api/v3/insight/mod.rs", "ROWS_MAX")),
             "A larger limit in the request is reduced to this number.",

@@ -68,7 +68,7 @@ impl Replica {
     pub fn into_final_state(self) -> Result<(State, Position), RecoveryError> {
         let (applied, last) = (self.machine.applied(), self.raft.last());
         let mut state = self.machine.into_state();
-        finish_work(&mut state);
+        state.finish_work();
         for index in applied.index.0 + 1..=last.index.0 {
             let entry = self.raft.entry(Index(index)).expect("unapplied entries are in memory");
             apply_fully(&mut state, entry)?;
@@ -79,12 +79,6 @@ impl Replica {
 
 fn apply_fully(state: &mut State, entry: &Entry) -> Result<(), RecoveryError> {
     state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
-    finish_work(state);
+    state.finish_work();
     Ok(())
-}
-
-fn finish_work(state: &mut State) {
-    while state.has_work() {
-        state.work();
-    }
 }

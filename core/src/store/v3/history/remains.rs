@@ -74,6 +74,13 @@ impl Remains {
         changes.push(change);
     }
 
+    /// The place of the last change.
+    pub(super) fn last_place(&self) -> Option<Revision> {
+        let (number, list) = self.lists.last_key_value()?;
+        let last = list.changes.last()?;
+        Some(Revision { main: number * CHUNK_REVISIONS + i64::from(last.offset), sub: last.sub })
+    }
+
     fn change(&self, place: Revision) -> &Change {
         let list = self.lists.get(&(place.main / CHUNK_REVISIONS));
         let list = list.unwrap_or_else(|| panic!("a chunk of which something is left: {place:?}"));

@@ -3,20 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use super::{Flow, METHODS};
+use super::{Flow, METHODS, Method};
+use crate::api::v3::admin;
 use crate::proto::schema::{Descriptor, Field, FieldKind};
 
 const HEAD: &str = "\
 // The diagnostics API: see reference/diagnostics-api.md. Times are milliseconds since the Unix epoch.
 // The `member` field of every response is the ID of the member that served it, in hexadecimal.
 //
-// Generated from net/src/proto/insight.rs by `QUORRA_PROTO=write cargo test`.
+// Generated from insight.rs and admin.rs in net/src/proto by `QUORRA_PROTO=write cargo test`.
 
 syntax = \"proto3\";
 
 package quorra;
-
-service Insight {
 ";
 
 #[test]
@@ -34,7 +33,7 @@ fn the_reference_page_lists_every_method() {
     let table = page.lines().skip_while(|line| !line.starts_with("Method |")).skip(2);
     let rows = table.take_while(|line| !line.is_empty());
     let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(3)).join(" "));
-    let declared = METHODS.iter().map(|method| {
+    let declared = METHODS.iter().chain(admin::METHODS).map(|method| {
         let streams = if method.handler.signature().flow == Flow::Unary { "no" } else { "yes" };
         format!("`{}` `/v3{}` {streams}", method.name, method.paths.join(" "))
     });
@@ -42,8 +41,14 @@ fn the_reference_page_lists_every_method() {
 }
 
 fn proto_file() -> String {
-    let (mut file, mut messages) = (HEAD.to_owned(), BTreeMap::new());
-    for method in METHODS {
+    let insight = service("Insight", METHODS, include_str!("../../../proto/insight.rs"));
+    let admin = service("Admin", admin::METHODS, include_str!("../../../proto/admin.rs"));
+    [HEAD, &insight, &admin].join("\n")
+}
+
+fn service(name: &str, methods: &[Method], source: &str) -> String {
+    let (mut file, mut messages) = (format!("service {name} {{\n"), BTreeMap::new());
+    for method in methods {
         let signature = method.handler.signature();
         let [request, response] =
             [signature.request, signature.response].map(|it| gather(it(), &mut messages));
@@ -52,7 +57,7 @@ fn proto_file() -> String {
     }
     file += "}\n";
     // Order and comments are the source's, all else is the descriptors'.
-    let source = include_str!("../../../proto/insight.rs").lines();
+    let source = source.lines();
     let source = source.skip_while(|line| !line.contains("package \"quorra\"")).skip(1);
     let mut fields = [].iter();
     for line in source.take_while(|line| *line != "}").map(str::trim) {

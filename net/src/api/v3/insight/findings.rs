@@ -2,6 +2,7 @@
 //! what it has seen and what follows from that, and ends with a command if one fixes it.
 
 mod access;
+mod operations;
 mod repair;
 
 use quorra_core::store::alarm::Kind;
@@ -75,6 +76,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));
+    found.extend([operations::backup_old(view), operations::import(view)].into_iter().flatten());
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {

@@ -3,9 +3,11 @@
 //! What has changed since is looked up, and written back in transactions that compare revisions: whoever
 //! changes a key meanwhile loses nothing. The undoing is a change like any other, and can be undone.
 
+mod backup;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Command};
 use quorra::shell;
@@ -16,6 +18,7 @@ use super::{ERROR, WARNING, history, only, wants_json};
 use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
+use crate::restore_point::{self, key_file_flag, series_flag};
 use crate::{endpoints, go};
 
 /// Keys of one transaction, and what they may have in bytes: servers take a little more than a megabyte.
@@ -23,14 +26,14 @@ const BATCH: usize = 50;
 const BATCH_BYTES: usize = 512 << 10;
 /// How many of the keys to be deleted are shown before the question.
 const SHOWN_KEYS: usize = 20;
-const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored";
+const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored. If there is a backup, use --from-backup";
 const UNDATED: &str = "came from a snapshot without timestamps, so it may be newer than";
 /// How long a member may take to know what the cluster knows.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
 Without --rev, --ago or --to-time, undo reverts the last change of KEY. It can go back to the last \
-compaction. At the end it prints the command that reverses the change.
+compaction, and with --from-backup to any point of a backup. At the end it prints the command that reverses the change.
 
 A key that had a lease is restored only if it still has the same lease. With --prefix, a key that is \
 attached to a live lease is never deleted, because it may be a lock. Skipped keys are listed, and the \
@@ -45,6 +48,8 @@ pub(super) fn command() -> Command {
     let revision = "Revert to this revision, from the last compaction up to the current revision.";
     let ago = "Revert to the state this long ago, such as 90s, 10m or 2h.";
     let time = "Revert to the state at this time, in UTC, such as 2026-03-01T12:30:00Z.";
+    let backup = "Read the old values from this backup or snapshot file, which is loaded into memory. \
+                  Needs --rev, --ago or --to-time.";
     let yes = "Do not ask before --prefix deletes keys. undo asks only at a terminal.";
     verb("undo", "Revert a key, or all keys with a prefix, to an older revision.", "KEY")
         .arg(boolean("prefix", prefix))
@@ -52,6 +57,8 @@ pub(super) fn command() -> Command {
         .arg(valued("ago", ago).value_name("DURATION").value_parser(go::parse_duration))
         .arg(valued("to-time", time).value_name("TIME"))
         .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
+        .arg(valued("from-backup", backup).value_name("SOURCE"))
+        .args([key_file_flag(), series_flag()])
         .arg(boolean("dry-run", "List the keys that would change, and change nothing."))
         .arg(boolean("yes", yes))
         .after_help(ABOUT)
@@ -78,12 +85,18 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         if is_json { (&mut unread, out) } else { (out, &mut unread) };
     // Whatever is written from here on is somebody else's, and stays.
     let present = present(&mut source, key)?;
-    let revision = target(&mut source, key, (present, flags), out)?;
     let (mut steps, mut leased) = (Vec::new(), Vec::new());
     let is_prefix = flags.is_set("prefix");
-    let changed = Vec::from_iter(changed_since(&mut source, key, is_prefix, (revision, present))?);
-    let plans = plans(&mut source, &changed, is_prefix, (revision, present))?;
-    for (key, plan) in changed.into_iter().zip(plans) {
+    let (revision, plans) = match flags.text("from-backup") {
+        Some(_) => backup::plans(&mut source, key, present, flags)?,
+        None => {
+            let span = (target(&mut source, key, (present, flags), out)?, present);
+            let changed = Vec::from_iter(changed_since(&mut source, key, is_prefix, span)?);
+            let plans = plans(&mut source, &changed, is_prefix, span)?;
+            (span.0, changed.into_iter().zip(plans).collect())
+        }
+    };
+    for (key, plan) in plans {
         match plan {
             Plan::Write(step) => steps.push(step),
             Plan::Leased => leased.push((key, "it is no longer attached to the lease it had")),
@@ -354,11 +367,8 @@ fn moment(flags: &Flags<'_>) -> Result<Option<Value>, Failure> {
     let Some(text) = flags.text("to-time") else {
         return Ok(flags.duration("ago").map(|ago| json!({ "ago": millis(ago).to_string() })));
     };
-    let time = humantime::parse_rfc3339_weak(text).ok();
-    match time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
-        Some(at) => Ok(Some(json!({ "at": millis(at).to_string() }))),
-        None => Err(Failure::usage("--to-time must be a UTC time such as 2026-03-01T12:30:00Z")),
-    }
+    let at = restore_point::time("to-time", text)?.0 / 1_000_000;
+    Ok(Some(json!({ "at": at.max(1).to_string() })))
 }
 
 /// The keys that have changed between two revisions.
@@ -403,6 +413,9 @@ enum Plan {
     Held,
     Nothing,
 }
+
+/// Keys in their order, each with its plan.
+type Plans = Vec<(Vec<u8>, Plan)>;
 
 /// A plan for each of these keys, which are in order.
 fn plans(

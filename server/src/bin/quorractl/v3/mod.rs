@@ -6,6 +6,7 @@
 
 mod alarm;
 mod auth;
+mod backup;
 mod check;
 mod client;
 mod compaction;
@@ -16,6 +17,7 @@ mod elect;
 mod endpoint;
 mod get;
 mod hashkv;
+mod import;
 mod keep_alive;
 mod lease;
 mod lock;
@@ -28,6 +30,7 @@ mod print;
 mod put;
 mod range;
 mod replace;
+mod restore;
 mod role;
 mod session;
 mod snapshot;
@@ -42,6 +45,7 @@ use std::io::Write;
 use clap::Command;
 
 pub(crate) use self::client::wait;
+pub(crate) use self::range::prefix_end;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 
@@ -73,6 +77,7 @@ type Verb = (fn() -> Command, Run);
 const VERBS: &[Verb] = &[
     (alarm::command, alarm::run),
     (auth::command, auth::run),
+    (backup::command, backup::run),
     (check::command, check::run),
     (compaction::command, compaction::run),
     (defrag::command, defrag::run),
@@ -82,6 +87,7 @@ const VERBS: &[Verb] = &[
     (endpoint::command, endpoint::run),
     (get::command, get::run),
     (hashkv::command, hashkv::run),
+    (import::command, import::run),
     (lease::command, lease::run),
     (lock::command, lock::run),
     (make_mirror::command, make_mirror::run),
@@ -89,6 +95,7 @@ const VERBS: &[Verb] = &[
     (migrate::command, migrate::run),
     (move_leader::command, move_leader::run),
     (put::command, put::run),
+    (restore::command, restore::run),
     (role::command, role::run),
     (snapshot::command, snapshot::run),
     (txn::command, txn::run),

@@ -47,7 +47,7 @@ pub(super) fn of(
 }
 
 /// The first key behind all that begin with a prefix; a zero byte if there is none.
-pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < 0xff {

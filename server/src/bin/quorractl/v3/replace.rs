@@ -136,7 +136,7 @@ pub(super) fn retire(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-fn is_json(flags: &Flags<'_>) -> Result<bool, Failure> {
+pub(super) fn is_json(flags: &Flags<'_>) -> Result<bool, Failure> {
     match flags.text_or("write-out", &["WRITE_OUT"]) {
         None | Some("simple") => Ok(false),
         Some("json") => Ok(true),

@@ -1,0 +1,57 @@
+//! What the backup schedule needs of the disk.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::Storage;
+use crate::disk::{DiskFailure, DiskRead};
+use crate::raft::{Entry, Index, Position};
+use crate::replica::{Effect, Effects, ReadId};
+
+impl Storage {
+    /// Keeps the WAL after the oldest of these entries that fits in `bytes_max`. Nothing is kept
+    /// while disk space is short.
+    pub(in crate::replica) fn keep_for_backup(
+        &mut self,
+        wanted: impl Iterator<Item = Index>,
+        bytes_max: u64,
+    ) {
+        let bytes = |index| self.log.wal.bytes_since(Position { index, ..Position::default() });
+        let fits = |index: &Index| !self.space.is_short() && bytes(*index) <= bytes_max;
+        self.kept_for_backup = wanted.filter(fits).min();
+    }
+
+    /// Asks for about so many bytes of the WAL. None if it no longer holds the entry.
+    pub(in crate::replica) fn read_entries(
+        &mut self,
+        from: Index,
+        bytes: u64,
+        effects: &mut Effects,
+    ) -> Option<(ReadId, DiskRead)> {
+        let (read, id) = (self.log.wal.locate(from, bytes)?, ReadId(self.next_read));
+        self.next_read += 1;
+        effects.push(Effect::Read(id, read));
+        Some((id, read))
+    }
+
+    /// The entries that such a read has returned. Empty if it has failed.
+    pub(in crate::replica) fn decode_entries(
+        &self,
+        read: DiskRead,
+        bytes: Result<Bytes, DiskFailure>,
+        from: Index,
+    ) -> Vec<Entry> {
+        bytes.ok().and_then(|bytes| self.log.wal.decode(read, bytes, from).ok()).unwrap_or_default()
+    }
+
+    /// The newest checkpoint, if it includes this entry. Otherwise a new one is taken.
+    pub(in crate::replica) fn checkpoint_reaching(&mut self, index: Index) -> Option<Index> {
+        let checkpoints = &mut self.transfers.checkpoints;
+        let newest = checkpoints.published().map(|it| it.at.index).filter(|it| *it >= index);
+        if newest.is_none() {
+            checkpoints.want();
+        }
+        newest
+    }
+}

@@ -1,0 +1,270 @@
+//! The replicated state of a live import from etcd, and the commands that advance it.
+//!
+//! ```text
+//! Loading --> Following --> Finishing --> Finished
+//!    ^  <--------+ ^            |
+//!    |             +------- Releasing --> Aborted
+//! ```
+//!
+//! The leader's driver talks to the source and proposes [`Step`]s. Every step names the number of
+//! steps before it, so a repeated one or one from a former leader changes nothing, and a new leader
+//! continues from this state alone.
+//!
+//! **There are never two writable stores.** Clients cannot write here before `Finished`. The source
+//! is fenced only in `Finishing`, and `Finished` is only reached from there. It is released only in
+//! `Releasing`. Each attempt has a fence of its own, so a late release cannot undo a later fence.
+
+mod codec;
+#[cfg(test)]
+mod tests;
+
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::v3::{self, LeaseId, Pair};
+use super::{State, WorkId, hash};
+use crate::codec::Reader;
+
+/// How far an import is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// A snapshot of the source is being copied. Keys cannot be read.
+    #[default]
+    Loading,
+    /// The source's new revisions are copied as they are made.
+    Following,
+    /// The source may be fenced.
+    Finishing,
+    /// The fence is being removed, after a failure or an abort.
+    Releasing,
+    /// The source is writable, and this cluster never will be.
+    Aborted,
+    /// This cluster is writable, and the source stays fenced.
+    Finished,
+}
+
+impl Phase {
+    const ALL: [Self; 6] = [
+        Self::Loading,
+        Self::Following,
+        Self::Finishing,
+        Self::Releasing,
+        Self::Aborted,
+        Self::Finished,
+    ];
+
+    /// As operators see it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        ["loading", "following", "finishing", "releasing", "aborted", "finished"][self as usize]
+    }
+}
+
+/// The cluster that is imported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// Its client URLs, separated by commas.
+    pub endpoints: String,
+    /// Its cluster ID. Zero until the first snapshot.
+    pub cluster: u64,
+    /// What the preflight check has found that is not imported. May be empty.
+    pub warning: String,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// How far it is.
+    pub phase: Phase,
+    /// The phase that follows `Releasing`.
+    pub after_release: Phase,
+    /// How many steps were applied.
+    pub steps: u64,
+    /// How often `finish` was asked for.
+    pub attempts: u64,
+    /// The source.
+    pub origin: Origin,
+    /// The newest revision that the source is known to have.
+    pub source_revision: i64,
+    /// Why the import does not advance. Empty while it does.
+    pub problem: String,
+    /// Why the last `finish` has failed. Empty unless it has.
+    pub failure: String,
+    /// From the fence until the switch was proposed, in milliseconds.
+    pub pause_millis: u64,
+}
+
+/// What a log entry asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Closes an unused cluster for writes, and begins an import.
+    Open,
+    /// The operator's `import finish`.
+    Finish,
+    /// The operator's `import abort`.
+    Abort,
+    /// Records why the import does not advance.
+    Problem(String),
+    /// A step, and how many came before it.
+    Step(u64, Step),
+}
+
+/// What the leader has read from the source, or done to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Empties the v3 store for a new snapshot.
+    Reset {
+        /// The source.
+        origin: Origin,
+        /// The revision of the base.
+        revision: i64,
+    },
+    /// Replaces users and roles with these, in the layout of a checkpoint.
+    Auth(Bytes),
+    /// Keys that were alive at the revision of the base.
+    Base(Vec<Pair>),
+    /// Whole revisions, and the newest revision of the source.
+    Changes(Vec<Pair>, i64),
+    /// The snapshot is copied.
+    Loaded,
+    /// The source was compacted at this revision.
+    Compact(i64),
+    /// All leases of the source, with their TTLs in seconds.
+    Leases(Vec<(LeaseId, u64)>),
+    /// The source is fenced, and holds the same as this cluster.
+    Switch {
+        /// See [`Progress::pause_millis`].
+        pause_millis: u64,
+    },
+    /// `finish` has failed.
+    Fail {
+        /// Why.
+        reason: String,
+        /// The copy cannot be trusted, and has to be loaded again.
+        reloads: bool,
+    },
+    /// The source is not fenced.
+    Released,
+}
+
+impl Command {
+    /// Whether it changes the past of the v3 store, and so has to wait until nothing reads that.
+    pub(super) fn changes_past(&self) -> bool {
+        matches!(self, Self::Step(_, Step::Reset { .. } | Step::Base(_)))
+    }
+}
+
+impl Progress {
+    /// The member ID of the CORRUPT alarm that fences the source in the current attempt.
+    #[must_use]
+    pub fn fence(&self, own_cluster: u64) -> u64 {
+        hash::of_pair(own_cluster, self.attempts)
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        hash::of_pair(hash::of_pair(self.steps, self.attempts), self.phase as u64)
+    }
+
+    fn release(&mut self, then: Phase) {
+        (self.phase, self.after_release) = (Phase::Releasing, then);
+    }
+}
+
+impl State {
+    /// The live import that this cluster began with, if any.
+    #[must_use]
+    pub fn live_import(&self) -> Option<&Progress> {
+        self.particulars().live_import.as_ref()
+    }
+
+    /// Whether clients cannot write, because an import is not finished.
+    #[must_use]
+    pub fn is_importing(&self) -> bool {
+        self.live_import().is_some_and(|import| import.phase != Phase::Finished)
+    }
+
+    /// Whether an import may begin: no client has ever written anything that it would replace.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        let is_empty = self.revision() == 1 && self.v3().leases_len() == 0;
+        is_empty && self.v3_auth().is_new() && self.live_import().is_none()
+    }
+
+    /// A command that does not fit the phase changes nothing.
+    pub(super) fn advance_import(&mut self, command: Command) {
+        if command == Command::Open && self.is_unused() {
+            self.particulars_mut().live_import = Some(Progress::default());
+        }
+        let Some(mut import) = self.particulars_mut().live_import.take() else { return };
+        match (command, import.phase) {
+            (_, Phase::Aborted | Phase::Finished) => {}
+            (Command::Finish, Phase::Following) => {
+                (import.phase, import.attempts) = (Phase::Finishing, import.attempts + 1);
+                import.failure.clear();
+            }
+            (Command::Abort, Phase::Loading | Phase::Following) => {
+                import.phase = Phase::Aborted;
+                import.problem.clear();
+            }
+            (Command::Abort, Phase::Finishing | Phase::Releasing) => import.release(Phase::Aborted),
+            (Command::Problem(text), _) => import.problem = text,
+            (Command::Step(before, step), _) if before == import.steps => {
+                match self.take_step(&mut import, step) {
+                    Ok(false) => {}
+                    Ok(true) => (import.steps, import.problem) = (before + 1, String::new()),
+                    Err(rule) if import.phase == Phase::Finishing => {
+                        import.failure = rule.into();
+                        import.release(Phase::Loading);
+                    }
+                    Err(rule) => (import.phase, import.problem) = (Phase::Loading, rule.into()),
+                }
+            }
+            _ => {}
+        }
+        self.particulars_mut().live_import = Some(import);
+    }
+
+    /// Whether the step fits the phase. After an error the keys have to be loaded again.
+    fn take_step(&mut self, import: &mut Progress, step: Step) -> Result<bool, &'static str> {
+        use Phase::{Finishing, Following, Loading, Releasing};
+        match (step, import.phase) {
+            (Step::Released, Releasing) => import.phase = import.after_release,
+            (_, Releasing) => return Ok(false),
+            (Step::Reset { origin, revision }, Loading | Following) => {
+                let store = v3::Store::starting_at(revision, self.slice_keys());
+                self.replace_v3(store.ok_or("a revision is out of range")?);
+                (import.phase, import.origin) = (Loading, origin);
+            }
+            (Step::Auth(bytes), _) => {
+                let auth = v3::auth::record::read_all(&mut Reader::new(bytes));
+                self.particulars_mut().auth = Rc::new(auth.map_err(|error| error.rule)?);
+                self.close_unused_v2();
+            }
+            (Step::Base(pairs), Loading) => self.v3_mut().adopt_base(&pairs)?,
+            (Step::Changes(changes, source_revision), phase) => {
+                // A snapshot does not say when its revisions were made.
+                let time = if phase == Loading { Default::default() } else { self.stamp() };
+                self.v3_mut().adopt(&changes, v3::Authorship { time, ..Default::default() })?;
+                import.source_revision = source_revision;
+            }
+            (Step::Loaded, Loading) => import.phase = Following,
+            (Step::Compact(revision), _) => {
+                let compact = v3::Write::Compact { revision, physical: false };
+                self.v3_mut().apply(compact, WorkId(u64::MAX));
+            }
+            (Step::Leases(ttls), _) => self.v3_mut().adopt_leases(&ttls),
+            (Step::Switch { pause_millis }, Finishing) => {
+                (import.phase, import.pause_millis) = (Phase::Finished, pause_millis);
+            }
+            (Step::Fail { reason, reloads }, Finishing) => {
+                import.failure = reason;
+                import.release(if reloads { Loading } else { Following });
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,87 @@
+//! `quorra.Admin`: starts and reports backups and a live import. Both need the role `root`.
+
+use quorra_core::replica::Request as Question;
+use quorra_core::store::command::Body;
+use quorra_core::store::live_import::{Command, Phase};
+use quorra_core::time::WallTime;
+
+use super::call::Unary;
+use super::method::{Method, changes};
+use super::unary::{Context, Next, Unread, ask};
+use crate::api::View;
+use crate::grpc::{Code, Status};
+use crate::proto::admin::{BackupRequest, BackupResponse, ImportRequest, ImportResponse};
+
+pub(super) const METHODS: &[Method] = &[
+    changes("Backup", &Unary(backup)).at(&["/quorra/backup"]),
+    changes("Import", &Unary(import)).at(&["/quorra/import"]),
+];
+
+fn backup(request: Unread<'_, BackupRequest>, call: Context<'_>) -> Next<BackupResponse> {
+    let (starts, status) = (request.read()?.start, backup_status(call.view));
+    if !starts || status.active_since == 0 {
+        return call.answer(status);
+    }
+    ask(Question::Backup, move |reply, call| reply.and_then(|_| call.answer(status)))
+}
+
+fn backup_status(view: View<'_>) -> BackupResponse {
+    let replica = view.replica;
+    let millis = |time: Option<WallTime>| time.map_or(0, |time| time.0 / 1_000_000);
+    let leader = replica.raft().leader().filter(|leader| *leader != replica.id());
+    let leader = leader.and_then(|leader| replica.membership().members.get(&leader));
+    let (policy, status) = replica.backups().unzip();
+    let status = status.cloned().unwrap_or_default();
+    BackupResponse {
+        member: replica.id().to_string(),
+        target: policy.map(|policy| policy.target.clone()).unwrap_or_default(),
+        now: millis(Some(view.now.wall)),
+        active_since: millis(status.active_since),
+        leader_urls: leader.map(|leader| leader.client_urls.clone()).unwrap_or_default(),
+        complete_until: millis(status.complete_until),
+        last_full: millis(status.last_full),
+        failure: status.failure().unwrap_or_default().into(),
+        failures: status.failures,
+    }
+}
+
+fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportResponse> {
+    let command = match request.read()?.action.as_str() {
+        "" | "status" => None,
+        "finish" => Some(Command::Finish),
+        "abort" => Some(Command::Abort),
+        _ => {
+            return Err(Status::new(
+                Code::InvalidArgument,
+                "action must be status, finish or abort",
+            ));
+        }
+    };
+    let Some(command) = command.filter(|_| call.view.replica.state().is_importing()) else {
+        return call.answer(import_status(call.view));
+    };
+    ask(Question::Write(Body::Import(Box::new(command))), |reply, call| {
+        reply.and_then(|_| call.answer(import_status(call.view)))
+    })
+}
+
+fn import_status(view: View<'_>) -> ImportResponse {
+    let (replica, state) = (view.replica, view.replica.state());
+    let import = state.live_import().cloned().unwrap_or_default();
+    let phase = match state.live_import() {
+        None if !replica.is_importing() => "none",
+        found => found.map_or(Phase::Loading, |import| import.phase).name(),
+    };
+    ImportResponse {
+        member: replica.id().to_string(),
+        phase: phase.into(),
+        source: import.origin.endpoints,
+        revision: state.revision(),
+        source_revision: import.source_revision,
+        warning: import.origin.warning,
+        problem: import.problem,
+        attempts: import.attempts,
+        failure: import.failure,
+        pause: import.pause_millis,
+    }
+}

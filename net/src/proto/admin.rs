@@ -1,0 +1,60 @@
+//! The messages of `quorra.Admin`. `docs/quorra.proto` is made from them, comments included.
+
+use super::declare::messages;
+
+messages! {
+    package "quorra";
+
+    BackupRequest {
+        /// Start a full backup. Only the leader does; the response does not wait for it.
+        1 start: bool,
+    }
+
+    /// Only the leader knows the fields after `leader_urls`.
+    BackupResponse {
+        1 member: String,
+        /// The value of --backup-to. Empty if this member has none.
+        2 target: String,
+        /// This member's time.
+        3 now: i64,
+        /// Since when this member is the one that backs up. Zero if it is not.
+        4 active_since: i64,
+        /// The client URLs of the leader, unless that is this member.
+        5 leader_urls: Vec<String>,
+        /// Every write that was acknowledged before this time is in the backup.
+        6 complete_until: i64,
+        /// When the newest verified full backup was started.
+        7 last_full: i64,
+        /// Why the backup is failing. Empty if it is not.
+        8 failure: String,
+        /// The number of failed attempts since the member started.
+        9 failures: u64,
+    }
+
+    ImportRequest {
+        /// "status" (the default), "finish" or "abort". The response does not wait for the action.
+        1 action: String,
+    }
+
+    ImportResponse {
+        1 member: String,
+        /// "none", "loading", "following", "finishing", "releasing", "aborted" or "finished".
+        2 phase: String,
+        /// The client URLs of the source, separated by commas.
+        3 source: String,
+        /// This member's revision.
+        4 revision: i64,
+        /// The newest revision that the source is known to have.
+        5 source_revision: i64,
+        /// What the source has that is not imported.
+        6 warning: String,
+        /// Why the import does not advance. Empty while it does.
+        7 problem: String,
+        /// How often "finish" was started.
+        8 attempts: u64,
+        /// Why the last attempt has failed.
+        9 failure: String,
+        /// How long neither store accepted writes, in milliseconds.
+        10 pause: u64,
+    }
+}

@@ -1,0 +1,55 @@
+//! Says what cannot be restored from a backup, and what can.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorra_core::backup::{Damaged, Hole, RestoreError};
+use quorra_core::time::WallTime;
+
+/// In RFC 3339 and UTC, exact enough for `--at-time` to select the same entry.
+#[must_use]
+pub fn timestamp(time: WallTime) -> String {
+    humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(time.0.max(0).unsigned_abs()))
+        .to_string()
+}
+
+/// A sentence without its period.
+#[must_use]
+pub fn describe_hole(Hole { after, last }: Hole) -> String {
+    format!("the log piece with the entries {} to {last} is missing", after.index.next())
+}
+
+pub(super) fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {
+    format!("{piece} cannot be used: {reason}")
+}
+
+pub(super) fn describe(error: &RestoreError) -> String {
+    match error {
+        RestoreError::TooEarly(None) => "there is no verified full backup in this place".into(),
+        RestoreError::TooEarly(Some(oldest)) => {
+            format!(
+                "the backup does not go back that far. It starts at {}",
+                timestamp(oldest.end.time)
+            )
+        }
+        RestoreError::Ambiguous(one, other) => format!(
+            "two clusters wrote to this backup at that time. Choose --series {one} or --series {other}"
+        ),
+        RestoreError::Unreached { last, damaged, hole } => {
+            let hole = hole
+                .as_ref()
+                .map(|hole| format!("{}, or retention has deleted it", describe_hole(**hole)));
+            let mut causes = Vec::from_iter(damaged.iter().map(describe_damage).chain(hole));
+            if causes.is_empty() {
+                causes.push("the backup ends before that revision".into());
+            }
+            let advice = match last {
+                Some((point, revision)) => format!(
+                    "The last point before it that can be restored is revision {revision}, at {}",
+                    timestamp(point.time)
+                ),
+                None => "No earlier point of this series can be restored".into(),
+            };
+            format!("{}. {advice}", causes.join("; "))
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! `import status`, `import finish` and `import abort`. The cluster does the work, so an interrupted
+//! command changes nothing about it, and can be run again.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use clap::Command;
+use quorra::shell;
+use quorra_net::grpc::Code;
+use quorra_net::proto::admin::{ImportRequest, ImportResponse};
+use serde_json::json;
+
+use super::client::{CallError, Client, Kind};
+use super::replace::is_json;
+use super::{ERROR, failed, none};
+use crate::failure::{Failure, Outcome};
+use crate::flags::{Flags, boolean, verb};
+use crate::go;
+use crate::restore_point::show;
+
+const POLL: Duration = Duration::from_millis(20);
+/// How long the cluster may be unreachable, or the import stuck, before a command gives up.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) fn command() -> Command {
+    let finish = "Fence the source, compare both stores, and open this cluster for writes.";
+    let abort = "End the import for good, and leave the source writable.";
+    let dry_run = || boolean("dry-run", "Print what would be done, and change nothing.");
+    Command::new("import")
+        .about("Show, finish or abort a live import from etcd (--import-from).")
+        .subcommands([
+            verb(
+                "import status",
+                "Print the phase of the import, and how far it lags behind the source.",
+                "",
+            ),
+            verb("import finish", finish, "").arg(dry_run()),
+            verb("import abort", abort, "").arg(dry_run()),
+        ])
+}
+
+pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    none(flags, "this subcommand takes no arguments: the source is the members' --import-from")?;
+    let (is_json, client) = (is_json(flags)?, Client::open(flags, out)?);
+    let mut status = ask(&client, "status")?;
+    let is_dry = path[1] != "status" && flags.is_set("dry-run");
+    check(path[1], &status)?;
+    if path[1] != "status" && !is_dry {
+        let outcome = drive(&client, path[1], &mut status);
+        show("");
+        outcome.map_err(|reason| failed(ERROR, format!("{reason}{}", state_of_source(&status))))?;
+    }
+    if is_json {
+        let ImportResponse {
+            phase,
+            source,
+            revision,
+            source_revision,
+            warning,
+            problem,
+            failure,
+            pause,
+            ..
+        } = status;
+        let report = json!({
+            "phase": phase, "source": source, "revision": revision, "source_revision": source_revision,
+            "warning": warning, "problem": problem, "failure": failure, "pause_ms": pause, "dry_run": is_dry,
+        });
+        return Ok(writeln!(out, "{report}")?);
+    }
+    print(&status, out)?;
+    match (is_dry, path[1], status.phase.as_str()) {
+        (false, ..) | (_, _, "finished" | "aborted") => {}
+        (_, "finish", _) => writeln!(
+            out,
+            "Dry run: this would fence the source, and open this cluster for writes."
+        )?,
+        _ => writeln!(
+            out,
+            "Dry run: this would end the import for good, and leave the source writable."
+        )?,
+    }
+    Ok(())
+}
+
+fn ask(client: &Client, action: &str) -> Result<ImportResponse, CallError> {
+    client.call("quorra.Admin/Import", &ImportRequest { action: action.into() }, Kind::Write)
+}
+
+/// Refuses what can never succeed.
+fn check(action: &str, status: &ImportResponse) -> Outcome {
+    let reason = match (action, status.phase.as_str()) {
+        (_, "none") => "this cluster was not started with --import-from",
+        ("finish", "aborted") => {
+            "the import was aborted. To start again, delete the members' data directories"
+        }
+        ("abort", "finished") => {
+            "the import is finished, and cannot be aborted. The source stays fenced, \
+                                  because this cluster may have newer writes"
+        }
+        _ => return Ok(()),
+    };
+    Err(failed(ERROR, reason))
+}
+
+/// Asks for the action when the phase allows it, and waits for its end.
+fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(), String> {
+    let attempts_before = status.attempts - u64::from(status.phase == "finishing");
+    let (mut advanced, mut has_asked) = (Instant::now(), false);
+    loop {
+        check(action, status).map_err(|Failure { message, .. }| {
+            message.trim_start_matches("Error: ").trim_end().to_owned()
+        })?;
+        let has_failed =
+            action == "finish" && status.attempts > attempts_before && !status.failure.is_empty();
+        let next = match (action, status.phase.as_str()) {
+            (_, "finished" | "aborted") => return Ok(()),
+            (_, "following" | "loading") if has_failed => {
+                return Err(format!("finish has failed: {}", status.failure));
+            }
+            ("finish", "following") => "finish",
+            ("abort", phase) if !has_asked || phase != "releasing" => "abort",
+            _ => "status",
+        };
+        if next == "finish" && !has_asked {
+            eprintln!("The source is about to be fenced. {}", way_back(status));
+        }
+        has_asked |= next != "status";
+        show(&format!("The import is {}, at revision {}", status.phase, status.revision));
+        let obstacle = match ask(client, next) {
+            Ok(newer) => {
+                *status = newer;
+                status.problem.clone()
+            }
+            Err(CallError::Refused(refusal)) if refusal.code != Code::Unavailable => {
+                return Err(refusal.message.into());
+            }
+            Err(error) => {
+                // The request may have been applied.
+                if next == "finish" {
+                    status.phase = "unknown".into();
+                }
+                format!("the cluster does not answer: {error}")
+            }
+        };
+        if obstacle.is_empty() {
+            advanced = Instant::now();
+        } else if advanced.elapsed() > PATIENCE {
+            return Err(format!("{obstacle}. Run this command again when that is fixed"));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+fn way_back(status: &ImportResponse) -> String {
+    format!(
+        "To undo that, run \"quorractl import abort\". Only if this cluster is lost, and will never be \
+         started again, run: etcdctl --endpoints {} alarm disarm",
+        shell::quote(&go::visible(&status.source))
+    )
+}
+
+fn state_of_source(status: &ImportResponse) -> String {
+    match status.phase.as_str() {
+        "loading" | "following" | "aborted" => ". The source is writable.".into(),
+        "finished" => String::new(),
+        "releasing" => format!(
+            ". The source may be fenced. To make it writable, run: etcdctl --endpoints {} alarm disarm",
+            shell::quote(&go::visible(&status.source))
+        ),
+        _ => format!(". The source may be fenced. {}", way_back(status)),
+    }
+}
+
+fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
+    let (source, revision) = (go::visible(&status.source), status.revision);
+    let lag = (status.source_revision - revision).max(0);
+    match status.phase.as_str() {
+        "loading" => writeln!(out, "The import is loading a snapshot of the source."),
+        "following" => writeln!(
+            out,
+            "The import follows {source}, at revision {revision}, and lags by {lag} revisions.\nTo switch, \
+             run: quorractl import finish"
+        ),
+        "finishing" => {
+            writeln!(out, "The import is finishing. {source} may be fenced. {}", way_back(status))
+        }
+        "releasing" => writeln!(out, "The import is removing its fence from {source}."),
+        "aborted" => writeln!(
+            out,
+            "The import is aborted, and the source is writable. Stop this cluster, and delete its data."
+        ),
+        _ => writeln!(
+            out,
+            "The import is finished. Writes were paused for {} ms.\nThis cluster accepts writes, and {source} \
+             stays fenced. Point the clients here, and stop the source.",
+            status.pause
+        ),
+    }?;
+    let notes = [
+        ("Warning", &status.warning),
+        ("It does not advance", &status.problem),
+        ("The last finish has failed", &status.failure),
+    ];
+    for (label, text) in notes.into_iter().filter(|(_, text)| !text.is_empty()) {
+        writeln!(out, "{label}: {}.", go::visible(text))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! `restore`: a point of a backup, or a snapshot file, becomes the data directory of a member.
+
+use std::io::Write;
+
+use clap::{ArgGroup, Command};
+use quorra::backup::{Member, timestamp};
+use quorra::flags::{self as server_flags, Asked, Config};
+use quorra_core::backup::Goal;
+use serde_json::json;
+
+use super::replace::is_json;
+use super::{BAD_ARGUMENTS, ERROR, failed};
+use crate::failure::{Failure, Outcome};
+use crate::flags::{Flags, boolean, number, valued, verb};
+use crate::restore_point::{self, key_file_flag, series_flag, show};
+
+/// The flags that are passed on as the member's own, each with its placeholder and help.
+const MEMBER_FLAGS: [(&str, &str, &str); 7] = [
+    ("name", "NAME", "Name of the member [default: default]."),
+    (
+        "data-dir",
+        "DIR",
+        "Data directory to create. It must not hold a member [default: NAME.quorra].",
+    ),
+    ("wal-dir", "DIR", "The member's --wal-dir, if it has one."),
+    (
+        "initial-cluster",
+        "MEMBERS",
+        "All members of the restored cluster, as a list of NAME=PEER-URL.",
+    ),
+    ("initial-cluster-token", "TOKEN", "The member's --initial-cluster-token, if it has one."),
+    ("initial-advertise-peer-urls", "URLS", "The member's peer URLs, if it is the only member."),
+    ("config-file", "FILE", "The member's config file, instead of the flags above."),
+];
+
+const ABOUT: &str = "\
+SOURCE is the --backup-to of a cluster, or a snapshot file of Quorra or etcd. Run the same command for \
+each member, and then start the members as usual. The member is described by the flags above, by its \
+ETCD_* variables, or by its whole command line after \"--\".
+
+The restored cluster has new IDs. Its revision is at least a billion higher than any in the source, \
+and older revisions are compacted, so that watchers read their keys again.
+
+  quorractl restore s3://backups/prod --at-time 2026-03-01T12:29:59Z --config-file /etc/quorra.yaml
+  quorractl restore snapshot.db --data-dir /var/lib/quorra";
+
+pub(super) fn command() -> Command {
+    let about =
+        "Create the data directory of a member from a backup, as it was at any time or revision.";
+    let time = "Restore the state at this time, such as 2026-03-01T12:30:00Z [default: the end of the backup].";
+    let keep = "Keep the revisions and their history. Clients of the old cluster may then see the revision \
+                go back, so use this only for a copy.";
+    let if_new = "Succeed without a change if the member has data, or if its --initial-cluster-state is \
+                  existing. This is for a command that runs before each start, such as an init container.";
+    verb("restore", about, "SOURCE [-- MEMBER-FLAGS]")
+        .arg(valued("at-time", time).value_name("TIME"))
+        .arg(number("at-revision", "Restore the state at this v3 revision.").value_name("REVISION"))
+        .group(ArgGroup::new("when").args(["at-time", "at-revision"]))
+        .args(MEMBER_FLAGS.map(|(name, value, help)| valued(name, help).value_name(value)))
+        .args([key_file_flag(), series_flag(), boolean("keep-revisions", keep)])
+        .arg(boolean("if-new", if_new))
+        .arg(boolean("dry-run", "Read and verify all that the restore needs, and write nothing."))
+        .after_help(ABOUT)
+}
+
+pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let arguments = flags.arguments();
+    let Some((source, member_flags)) = arguments.split_first() else {
+        return Err(failed(BAD_ARGUMENTS, "restore needs a backup or a snapshot file"));
+    };
+    let goal = match (flags.text("at-time"), flags.given_number("at-revision")) {
+        (Some(text), _) => Goal::Time(restore_point::time("at-time", text)?),
+        (None, revision) => revision.map_or(Goal::Latest, Goal::Revision),
+    };
+    let (is_json, is_dry) = (is_json(flags)?, flags.is_set("dry-run"));
+    let (mut wanted, config) =
+        (restore_point::wanted(source, goal, flags)?, config(flags, member_flags)?);
+    if flags.is_set("if-new") && !Member::is_new(&config) {
+        let text = "The member is not new, so nothing was restored.".to_owned();
+        return Ok(writeln!(
+            out,
+            "{}",
+            if is_json { json!({ "skipped": true }).to_string() } else { text }
+        )?);
+    }
+    wanted.key_file = wanted.key_file.or_else(|| config.backup.as_ref()?.key_file.clone());
+    let member = Member::prepare(&wanted, &config, flags.is_set("keep-revisions"));
+    show("");
+    let member = member.map_err(|reason| failed(ERROR, reason))?;
+    let (point, cluster, directory) =
+        (&member.point, member.bootstrap.cluster, config.data_dir.display());
+    point.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
+    let (keys, next, time) =
+        (point.state.v3().live_keys(), point.state.revision(), point.time.map(timestamp));
+    let report = match is_json {
+        true => json!({
+            "data_dir": directory.to_string(), "cluster_id": cluster.to_string(), "restored_revision": point.revision,
+            "revision": next, "time": time, "keys": keys, "warnings": point.warnings, "dry_run": is_dry,
+        })
+        .to_string(),
+        false => format!(
+            "{} revision {}{} to {directory}, with {keys} v3 keys.\nThe cluster has the ID {cluster}, and \
+             starts at revision {next}. Every member's restore must print this ID.",
+            if is_dry { "Dry run: would restore" } else { "Restored" },
+            point.revision,
+            time.map(|time| format!(" (last write at {time})")).unwrap_or_default(),
+        ),
+    };
+    if !is_dry {
+        show(&format!("Writing {directory}"));
+        let written = member.write(&config);
+        show("");
+        written.map_err(|reason| failed(ERROR, reason))?;
+    }
+    Ok(writeln!(out, "{report}")?)
+}
+
+/// The member's settings, read as the server would read them.
+fn config(flags: &Flags<'_>, member_flags: &[&str]) -> Result<Box<Config>, Failure> {
+    let given = MEMBER_FLAGS
+        .iter()
+        .filter_map(|(name, ..)| Some(format!("--{name}={}", flags.text(name)?)));
+    let arguments = member_flags.iter().map(ToString::to_string).chain(given).collect();
+    let asked = server_flags::environment(std::env::vars_os())
+        .and_then(|it| server_flags::read(arguments, it));
+    match asked {
+        Ok(Asked::Member(config, _)) => Ok(config),
+        Ok(Asked::Text(_)) => {
+            Err(failed(BAD_ARGUMENTS, "the flags after -- do not describe a member"))
+        }
+        Err(usage) => Err(failed(
+            BAD_ARGUMENTS,
+            format!("the member's flags are invalid: {}", usage.message.trim_end()),
+        )),
+    }
+}

@@ -1,0 +1,122 @@
+//! The flags of continuous backup and of a live import.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorra_core::backup::{Policy, Retention};
+use quorra_core::limits::BACKUP_PIECE_BYTES;
+
+use super::syntax;
+use super::values::Values;
+use crate::backup::{self, Location};
+use crate::grpc::Endpoint;
+use crate::live_import;
+use crate::tls::ClientTlsOptions;
+
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+
+fn path(values: &Values<'_>, name: &str) -> Option<PathBuf> {
+    Some(values.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// Warns of the flags of a family whose main flag is not set.
+fn warn_of_unused(values: &Values<'_>, family: &str, main: &str, warnings: &mut Vec<String>) {
+    let given =
+        values.0.iter().filter(|(name, value)| name.starts_with(family) && !value.is_empty());
+    warnings.extend(given.map(|(name, _)| format!("--{name} has no effect without --{main}.")));
+}
+
+pub(super) fn backup(
+    values: &Values<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<backup::Settings>, String> {
+    let url = values.text("backup-to");
+    if url.is_empty() {
+        warn_of_unused(values, "backup-", "backup-to", warnings);
+        return Ok(None);
+    }
+    let location = Location::parse(&url).map_err(|reason| format!("--backup-to: {reason}"))?;
+    let interval = |name| {
+        let interval =
+            Some(values.duration(name)).filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
+        interval.ok_or_else(|| format!("--{name} must be between 100ms and a year"))
+    };
+    let spool_bytes = syntax::size(&values.text("backup-spool")).and_then(|it| it.try_into().ok());
+    let policy = Policy {
+        target: location.to_string(),
+        full_interval: interval("backup-every")?,
+        log_interval: interval("backup-log-every")?,
+        spool_bytes: spool_bytes.ok_or("--backup-spool must not be negative")?,
+        piece_bytes: BACKUP_PIECE_BYTES,
+    };
+    let keep = values.text("backup-keep");
+    let retention = retention(&keep).ok_or_else(|| {
+        format!("--backup-keep={keep} is invalid: expected hours, days and weeks, each at most once, such as 24h,7d,5w")
+    })?;
+    Ok(Some(backup::Settings {
+        location,
+        key_file: path(values, "backup-key-file"),
+        policy,
+        retention,
+    }))
+}
+
+fn retention(text: &str) -> Option<Retention> {
+    let mut counts = [None; 3];
+    for part in text.split(',').map(str::trim) {
+        let unit = ['h', 'd', 'w'].into_iter().position(|unit| part.ends_with(unit))?;
+        let count: u16 = part[..part.len() - 1].parse().ok()?;
+        counts[unit].replace(count).is_none().then_some(())?;
+    }
+    let [hours, days, weeks] = counts.map(Option::unwrap_or_default);
+    Some(Retention {
+        window: Duration::from_secs(3_600) * hours.into(),
+        days: days.into(),
+        weeks: weeks.into(),
+    })
+}
+
+pub(super) fn import(
+    values: &Values<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<live_import::Settings>, String> {
+    let urls = values.list("import-from");
+    if urls.is_empty() {
+        warn_of_unused(values, "import-", "import-from", warnings);
+        return Ok(None);
+    }
+    if urls.iter().any(|url| url.contains('@')) {
+        return Err("--import-from must not contain a password. Use --import-password-file".into());
+    }
+    let files = ["import-cacert", "import-cert", "import-key"].map(|name| path(values, name));
+    let scheme = if files.iter().any(Option::is_some) { "https" } else { "http" };
+    let endpoints: Result<_, _> = urls.iter().map(|url| Endpoint::parse(url, scheme)).collect();
+    let [trusted_ca_file, cert_file, key_file] = files;
+    Ok(Some(live_import::Settings {
+        endpoints: endpoints.map_err(|reason| format!("--import-from: {reason}"))?,
+        tls: ClientTlsOptions {
+            trusted_ca_file,
+            cert_file,
+            key_file,
+            ..ClientTlsOptions::default()
+        },
+        user: values.text("import-user"),
+        password_file: path(values, "import-password-file"),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retention_takes_each_unit_once() {
+        let day = Duration::from_secs(24 * 3_600);
+        assert_eq!(retention("24h, 7d,5w"), Some(Retention { window: day, days: 7, weeks: 5 }));
+        assert_eq!(retention("2w"), Some(Retention { weeks: 2, ..Retention::default() }));
+        for wrong in ["", "7", "1d,2d", "-1h", "1m", "24h,", "99999h", "h"] {
+            assert_eq!(retention(wrong), None, "{wrong}");
+        }
+    }
+}
