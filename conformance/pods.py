@@ -44,8 +44,12 @@ def ip(arguments: str, *prefix: str) -> None:
     subprocess.run([*prefix, "ip", *arguments.split()], check=True)
 
 
+def expand(text: str, variables: dict[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], text)
+
+
 class Pod:
-    """A pod with one container."""
+    """A pod with one container, and init containers."""
 
     def __init__(self, api: Api, description: Json, number: int, home: Path) -> None:
         self.api, self.spec, self.name = api, description["spec"], description["metadata"]["name"]
@@ -75,22 +79,24 @@ class Pod:
                 (directory / key).write_bytes(base64.b64decode(content))
         return directory
 
-    def variables(self) -> dict[str, str]:
+    def variables(self, container: Json) -> dict[str, str]:
         found: dict[str, str] = {}
-        for source in self.container.get("envFrom", []):
+        for source in container.get("envFrom", []):
             found |= self.api.call("configmaps/" + source["configMapRef"]["name"])["data"]
-        mounts = {it["mountPath"]: self.volume(it["name"]) for it in self.container.get("volumeMounts", [])}
-        for it in self.container["env"]:
+        mounts = {it["mountPath"]: self.volume(it["name"]) for it in container.get("volumeMounts", [])}
+        for it in container["env"]:
             value = it.get("value") or {"metadata.name": self.name}[it["valueFrom"]["fieldRef"]["fieldPath"]]
             for path, directory in mounts.items():
                 if value.startswith(path + "/"):
                     value = f"{directory}{value.removeprefix(path)}"
-            found[it["name"]] = re.sub(r"\$\((\w+)\)", lambda name: found[name[1]], value)
+            found[it["name"]] = expand(value, found)
         return found
 
-    def command(self, programs: Path, program: str, *arguments: str) -> list[str]:
+    def command(self, programs: Path, program: str, *arguments: str, container: Json | None = None) -> list[str]:
         """A command line that runs inside this pod."""
-        return [*self.enter, "env", "-i", *map("=".join, self.variables().items()), str(programs / program), *arguments]
+        variables = self.variables(container or self.container)
+        expanded = (expand(it, variables) for it in arguments)
+        return [*self.enter, "env", "-i", *map("=".join, variables.items()), str(programs / program), *expanded]
 
     def passes(self, kind: str) -> bool:
         probe = self.container[f"{kind}Probe"]["httpGet"]
@@ -107,6 +113,9 @@ class Pod:
         is_done = code == 0 and self.spec["restartPolicy"] != "Always"
         if code is not None and not is_done and time.monotonic() > self.started + 2:
             with (self.home / f"{self.name}.log").open("a") as log:
+                for first in [] if self.process else self.spec.get("initContainers", []):
+                    command = self.command(programs, *first["command"], container=first)
+                    subprocess.run(command, stdout=log, stderr=log, check=True)
                 command = self.command(programs, *self.container["command"])
                 self.process, self.started = subprocess.Popen(command, stdout=log, stderr=log), time.monotonic()
         kinds = [kind for kind in ("startup", "liveness", "readiness") if f"{kind}Probe" in self.container]

@@ -25,6 +25,20 @@ storage:
   # Empty means the default storage class.
   className: ""
 
+backup:
+  # Where to back up continuously: s3://BUCKET/PREFIX, or a directory below /backups. Empty means no backups.
+  to: ""
+  # Name of a secret whose key "credentials" holds an AWS credentials file.
+  credentialsSecret: ""
+  # Name of a ReadWriteMany volume claim, which is mounted at /backups.
+  claim: ""
+  # Name of a secret whose key "key" holds the output of age-keygen. If it is set, the backup is encrypted.
+  keySecret: ""
+  # A backup or a snapshot file, in the same form as "to". A new cluster starts with its data.
+  restoreFrom: ""
+  # The point to restore, such as "2026-03-01T12:30:00Z". Empty means the end of the backup.
+  restoreAtTime: ""
+
 # "new" lets members without data form a cluster, and "existing" only lets them join one. Empty means "new" in a
 # helm install that finds no volumes, and "existing" otherwise.
 clusterState: ""

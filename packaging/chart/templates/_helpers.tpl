@@ -21,7 +21,7 @@ app.kubernetes.io/component: member
 {{ include "quorra.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* What the pods of members and of jobs have in common. */}}
+{{/* What the pods of members and of jobs have in common. It ends in the list of volumes. */}}
 {{- define "quorra.pod" -}}
 automountServiceAccountToken: false
 # A Service named etcd would otherwise add variables that look like settings.

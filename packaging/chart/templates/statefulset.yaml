@@ -1,6 +1,4 @@
 {{- $name := include "quorra.name" . }}
-{{- $scheme := include "quorra.scheme" . }}
-{{- $own := printf "%s://$(ETCD_NAME).%s" $scheme (include "quorra.domain" .) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,6 +18,15 @@ spec:
       annotations: {{ merge (deepCopy .Values.podAnnotations) (dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381") | toJson }}
     spec:
       {{- include "quorra.pod" . | nindent 6 }}
+        {{- with .Values.backup.claim }}
+        - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
+        {{- with .Values.backup.credentialsSecret }}
+        - {name: s3, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with .Values.backup.keySecret }}
+        - {name: backup-key, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
       {{- if .Values.affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
@@ -32,49 +39,24 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "quorra.selector" . | nindent 20 }}
       {{- end }}
+      {{- with .Values.backup.restoreFrom }}
+      initContainers:
+        - name: restore
+          command:
+            - quorractl
+            - restore
+            - $(RESTORE_FROM)
+            - --if-new
+            {{- with $.Values.backup.restoreAtTime }}
+            - {{ print "--at-time=" . | quote }}
+            {{- end }}
+          {{- include "quorra.member" $ | nindent 10 }}
+            - {name: RESTORE_FROM, value: {{ quote . }}}
+      {{- end }}
       containers:
         - name: quorra
           command: [quorra]
-          {{- include "quorra.container" . | nindent 10 }}
-            - {name: data, mountPath: /data}
-            {{- if .Values.peerSecret }}
-            - {name: peer, mountPath: /secrets/peer, readOnly: true}
-            {{- end }}
-          resources: {{ toJson .Values.resources }}
-          envFrom:
-            - configMapRef: {name: {{ $name }}-bootstrap}
-          env:
-            - name: ETCD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: ETCD_DATA_DIR, value: /data/quorra}
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "{{ $scheme }}://0.0.0.0:2379"}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "{{ $scheme }}://0.0.0.0:2380"}
-            - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "{{ $own }}:2379"}
-            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $own }}:2380"}
-            # A pod with an empty volume adds itself, both after a loss and after scaling up.
-            - {name: ETCD_REJOIN_WIPED, value: "true"}
-            {{- if .Values.peerSecret }}
-            - {name: ETCD_PEER_SECRET_FILE, value: /secrets/peer/secret}
-            {{- end }}
-            {{- if .Values.tlsSecret }}
-            {{- range list "ETCD" "ETCD_PEER" }}
-            - {name: {{ . }}_CERT_FILE, value: /secrets/tls/tls.crt}
-            - {name: {{ . }}_KEY_FILE, value: /secrets/tls/tls.key}
-            - {name: {{ . }}_TRUSTED_CA_FILE, value: /secrets/tls/ca.crt}
-            - {name: {{ . }}_CLIENT_CERT_AUTH, value: "true"}
-            {{- end }}
-            {{- end }}
-            {{- if .Values.rootPasswordSecret }}
-            - {name: ETCD_REJOIN_PASSWORD_FILE, value: /secrets/root/password}
-            {{- end }}
-            # For kubectl exec.
-            - {name: ETCDCTL_ENDPOINTS, value: "{{ $own }}:2379"}
-            {{- include "quorra.credentials" . | indent 12 }}
-            {{- range $variable, $value := .Values.env }}
-            {{- /* Helm reads numbers as floats, and would print large ones with an exponent. */}}
-            - {name: {{ quote $variable }}, value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}}
-            {{- end }}
+          {{- include "quorra.member" . | nindent 10 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
