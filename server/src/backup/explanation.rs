@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorra_core::backup::{Damaged, Hole, RestoreError};
+use quorra_core::backup::{Damaged, Hole, Piece, RestoreError};
 use quorra_core::time::WallTime;
 
 /// In RFC 3339 and UTC, exact enough for `--at-time` to select the same entry.
@@ -10,6 +10,13 @@ use quorra_core::time::WallTime;
 pub fn timestamp(time: WallTime) -> String {
     humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(time.0.max(0).unsigned_abs()))
         .to_string()
+}
+
+/// The oldest time that a full backup restores. One that precedes the cluster's first write has no
+/// time of its own, and counts from the start of its series.
+#[must_use]
+pub fn start_time(full: &Piece) -> WallTime {
+    if full.end.time.0 > 0 { full.end.time } else { full.series.begun }
 }
 
 /// A sentence without its period.
@@ -24,11 +31,11 @@ pub(super) fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {
 
 pub(super) fn describe(error: &RestoreError) -> String {
     match error {
-        RestoreError::TooEarly(None) => "there is no verified full backup in this place".into(),
+        RestoreError::TooEarly(None) => "there is no verified full backup".into(),
         RestoreError::TooEarly(Some(oldest)) => {
             format!(
                 "the backup does not go back that far. It starts at {}",
-                timestamp(oldest.end.time)
+                timestamp(start_time(oldest))
             )
         }
         RestoreError::Ambiguous(one, other) => format!(

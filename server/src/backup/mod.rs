@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use quorra_core::backup::{Policy, Retention};
 
-pub use self::explanation::{describe_hole, timestamp};
+pub use self::explanation::{describe_hole, start_time, timestamp};
 pub use self::restore::{Member, Point, Wanted};
 pub use self::target::{Location, Target};
 pub(crate) use self::worker::Worker;

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use quorra_core::backup::{self, Catalog, Goal, Piece};
+use quorra_core::backup::{self, Catalog, Goal, Piece, RestoreError, Series};
 use quorra_core::identity::ClusterId;
 use quorra_core::limits::{CHECKPOINT_CHUNK_BYTES, SLICE_KEYS};
 use quorra_core::replica::Bootstrap;
@@ -16,7 +16,7 @@ use quorra_core::store::checkpoint::{self, Loader};
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
-use super::explanation::{describe, describe_damage, timestamp};
+use super::explanation::{describe, describe_damage, start_time, timestamp};
 use super::{Location, Target};
 use crate::data_dir::{Contents, DataDir, Paths, install};
 use crate::flags::{Config, InitialState};
@@ -77,15 +77,22 @@ impl Wanted {
         catalog.retain(|series| Some(series.cluster) != cluster);
         let revision_bound = catalog.revision_bound();
         self.select_series(&mut catalog).map_err(named)?;
-        let restored = catalog
-            .choose(self.goal)
-            .and_then(|series| backup::restore(&catalog, series, self.goal, &mut target));
+        let series = choose(&catalog, self.goal).map_err(|error| named(describe(&error)))?;
+        let choice = catalog.series().any(|other| other.cluster != series.cluster).then(|| {
+            format!(
+                "several clusters have written to this backup, and the series {series} was chosen. \
+                 To choose another one, see \"quorractl backup list\", and give --series"
+            )
+        });
+        let note = choice.as_ref().map(|it| format!(". Note that {it}")).unwrap_or_default();
         let backup::Restored { state, point, is_exact, damaged } =
-            restored.map_err(|error| named(describe(&error)))?;
+            backup::restore(&catalog, series, self.goal, &mut target)
+                .map_err(|error| named(describe(&error) + &note))?;
         let mut warnings =
             Vec::from_iter(damaged.iter().map(|damage| {
                 format!("{}. Other pieces hold the same data", describe_damage(damage))
             }));
+        warnings.extend(choice);
         warnings.extend((!is_exact).then(|| {
             format!(
                 "the backup has no write after {}. Any later ones are missing",
@@ -95,7 +102,7 @@ impl Wanted {
         Ok(Point {
             revision: state.revision(),
             state,
-            time: Some(point.time),
+            time: Some(point.time).filter(|time| time.0 > 0),
             warnings,
             revision_bound,
         })
@@ -145,6 +152,18 @@ impl Wanted {
         let (_, mut state) = loader.finish().map_err(|error| error.rule)?;
         state.finish_work();
         Ok(state)
+    }
+}
+
+/// The series for a goal. A time before the backup must not select the empty state of a new cluster.
+fn choose(catalog: &Catalog, goal: Goal) -> Result<Series, RestoreError> {
+    let series = catalog.choose(goal)?;
+    let oldest = catalog.series().flat_map(|it| catalog.fulls(it)).min_by_key(|it| start_time(it));
+    match (goal, oldest) {
+        (Goal::Time(time), Some(full)) if time < start_time(full) => {
+            Err(RestoreError::TooEarly(Some(*full)))
+        }
+        _ => Ok(series),
     }
 }
 

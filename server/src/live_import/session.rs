@@ -228,6 +228,13 @@ impl Session<'_> {
         let fenced = Instant::now();
         self.source.fence(self.fence(), true).await?;
         log::info!("the import has fenced the source");
+        // This follows the fence, so that two imports that finish at once cannot both pass.
+        if self.source.has_other_fence(self.fence()).await? {
+            let reason = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
+                          imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
+                          disarm\" there";
+            return Err(Stop::Failed(reason.into()));
+        }
         self.compare(changes).await?;
         log::info!(revision = self.link.report().revision; "the import has the same HashKV as the source");
         let pause_millis = u64::try_from(fenced.elapsed().as_millis()).unwrap_or(u64::MAX);

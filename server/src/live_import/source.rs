@@ -174,6 +174,14 @@ impl Source {
         self.call::<AlarmResponse>(doing, "Maintenance/Alarm", &request).await.map(drop)
     }
 
+    /// Whether a CORRUPT alarm with another member ID is raised.
+    pub(super) async fn has_other_fence(&self, own: u64) -> Result<bool, String> {
+        let request = AlarmRequest::default();
+        let listed: AlarmResponse =
+            self.call("list the source's alarms", "Maintenance/Alarm", &request).await?;
+        Ok(listed.alarms.iter().any(|it| it.alarm == AlarmType::CORRUPT && it.member_id != own))
+    }
+
     /// Watches these keys from a revision on.
     pub(super) async fn watch(
         &self,

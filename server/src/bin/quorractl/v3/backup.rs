@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Command;
-use quorra::backup::{Target, describe_hole, timestamp};
+use quorra::backup::{Target, describe_hole, start_time, timestamp};
 use quorra_core::backup::{self, Catalog, Content, Piece, Series};
 use quorra_core::time::WallTime;
 use quorra_net::proto::admin::{BackupRequest, BackupResponse};
@@ -62,7 +62,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
                 Value::from_iter(catalog.series().map(|it| series_json(&catalog, it, &sizes)));
             Ok(writeln!(out, "{}", json!({ "source": source, "series": series }))?)
         }
-        _ if catalog.pieces().is_empty() => Err(named("there is no backup in this place".into())),
+        _ if catalog.pieces().is_empty() => Err(named("there is no backup".into())),
         "list" => {
             catalog.series().try_for_each(|series| print_series(&catalog, series, &sizes, out))
         }
@@ -107,7 +107,9 @@ fn now(flags: &Flags<'_>, is_json: bool, out: &mut dyn Write) -> Outcome {
         (false, true) => {
             writeln!(out, "Dry run: the leader would store a full backup in {target}.")
         }
-        (false, false) => writeln!(out, "Stored and verified a full backup of {time} in {target}."),
+        (false, false) => {
+            writeln!(out, "Stored and verified a full backup in {target}, started at {time}.")
+        }
     }?)
 }
 
@@ -138,7 +140,7 @@ fn bytes<'a>(pieces: impl Iterator<Item = &'a Piece>, sizes: &BTreeMap<String, u
 
 fn series_json(catalog: &Catalog, series: Series, sizes: &BTreeMap<String, u64>) -> Value {
     let ranges = catalog.spans(series).into_iter().map(|span| {
-        json!({ "from": timestamp(span.first.end.time), "to": timestamp(span.until),
+        json!({ "from": timestamp(start_time(&span.first)), "to": timestamp(span.until),
                 "first_index": span.first.end.index.0, "last_index": span.end.index.0 })
     });
     let pieces = catalog.pieces_of(series).iter().map(|piece| {
@@ -165,7 +167,7 @@ fn print_series(
         writeln!(
             out,
             "  Restorable from {} to {}",
-            timestamp(span.first.end.time),
+            timestamp(start_time(&span.first)),
             timestamp(span.until)
         )?;
     }

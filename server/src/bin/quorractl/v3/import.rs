@@ -162,7 +162,7 @@ fn way_back(status: &ImportResponse) -> String {
 
 fn state_of_source(status: &ImportResponse) -> String {
     match status.phase.as_str() {
-        "loading" | "following" | "aborted" => ". The source is writable.".into(),
+        "loading" | "following" | "aborted" => ". This import does not fence the source.".into(),
         "finished" => String::new(),
         "releasing" => format!(
             ". The source may be fenced. To make it writable, run: etcdctl --endpoints {} alarm disarm",
@@ -188,7 +188,7 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
         "releasing" => writeln!(out, "The import is removing its fence from {source}."),
         "aborted" => writeln!(
             out,
-            "The import is aborted, and the source is writable. Stop this cluster, and delete its data."
+            "The import is aborted, and does not fence the source. Stop this cluster, and delete its data."
         ),
         _ => writeln!(
             out,

@@ -36,7 +36,7 @@ const MEMBER_FLAGS: [(&str, &str, &str); 7] = [
 const ABOUT: &str = "\
 SOURCE is the --backup-to of a cluster, or a snapshot file of Quorra or etcd. Run the same command for \
 each member, and then start the members as usual. The member is described by the flags above, by its \
-ETCD_* variables, or by its whole command line after \"--\".
+ETCD_* variables, or by all of its flags after \"--\".
 
 The restored cluster has new IDs. Its revision is at least a billion higher than any in the source, \
 and older revisions are compacted, so that watchers read their keys again.
@@ -99,11 +99,12 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         })
         .to_string(),
         false => format!(
-            "{} revision {}{} to {directory}, with {keys} v3 keys.\nThe cluster has the ID {cluster}, and \
+            "{} revision {}{} to {directory}, with {keys} v3 {}.\nThe cluster has the ID {cluster}, and \
              starts at revision {next}. Every member's restore must print this ID.",
             if is_dry { "Dry run: would restore" } else { "Restored" },
             point.revision,
             time.map(|time| format!(" (last write at {time})")).unwrap_or_default(),
+            if keys == 1 { "key" } else { "keys" },
         ),
     };
     if !is_dry {

@@ -52,6 +52,11 @@ pub(super) fn plans(
             plans.pop_if(|(_, plan)| *plan == Plan::Nothing);
         }
         if page["more"] != true {
+            let theirs = point.state.membership().cluster;
+            if page["header"]["cluster_id"].as_str() != Some(&theirs.0.to_string()) && theirs.0 != 0
+            {
+                eprintln!("Warning: the backup is of another cluster, with the ID {theirs}.");
+            }
             break;
         }
     }
