@@ -141,7 +141,9 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();
     let mut findings = list(&best["findings"]).to_vec();
     let own = told.iter().flat_map(|(name, told)| {
-        list(&told["findings"]).iter().filter(move |finding| finding["about"] == *name).cloned()
+        // Only the leader knows the state of the backup.
+        let is_own = move |it: &&Value| it["about"] == *name || it["id"] == "backup-old";
+        list(&told["findings"]).iter().filter(is_own).cloned()
     });
     let down = silent.iter().map(|(name, reason)| {
         json!({
@@ -202,6 +204,17 @@ fn report(told: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_leaders_backup_finding_counts_although_the_followers_are_healthy() {
+        let failing = json!({ "id": "backup-old", "level": "warn" });
+        let told = vec![
+            ("follower".into(), json!({ "level": "good", "findings": [] })),
+            ("leader".into(), json!({ "level": "warn", "findings": [failing] })),
+        ];
+        let merged = merge(&Answers { told, silent: Vec::new(), endpoints: Vec::new() });
+        assert_eq!(merged["findings"], json!([failing]));
+    }
 
     #[test]
     fn a_finding_says_what_is_what_follows_and_what_to_do() {
