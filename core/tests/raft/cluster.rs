@@ -1,7 +1,7 @@
 //! A cluster of bare [`Raft`]s. Messages lie on the wire until they are delivered, batches lie in
 //! the disk's queue until they are made durable, and time passes when it is told to.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use quorra_core::disk::Ticket;
@@ -75,6 +75,8 @@ pub(crate) struct Cluster {
     pub(crate) now: Instant,
     pub(crate) wire: Vec<(MemberId, MemberId, Message)>,
     pub(crate) trace: Vec<String>,
+    /// Members whose removal was proposed.
+    pub(crate) removed: BTreeSet<MemberId>,
     witness: Witness,
     seed: u64,
 }
@@ -106,6 +108,7 @@ impl Cluster {
             now: Instant(1_000_000_000),
             wire: Vec::new(),
             trace: Vec::new(),
+            removed: BTreeSet::new(),
             witness: Witness::default(),
             seed,
         };

@@ -11,6 +11,7 @@ use quorra_core::random::Random;
 use quorra_core::time::Duration;
 
 use crate::cluster::{Cluster, parse_configuration};
+use crate::describe;
 
 /// What happens in a run, as one number a step: it is easily shrunk.
 fn perform(cluster: &mut Cluster, choice: u64) {
@@ -19,7 +20,9 @@ fn perform(cluster: &mut Cluster, choice: u64) {
     let pick = |random: &mut Random| members[random.below(members.len() as u64) as usize];
     let (member, other) = (pick(&mut random), pick(&mut random));
     match random.below(100) {
-        0..40 => deliver_one(cluster, &mut random),
+        // Without this, few runs get through more than one change of the members.
+        0 => cluster.stabilize(),
+        1..40 => deliver_one(cluster, &mut random),
         40..55 => {
             cluster.durable(member, None);
         }
@@ -81,19 +84,31 @@ fn read(cluster: &mut Cluster, member: MemberId) {
     cluster.read(member, context);
 }
 
-/// One member leaves or returns; members 1 and 2 stay voters.
+/// One member joins, changes its role or leaves; members 1 and 2 stay voters.
+///
+/// As in a real cluster, the ID of a removed member is never used again. Raft relies on that: a
+/// removed member votes without regard to its uncommitted entries.
 fn change(cluster: &mut Cluster, member: MemberId, random: &mut Random) {
-    let texts = ["1,2,3/", "1,2/", "1,2/3", "1,2,3,4/", "1,2,3/4", "1,2,3,4,5/"];
-    let text = texts[random.below(texts.len() as u64) as usize];
-    let node = &cluster.nodes[&member];
-    let wanted = parse_configuration(text.as_bytes());
-    let present = node.configuration().voters.clone();
-    if present.symmetric_difference(&wanted.voters).count() > 1 {
+    let subject = MemberId(3 + random.below(3));
+    let mut wanted = cluster.nodes[&member].configuration().clone();
+    let was_voter = wanted.voters.remove(&subject);
+    let was_member = wanted.learners.remove(&subject) || was_voter;
+    let leaves = was_member && random.below(4) == 0;
+    if !was_member && cluster.removed.contains(&subject) {
         return;
     }
+    if !leaves {
+        let votes = if was_member { !was_voter } else { random.below(2) == 0 };
+        if votes { &mut wanted.voters } else { &mut wanted.learners }.insert(subject);
+    }
+    let mut is_proposed = false;
     cluster.give(member, |raft, _, _| {
-        let _ = raft.propose(EntryKind::Configuration, Bytes::from(text));
+        let text = Bytes::from(describe::configuration(&wanted));
+        is_proposed = raft.propose(EntryKind::Configuration, text).is_ok();
     });
+    if is_proposed && leaves {
+        cluster.removed.insert(subject);
+    }
 }
 
 /// A leader sends its newest checkpoint whether it was asked or not.
