@@ -483,7 +483,8 @@ impl Host {
             Effect::Reply(request, reply) => self.on_reply(now, request, reply),
             Effect::Members => {
                 let members = &self.replica.membership().members;
-                self.statistics.peers.retain(|id, _| members.contains_key(id));
+                // While a new member replays the log, even its leader may not be a member yet.
+                self.statistics.peers.retain(|id, peer| peer.is_up || members.contains_key(id));
                 self.links.set_members(now.monotonic, self.replica.membership());
                 self.tell_removal();
                 // A snapshot from the leader changes the members, too.

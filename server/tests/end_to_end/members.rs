@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::cluster::{Cluster, Directory, Member, REQUEST_TIMEOUT, free_urls, wait_for};
 use crate::etcdctl::{etcdctl, is_installed};
+use crate::insight::quorractl;
 
 fn ask(member: &Member, method: &str, path: &str, body: &Value) -> HttpResponse {
     let body = if body.is_null() { String::new() } else { body.to_string() };
@@ -436,4 +437,27 @@ fn a_member_joins_with_a_list_in_which_others_have_no_name_yet() {
     late.start();
     Api::V3.put(&cluster.members[0], "joined/1", "x").expect("the voter has quorum");
     wait_for_key(&late, "joined/1");
+}
+
+/// A new member stayed unhealthy if its leader had been added late in the log: while it replayed the
+/// earlier changes, it forgot that it was connected to that leader.
+#[test]
+fn a_member_becomes_healthy_under_a_leader_that_joined_late() {
+    let mut cluster = Cluster::start("late-leader", 1);
+    let value = "v".repeat(1_000_000);
+    for _ in 0..5 {
+        Api::V3.put(&cluster.members[0], "large", &value).expect("it is healthy");
+    }
+    for name in ["second", "third"] {
+        let urls = free_urls(2);
+        let id = add(&cluster, 0, &urls[1]);
+        let mut joining = newcomer(&cluster, name, &urls[0], &urls[1]);
+        joining.start();
+        joining.wait_until_healthy();
+        cluster.members.push(joining);
+        wait_for("the new member to lead", || {
+            quorractl(&cluster.endpoints(), &["move-leader", &id]);
+            (cluster.wait_for_leader() == cluster.members.len() - 1).then_some(())
+        });
+    }
 }
