@@ -76,6 +76,11 @@ impl Leader {
         self.progress.get(&member).map(|progress| progress.match_index)
     }
 
+    /// How far the logs of all followers match, if there are any.
+    pub(super) fn replicated(&self) -> Option<Index> {
+        self.progress.values().map(|progress| progress.match_index).min()
+    }
+
     /// Whether a follower was heard within one election timeout.
     pub(super) fn is_active(&self, state: &Common, now: Instant, member: MemberId) -> bool {
         self.progress

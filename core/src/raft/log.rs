@@ -217,9 +217,9 @@ impl Log {
     }
 
     /// Lets the oldest entries go, none behind `keep_behind`, until the tail fits; and some of those
-    /// that will be sent to nobody: before the base, or anywhere if this member is alone.
-    pub(super) fn evict(&mut self, bytes_max: usize, keep_behind: Index, is_alone: bool) {
-        let wanted_behind = if is_alone { keep_behind } else { self.base.index };
+    /// that will be sent to nobody: up to the base, or up to `unwanted`.
+    pub(super) fn evict(&mut self, bytes_max: usize, keep_behind: Index, unwanted: Index) {
+        let wanted_behind = unwanted.max(self.base.index);
         let mut surplus = SURPLUS_ENTRIES;
         while self.before < keep_behind {
             if self.tail_bytes <= bytes_max {
@@ -297,16 +297,16 @@ mod tests {
         let mut steps = 0;
         while log.before() < Index(90) {
             let before = log.before().0;
-            log.evict(usize::MAX, Index(95), false);
+            log.evict(usize::MAX, Index(95), Index(0));
             assert!((1..=SURPLUS_ENTRIES as u64).contains(&(log.before().0 - before)));
             log.check();
             steps += 1;
         }
         assert!(steps > 20);
-        log.evict(usize::MAX, Index(95), false);
+        log.evict(usize::MAX, Index(95), Index(0));
         assert_eq!((log.before(), log.last().index), (Index(90), Index(100)));
         for before in [94, 95, 95] {
-            log.evict(usize::MAX, Index(95), true);
+            log.evict(usize::MAX, Index(95), Index(100));
             assert_eq!(log.before(), Index(before), "alone, it keeps only what is not applied");
         }
     }

@@ -358,7 +358,7 @@ impl Raft {
         assert!(index <= self.state.applicable_index(), "only what may be is applied");
         self.state.applied_index = index;
         self.state.log.applied(index);
-        self.state.evict();
+        self.state.evict(self.role.replicated().unwrap_or(index));
         if let Some(configuration) = configuration {
             configuration.check();
             self.state.configuration = configuration;

@@ -158,6 +158,14 @@ impl Role {
         }
     }
 
+    /// How far the logs of all followers match, if this member leads any.
+    pub(super) fn replicated(&self) -> Option<Index> {
+        match self {
+            Self::Leader(leader) => leader.replicated(),
+            Self::Follower(_) | Self::Candidate(_) => None,
+        }
+    }
+
     /// Panics if an invariant is broken.
     pub(super) fn check(&self, state: &Common) {
         match self {

@@ -14,6 +14,9 @@ use crate::plant::Bug;
 use crate::random::Random;
 use crate::time::{Duration, Instant};
 
+/// The reserve of replicated entries is this fraction of the largest tail: see [`Common::evict`].
+const RESERVE_PART: usize = 16;
+
 /// See the module.
 ///
 /// # Invariants
@@ -192,18 +195,23 @@ impl Common {
     /// Whether no more entries are taken until apply has caught up. What is *not* committed never
     /// counts: it may need more entries to become so, and its leader bounds it.
     pub(super) fn is_full(&mut self) -> bool {
-        self.evict();
+        self.evict(self.applied_index);
         let bytes_max = self.options.tail_bytes_max + self.options.uncommitted_bytes_max;
         self.applied_index < self.commit_index && self.log.tail_bytes() > bytes_max
     }
 
     /// Lets applied entries leave memory once the tail is too large, or nobody is there to want
     /// them: whoever joins then is served from the disk.
-    pub(super) fn evict(&mut self) {
+    ///
+    /// No follower needs the entries up to `replicated` from this member. Only a small reserve of them
+    /// is kept, for the followers that lag when this member becomes the leader.
+    pub(super) fn evict(&mut self, replicated: Index) {
         let keep_behind = self.applied_index.min(self.writes.durable_index());
         let is_alone =
             self.configuration.voters.len() == 1 && self.configuration.learners.is_empty();
-        self.log.evict(self.options.tail_bytes_max, keep_behind, is_alone);
+        let has_reserve = self.log.tail_bytes() > self.options.tail_bytes_max / RESERVE_PART;
+        let unwanted = if is_alone || has_reserve { replicated } else { Index(0) };
+        self.log.evict(self.options.tail_bytes_max, keep_behind, unwanted);
     }
 
     /// The repair mark is passed when the log holds, durably and as its leader has it, an entry

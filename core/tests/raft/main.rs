@@ -5,6 +5,7 @@
 
 mod cluster;
 mod describe;
+mod memory;
 mod schedule;
 mod script;
 mod witness;
