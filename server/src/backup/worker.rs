@@ -1,6 +1,6 @@
 //! The two threads that perform a leader's backup tasks: one for the log, one for full backups.
 
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -11,6 +11,7 @@ use quorra_core::replica::{JobId, JobResult};
 
 use super::{Location, Settings, Target};
 use crate::data_dir::Paths;
+use crate::disk::open_pinned;
 use crate::workers::Courier;
 
 /// These threads yield the CPU to the event loop.
@@ -98,7 +99,7 @@ impl Thread {
             Task::StoreFull { series, file, taken } => {
                 let unreadable = |error: io::Error| format!("cannot read {file}: {error}");
                 let (mut rest, mut start) =
-                    (File::open(self.paths.of(file)).map_err(unreadable)?, Vec::new());
+                    (open_pinned(&self.paths.of(file)).map_err(unreadable)?, Vec::new());
                 rest.by_ref()
                     .take(CHECKPOINT_CHUNK_BYTES as u64)
                     .read_to_end(&mut start)

@@ -3,12 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf, absolute};
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskRead, File};
+use rustix::buffer::spare_capacity;
+use rustix::fs::Advice;
+use rustix::io::Errno;
 
+use super::deleter::Deleter;
 use crate::data_dir::{DAMAGED, ETCD_GUARD, Paths};
 
 /// Zeros are written in pieces of this size.
@@ -33,12 +38,35 @@ pub fn read(root: &Path, wanted: DiskRead) -> io::Result<Bytes> {
 
 /// The same wherever the member's files are.
 pub(crate) fn read_at(paths: &Paths, wanted: DiskRead) -> io::Result<Bytes> {
+    read_into(paths, wanted, Vec::new())
+}
+
+/// The same into an empty buffer, which is not zeroed first.
+pub(crate) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> io::Result<Bytes> {
     let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
     let length = usize::try_from(wanted.length.min(left)).map_err(io::Error::other)?;
-    let mut bytes = vec![0; length];
-    file.read_exact_at(&mut bytes, wanted.offset)?;
+    bytes.reserve_exact(length);
+    while bytes.len() < length {
+        let offset = wanted.offset + bytes.len() as u64;
+        match rustix::io::pread(&file, spare_capacity(&mut bytes), offset) {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    bytes.truncate(length);
     Ok(bytes.into())
+}
+
+/// Drops a synced checkpoint from the page cache, except for the end, where the next write continues.
+/// To drop gigabytes at once would block the lane for seconds.
+fn drop_cached(checkpoint: &fs::File) {
+    const KEPT_BYTES: u64 = 64 << 10;
+    let bytes = checkpoint.metadata().map_or(0, |it| it.len().saturating_sub(KEPT_BYTES));
+    if let Some(bytes) = NonZeroU64::new(bytes) {
+        let _only_advice = rustix::fs::fadvise(checkpoint, 0, Some(bytes), Advice::DontNeed);
+    }
 }
 
 /// One lane's view of the data directory.
@@ -54,6 +82,8 @@ pub(super) struct Files {
     /// it is closed.
     open_max: usize,
     syncs: Syncing,
+    /// Without one, files are deleted at once.
+    deleter: Option<Deleter>,
 }
 
 /// Whether writes are waited for until they are on stable storage.
@@ -71,6 +101,11 @@ impl Files {
         Self { syncs, ..self }
     }
 
+    /// The same, but large files are deleted in the background.
+    pub(super) fn with_deleter(self, deleter: Deleter) -> Self {
+        Self { deleter: Some(deleter), ..self }
+    }
+
     pub(super) fn open(paths: &Paths, open_max: usize) -> io::Result<Self> {
         let paths = Paths { member: paths.member.canonicalize()?, wal: absolute(&paths.wal)? };
         Ok(Self {
@@ -79,6 +114,7 @@ impl Files {
             dirty: BTreeSet::new(),
             open_max,
             syncs: Syncing::Always,
+            deleter: None,
         })
     }
 
@@ -133,7 +169,11 @@ impl Files {
     pub(super) fn sync(&mut self) -> io::Result<()> {
         while let Some(file) = self.dirty.pop_first() {
             if self.syncs == Syncing::Always {
-                self.handle(file)?.sync_data()?;
+                let handle = self.handle(file)?;
+                handle.sync_data()?;
+                if matches!(file, File::Checkpoint(_)) {
+                    drop_cached(handle);
+                }
             }
         }
         Ok(())
@@ -145,7 +185,7 @@ impl Files {
         if matches!(file, File::Checkpoint(_)) {
             // It is read back: from the disk then, not from memory. It is only advice. The log is
             // about to write to a segment, and its pages would have to be read for that.
-            let _ignored = rustix::fs::fadvise(handle, 0, None, rustix::fs::Advice::DontNeed);
+            let _ignored = rustix::fs::fadvise(handle, 0, None, Advice::DontNeed);
         }
         self.dirty.remove(&file);
         fs::rename(self.temporary(file), self.published(file))?;
@@ -161,9 +201,12 @@ impl Files {
     /// system of its own.
     pub(super) fn require(&self, bytes: u64) -> io::Result<()> {
         for file in [File::Segment(0), File::Checkpoint(0)] {
-            let system = rustix::fs::statvfs(self.directory(file))?;
-            if !has_room(&system, bytes) {
-                return Err(ErrorKind::StorageFull.into());
+            let fits = || rustix::fs::statvfs(self.directory(file)).map(|it| has_room(&it, bytes));
+            if !fits()? {
+                self.deleter.iter().for_each(Deleter::wait);
+                if !fits()? {
+                    return Err(ErrorKind::StorageFull.into());
+                }
             }
         }
         Ok(())
@@ -173,7 +216,11 @@ impl Files {
         self.open.remove(&file);
         self.dirty.remove(&file);
         for path in [self.published(file), self.temporary(file)] {
-            match fs::remove_file(path) {
+            let removed = match &self.deleter {
+                Some(deleter) => deleter.remove(&path),
+                None => fs::remove_file(path),
+            };
+            match removed {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => {}
             }

@@ -10,6 +10,7 @@
 //! (but for the bulk lane on a full disk): what a failed sync left behind is unknown, and a second
 //! sync would not tell.
 
+mod deleter;
 mod files;
 mod lane;
 mod tray;
@@ -26,9 +27,11 @@ use quorra_core::replica::ReadId;
 use quorra_core::time::{Duration, Instant};
 use quorra_net::host::Histogram;
 
+use deleter::Deleter;
+pub(crate) use deleter::open_pinned;
 use files::Files;
 pub use files::{Syncing, read};
-pub(crate) use files::{failure_of, read_at};
+pub(crate) use files::{failure_of, read_at, read_into};
 pub(crate) use lane::write;
 use tray::Tray;
 
@@ -148,6 +151,7 @@ impl Disk {
         let (reads, reads_wanted) = channel();
         let (log_files, bulk_files) = (Files::open(paths, 1)?, Files::open(paths, 8)?);
         let (log_files, bulk_files) = (log_files.syncing(syncing), bulk_files.syncing(syncing));
+        let bulk_files = bulk_files.with_deleter(Deleter::start()?);
         let (log_completions, bulk_completions) = (give.clone(), give.clone());
         let read_paths = paths.clone();
         let (log, tally) = (Arc::new(Tray::default()), Tally::new());

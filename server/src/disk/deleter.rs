@@ -1,0 +1,145 @@
+//! Deletes large files on a thread of its own, a piece at a time.
+//!
+//! Deleting takes up to a second for each gigabyte. The bulk lane cannot wait that long, because it
+//! also prepares the space that the WAL is about to use. And on a file system that discards freed
+//! blocks, the WAL's fsync waits for as long as one deletion takes.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, Builder};
+use std::time::Duration;
+
+/// Smaller files are deleted at once.
+const LARGE_BYTES: u64 = 4 << 20;
+/// With the pause after each piece, this is faster than the bulk lane writes.
+const PIECE_BYTES: u64 = 1 << 20;
+const PAUSE: Duration = Duration::from_millis(2);
+
+#[derive(Debug)]
+enum Work {
+    Delete(PathBuf),
+    /// Answered when everything before it is deleted.
+    Confirm(Sender<()>),
+}
+
+/// The thread ends after this is dropped. If the process ends first, the next start deletes what is
+/// left, like every other `.tmp` file.
+#[derive(Debug)]
+pub(super) struct Deleter {
+    queue: Sender<Work>,
+    is_urgent: Arc<AtomicBool>,
+}
+
+/// Opens a file of the data directory that must stay readable even if it is removed meanwhile.
+pub(crate) fn open_pinned(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    // A file system without locks also fails the deleter's attempt, so nothing is truncated there.
+    _ = file.try_lock_shared();
+    // The deleter renames a file before it locks it.
+    match fs::metadata(path)?.ino() == file.metadata()?.ino() {
+        true => Ok(file),
+        false => Err(ErrorKind::NotFound.into()),
+    }
+}
+
+fn delete(path: &Path, is_urgent: &AtomicBool) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    fs::remove_file(path)?;
+    let found = file.metadata()?;
+    // Another name or a reader may still need the contents.
+    if found.nlink() == 0 && file.try_lock().is_ok() {
+        let pieces = (0..found.len() / PIECE_BYTES).rev();
+        for piece in pieces.take_while(|_| !is_urgent.load(Ordering::Relaxed)) {
+            file.set_len(piece * PIECE_BYTES)?;
+            thread::sleep(PAUSE);
+        }
+    }
+    Ok(())
+}
+
+impl Deleter {
+    pub(super) fn start() -> io::Result<Self> {
+        let ((queue, works), is_urgent) = (channel(), Arc::<AtomicBool>::default());
+        let deleter = Self { queue, is_urgent: Arc::clone(&is_urgent) };
+        Builder::new().name("disk-delete".into()).spawn(move || {
+            for work in works {
+                match work {
+                    Work::Delete(path) => match delete(&path, &is_urgent) {
+                        Err(error) if error.kind() != ErrorKind::NotFound => {
+                            log::warn!(error:% = error; "cannot delete {}", path.display());
+                        }
+                        _ => {}
+                    },
+                    Work::Confirm(done) => _ = done.send(()),
+                }
+            }
+        })?;
+        Ok(deleter)
+    }
+
+    /// The name is free on return. The space may be freed later.
+    pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
+        let renamed = path.with_added_extension("removed.tmp");
+        // A full disk may have no room for the new name.
+        if fs::metadata(path)?.len() < LARGE_BYTES || fs::rename(path, &renamed).is_err() {
+            return fs::remove_file(path);
+        }
+        self.queue.send(Work::Delete(renamed)).map_err(io::Error::other)
+    }
+
+    /// Waits until the space of all removed files is free.
+    pub(super) fn wait(&self) {
+        let (done, answer) = channel();
+        self.is_urgent.store(true, Ordering::Relaxed);
+        if self.queue.send(Work::Confirm(done)).is_ok() {
+            _ = answer.recv();
+        }
+        self.is_urgent.store(false, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::tests::Scratch;
+
+    #[test]
+    fn a_removed_name_can_be_used_again_at_once() {
+        let scratch = Scratch::new("deleter");
+        fs::create_dir_all(&scratch.0).expect("a directory for the test");
+        let (deleter, path) = (Deleter::start().expect("a thread"), scratch.0.join("1.snap"));
+        for bytes in [1, LARGE_BYTES, LARGE_BYTES] {
+            File::create_new(&path).and_then(|file| file.set_len(bytes)).expect("it is free");
+            deleter.remove(&path).expect("it exists");
+        }
+        assert_eq!(deleter.remove(&path).map_err(|error| error.kind()), Err(ErrorKind::NotFound));
+        fs::write(&path, "new").expect("it is free");
+        deleter.wait();
+        let left = fs::read_dir(&scratch.0).expect("it exists").flatten().map(|it| it.path());
+        assert_eq!(Vec::from_iter(left), [path]);
+    }
+
+    #[test]
+    fn contents_survive_for_a_reader_and_for_a_hard_link() {
+        let scratch = Scratch::new("deleter-readers");
+        fs::create_dir_all(&scratch.0).expect("a directory for the test");
+        let (path, link) = (scratch.0.join("1.snap"), scratch.0.join("link"));
+        type Keep = fn(&Path, &Path) -> io::Result<File>;
+        let rows: [(Keep, u64); 3] = [
+            (|path, _| File::open(path), 0),
+            (|path, _| open_pinned(path), LARGE_BYTES),
+            (|path, link| fs::hard_link(path, link).and_then(|()| File::open(link)), LARGE_BYTES),
+        ];
+        for (keep, expected) in rows {
+            File::create_new(&path).and_then(|file| file.set_len(LARGE_BYTES)).expect("it is free");
+            let kept = keep(&path, &link).expect("it exists");
+            delete(&path, &AtomicBool::new(false)).expect("it exists");
+            assert_eq!(kept.metadata().expect("it is open").len(), expected);
+        }
+    }
+}
