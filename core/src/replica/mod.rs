@@ -62,6 +62,7 @@ pub use life::origin::Bootstrap;
 pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
 pub use life::reports::Report;
 pub use machine::Operation;
+pub use snapshots::inbound::Installation;
 
 use backups::Backups;
 use clients::credentials::Credentials;

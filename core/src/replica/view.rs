@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use super::clients::admission;
 use super::life::duties;
-use super::{Header, LeasesKept, Levels, Operation, Replica, Status};
+use super::{Header, Installation, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName, Term};
 use crate::store::State;
@@ -115,7 +115,13 @@ impl Replica {
     /// Whether a snapshot of the leader's is coming in, to take the state's place.
     #[must_use]
     pub fn is_installing(&self) -> bool {
-        self.storage.is_installing()
+        self.installation().is_some()
+    }
+
+    /// The progress of that snapshot.
+    #[must_use]
+    pub fn installation(&self) -> Option<Installation> {
+        self.storage.installation()
     }
 
     /// Long reads and writes that are being worked on.

@@ -12,6 +12,7 @@ use quorra_core::store::membership::Change;
 use quorra_core::store::{v2, v3};
 use quorra_core::time::Instant;
 
+use super::installation_log::InstallationLog;
 use crate::machine::{Level, LogEvent};
 
 /// What has begun and is logged when it ends.
@@ -21,6 +22,7 @@ pub(super) struct EventLog {
     compacting_since: Option<Instant>,
     has_warned_of_v2: bool,
     import: Option<Phase>,
+    installation: InstallationLog,
 }
 
 impl EventLog {
@@ -45,6 +47,11 @@ impl EventLog {
         if let Some(phase) = phase.filter(|_| std::mem::replace(&mut self.import, phase) != phase) {
             events.push(info("the import is in a new phase").with("phase", phase.name()));
         }
+        events.extend(self.installation.of_turn(
+            now,
+            replica.installation(),
+            replica.raft().commit_index(),
+        ));
         let store = replica.state().v3();
         if let Some(since) = self.compacting_since.take_if(|_| !store.is_compacting()) {
             events.push(

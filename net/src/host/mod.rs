@@ -40,6 +40,7 @@ mod crowd;
 mod debut;
 mod ending;
 mod event_log;
+mod installation_log;
 mod key;
 mod leaving;
 mod observing;

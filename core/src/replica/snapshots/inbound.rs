@@ -71,6 +71,19 @@ pub(crate) enum Taken {
     Unusable,
 }
 
+/// How far a member has come with a snapshot from the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Installation {
+    /// The last entry that the snapshot covers.
+    pub index: Index,
+    /// The size of the snapshot.
+    pub total_bytes: u64,
+    /// How much of it has arrived.
+    pub received_bytes: u64,
+    /// How much was read back from the disk, which begins when everything has arrived.
+    pub verified_bytes: u64,
+}
+
 /// A snapshot that is complete on disk.
 pub(crate) struct Installed {
     pub(crate) at: Position,
@@ -115,6 +128,11 @@ impl Inbound {
 
     pub(crate) fn snapshot(&self) -> SnapshotId {
         self.snapshot
+    }
+
+    pub(crate) fn installation(&self, verified_bytes: u64) -> Installation {
+        let (index, total_bytes) = (self.snapshot.index, self.total);
+        Installation { index, total_bytes, received_bytes: self.received, verified_bytes }
     }
 
     fn file(&self) -> File {

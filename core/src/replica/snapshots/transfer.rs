@@ -30,9 +30,9 @@ impl Transfers {
         Self { checkpoints, outbound: Outbound::new(part_bytes), inbound: None, attempts: 0 }
     }
 
-    /// Whether a snapshot is coming in.
-    pub(crate) fn is_receiving(&self) -> bool {
-        self.inbound.is_some()
+    /// The snapshot that is coming in.
+    pub(crate) fn inbound(&self) -> Option<&Inbound> {
+        self.inbound.as_ref()
     }
 
     /// A follower needs a snapshot. There is none to send without a checkpoint, or if that may be of

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::life::recovery::Parts;
-use super::snapshots::inbound::{Destination, Installed, Taken};
+use super::snapshots::inbound::{Destination, Installation, Installed, Taken};
 use super::snapshots::transfer::Transfers;
 use super::{Effect, Effects, Options, ReadId};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
@@ -499,9 +499,10 @@ impl Storage {
         ])
     }
 
-    /// Whether a snapshot is coming in that will take the state's place.
-    pub(crate) fn is_installing(&self) -> bool {
-        self.transfers.is_receiving()
+    /// The snapshot that is coming in, and will take the state's place.
+    pub(crate) fn installation(&self) -> Option<Installation> {
+        let inbound = self.transfers.inbound()?;
+        Some(inbound.installation(self.read_back.offset(Subject::Received(inbound.attempt()))))
     }
 
     /// Whether a restart would find a log.

@@ -112,6 +112,11 @@ impl ReadBack {
         effects.push(Effect::Read(id, DiskRead { file: pass.file(), offset: pass.offset, length }));
     }
 
+    /// How much of a file was read back so far.
+    pub(crate) fn offset(&self, subject: Subject) -> u64 {
+        self.passes.iter().find(|pass| pass.subject == subject).map_or(0, |pass| pass.offset)
+    }
+
     /// Whether this is a read of a file that is read back.
     pub(crate) fn owns(&self, id: ReadId) -> bool {
         self.read == Some(id)
