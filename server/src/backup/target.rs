@@ -116,6 +116,12 @@ impl Target {
         Ok(Self { storage, keys, is_unreachable: false, on_progress: Box::new(|_, _| {}) })
     }
 
+    /// Whether a key file was given.
+    #[must_use]
+    pub fn has_key(&self) -> bool {
+        self.keys.is_some()
+    }
+
     /// The pieces, and the size of each file by its name.
     ///
     /// # Errors

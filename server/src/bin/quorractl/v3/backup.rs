@@ -186,6 +186,9 @@ fn print_series(
 }
 
 fn verify(target: &mut Target, catalog: &Catalog, is_json: bool, out: &mut dyn Write) -> Outcome {
+    if !target.has_key() && catalog.pieces().iter().any(|piece| piece.is_encrypted) {
+        return Err(failed(ERROR, "the backup is encrypted. Give the key in --backup-key-file"));
+    }
     target.on_progress = Box::new(show_progress);
     let verdicts = catalog.pieces().iter().map(|piece| (piece, backup::verify(piece, target)));
     let mut failures =
