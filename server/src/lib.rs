@@ -38,6 +38,7 @@ pub mod peer_secret;
 pub mod process;
 pub mod proxy;
 pub mod reactor;
+mod recovery;
 mod reloading;
 pub mod replacement;
 pub mod shell;

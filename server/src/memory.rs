@@ -76,7 +76,12 @@ fn suggested() -> Option<u64> {
 
 /// `MemTotal` of `/proc/meminfo`.
 fn machine_bytes(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    field_bytes(meminfo, "MemTotal:")
+}
+
+/// A size in `/proc/meminfo` or `/proc/self/status`.
+pub(crate) fn field_bytes(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kilobytes * 1024)
 }
@@ -85,12 +90,23 @@ fn machine_bytes(meminfo: &str) -> Option<u64> {
 /// version 2 (`0::/path`), or one for each controller of version 1 (`9:memory:/path`). In a container
 /// the path may be the host's; then the mounted root is the container's own group.
 fn group_bytes(groups: &str, root: &Path) -> Option<u64> {
+    // Above `memory.high` the process is throttled until it is of no use.
+    least_limit(groups, root, &["memory.max", "memory.high"])
+}
+
+/// The limit at which the kernel kills this process.
+pub(crate) fn group_bytes_max() -> Option<u64> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    least_limit(&groups, Path::new("/sys/fs/cgroup"), &["memory.max"])
+}
+
+/// `files` are the limits of version 2 that count.
+fn least_limit(groups: &str, root: &Path, files: &[&str]) -> Option<u64> {
     let limits = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, path) = (parts.next().unwrap_or_default(), parts.next().unwrap_or("/"));
-        // Above `memory.high` the process is throttled until it is of no use.
         let (mount, names) = match controllers {
-            "" => (root.to_path_buf(), &["memory.max", "memory.high"][..]),
+            "" => (root.to_path_buf(), files),
             _ => (root.join("memory"), &["memory.limit_in_bytes"][..]),
         };
         let counts = controllers.is_empty() || controllers.split(',').any(|name| name == "memory");

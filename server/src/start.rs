@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorra_core::disk::File;
 use quorra_core::identity::Incarnation;
-use quorra_core::replica::{self, Bootstrap, Recovery, RecoveryStep, Replica};
+use quorra_core::replica::{self, Bootstrap, Recovery, Replica};
 use quorra_core::wal::Found;
 use quorra_core::{limits, raft};
 use quorra_net::host::{self, Host, Listener, PEER_CONNECTIONS_RESERVED};
@@ -32,6 +32,7 @@ use crate::otlp::Exporter;
 use crate::peer_secret;
 use crate::proxy;
 use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
+use crate::recovery::Loading;
 use crate::replacement::rejoin::Rejoin;
 use crate::signals::Early;
 use crate::tls::watch_expiry;
@@ -143,18 +144,20 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
     let listens_early = discovers || conversion::is_needed(&data_dir);
     let early = listens_early.then(|| listen(config, &tls)).transpose()?;
+    let loading = Loading::begin(config.memory_bytes_max.is_some())?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let found = data_dir.found()?;
+    loading.expect(&found);
     let first = match first_start(config, &found, data_dir.has_run(), &tls)? {
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
-            drop((early, data_dir));
+            drop((early, data_dir, loading));
             return proxy::run(config, signals, || Ok(peers));
         }
         None => None,
     };
     operations.preflight(first.as_ref())?;
-    let listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
+    let mut listeners = early.map_or_else(|| listen(config, &tls), Ok)?;
     log_listeners(config);
     let is_noted = found.iter().any(|found| matches!(found.file, File::Mark | File::Origin));
     if !found.is_empty() && !is_noted {
@@ -170,7 +173,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let seed = entropy.seed().map_err(|error| error.to_string())?;
     let options = replica_options(config, first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, found, first, clock.now());
-    let mut replica = recover(forced(config, recovery), &data_dir)?;
+    let mut replica = loading.recover(forced(config, recovery), &data_dir, &mut listeners)?;
     data_dir.count(incarnation).map_err(|error| error.to_string())?;
     operations.enable(&mut replica)?;
     let status = replica.status();
@@ -354,54 +357,6 @@ fn forced(config: &Config, recovery: Recovery) -> Recovery {
          this flag before the next start"
     );
     recovery.forcing_new_cluster()
-}
-
-/// Reads what recovery asks for until the replica stands.
-fn recover(mut recovery: Recovery, data_dir: &DataDir) -> Result<Replica, String> {
-    let mut bytes = None;
-    loop {
-        match recovery.next(bytes.take()) {
-            RecoveryStep::Read(read) => {
-                bytes = data_dir
-                    .read(read)
-                    .map_err(|error| log::error!(error:% = error; "cannot read {}", read.file))
-                    .ok();
-            }
-            RecoveryStep::Write(operations) => {
-                if let Some(cause) = recovery.take_repair_cause() {
-                    log::error!(
-                        "{}. Starting a self-repair: the WAL and the snapshots are renamed to \
-                         *.damaged. Check the disk",
-                        cause.finding()
-                    );
-                    data_dir.remove_damaged()?;
-                }
-                data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
-            }
-            RecoveryStep::Ready(replica) => {
-                if let Some(tail) = recovery.dropped() {
-                    let (offset, reason) = (tail.offset, tail.reason);
-                    log::warn!(
-                        offset, reason;
-                        "discarded an incomplete write at the end of {}", tail.file
-                    );
-                }
-                if replica.is_repairing() {
-                    log::warn!(
-                        "self-repair is in progress: this member does not vote or serve until it \
-                         has fetched its data from the leader"
-                    );
-                }
-                return Ok(*replica);
-            }
-            RecoveryStep::Failed(error) => {
-                if let Some(obstacle) = recovery.obstacle() {
-                    log::error!("self-repair is not possible: {obstacle}");
-                }
-                return Err(error.to_string());
-            }
-        }
-    }
 }
 
 pub(crate) fn replica_options(

@@ -118,6 +118,8 @@ pub struct Recovery {
     promised: u64,
     /// Whether anything but zeros lies behind `stop`.
     leftover: bool,
+    /// See [`Self::upcoming`].
+    upcoming: Option<DiskRead>,
 }
 
 impl Recovery {
@@ -161,7 +163,14 @@ impl Recovery {
             stop: None,
             promised: 0,
             leftover: false,
+            upcoming: None,
         })
+    }
+
+    /// After [`Step::Committed`]: the read that the next step asks for, if there is one.
+    #[must_use]
+    pub fn upcoming(&self) -> Option<DiskRead> {
+        self.upcoming
     }
 
     /// Goes on with the bytes that the last step asked for; none at first, behind
@@ -170,6 +179,7 @@ impl Recovery {
     /// # Errors
     /// When the log cannot be used.
     pub fn next(&mut self, bytes: Option<Bytes>) -> Result<Step, RecoveryError> {
+        self.upcoming = None;
         if let Some(cursor) = &mut self.cursor
             && !cursor.give(bytes)
         {
@@ -199,7 +209,7 @@ impl Recovery {
             self.cursor = Some(cursor);
             return Ok(Step::Read(read));
         }
-        self.cursor = Some(cursor);
+        (self.cursor, self.upcoming) = (Some(cursor), Some(read));
         Ok(Step::Committed(committed))
     }
 

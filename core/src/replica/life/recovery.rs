@@ -162,8 +162,18 @@ impl Recovery {
     /// Goes on with the bytes that the last step asked for; none at first, and when they could
     /// not be read.
     pub fn next(&mut self, bytes: Option<Bytes>) -> RecoveryStep {
+        self.next_announcing(bytes, &mut |_| {})
+    }
+
+    /// The same, but before any long work `announce` is called with the read that this step is going
+    /// to ask for, unless it finds damage. The driver can then read while the work goes on.
+    pub fn next_announcing(
+        &mut self,
+        bytes: Option<Bytes>,
+        announce: &mut dyn FnMut(DiskRead),
+    ) -> RecoveryStep {
         let is_assessing = matches!(self.stage, Stage::Assessing(_));
-        let step = match self.advance(bytes) {
+        let step = match self.advance(bytes, announce) {
             Err(cause) if self.may_repair() && !is_assessing && cause.damaged_file().is_some() => {
                 match Assessment::new(cause, &self.found, self.remembered) {
                     Ok(assessment) => self.assess(Box::new(assessment), None),
@@ -196,16 +206,24 @@ impl Recovery {
         self.dropped
     }
 
-    fn advance(&mut self, bytes: Option<Bytes>) -> Result<RecoveryStep, RecoveryError> {
+    fn advance(
+        &mut self,
+        bytes: Option<Bytes>,
+        announce: &mut dyn FnMut(DiskRead),
+    ) -> Result<RecoveryStep, RecoveryError> {
         match mem::replace(&mut self.stage, Stage::Over) {
             Stage::Start => self.begin(),
             Stage::Beginning => self.on_origin(bytes),
             Stage::Remembering => self.on_mark(bytes),
             Stage::Recording => self.bootstrap(),
             Stage::Loading { untried, file, offset, loader } => {
+                let next = offset + bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+                if next < file.length {
+                    announce(DiskRead { file: file.file, offset: next, length: READ_BYTES });
+                }
                 self.load(untried, file, offset, loader, bytes)
             }
-            Stage::Replaying(replaying) => self.replay(replaying, bytes),
+            Stage::Replaying(replaying) => self.replay(replaying, bytes, announce),
             Stage::Proving(replayed, recovered) => self.update_mark(replayed, recovered),
             Stage::Marking(replayed, recovered) => self.finish(*replayed, *recovered),
             Stage::Assessing(assessment) => self.assess(assessment, bytes),
@@ -443,13 +461,14 @@ impl Recovery {
             }
         };
         let replaying = Replaying { log, replayed };
-        self.replay(Box::new(replaying), None)
+        self.replay(Box::new(replaying), None, &mut |_| {})
     }
 
     fn replay(
         &mut self,
         mut replaying: Box<Replaying>,
         mut bytes: Option<Bytes>,
+        announce: &mut dyn FnMut(DiskRead),
     ) -> Result<RecoveryStep, RecoveryError> {
         loop {
             match replaying.log.next(bytes.take()).map_err(|error| self.blame(error))? {
@@ -457,7 +476,10 @@ impl Recovery {
                     self.stage = Stage::Replaying(replaying);
                     return Ok(RecoveryStep::Read(read));
                 }
-                wal::Step::Committed(entries) => replaying.replayed.apply(entries)?,
+                wal::Step::Committed(entries) => {
+                    replaying.log.upcoming().into_iter().for_each(&mut *announce);
+                    replaying.replayed.apply(entries)?;
+                }
                 wal::Step::Done(mut recovered) => {
                     self.dropped = recovered.dropped;
                     self.check_end(recovered.wal.mark())?;

@@ -1,0 +1,113 @@
+//! Ends a start with an error when the data does not fit in memory. Otherwise the kernel would kill
+//! the process, and its log would not say why.
+//!
+//! The size of the files does not tell whether they fit, because the WAL also holds data that was
+//! deleted later. So the guard measures. To exit at any point of a start is as safe as a crash.
+
+use std::fs;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::Builder;
+use std::time::Duration;
+
+use super::progress::Progress;
+use crate::logging::FATAL;
+use crate::memory::{field_bytes, group_bytes_max};
+
+/// Recovery allocates a few megabytes in this time.
+const INTERVAL: Duration = Duration::from_millis(5);
+/// The guard acts this long before the end: a sixteenth of the memory, and at most this much.
+const MARGIN_BYTES_MAX: u64 = 128 << 20;
+
+/// Watches until it is dropped.
+pub(super) struct MemoryGuard {
+    _running: Sender<()>,
+}
+
+impl MemoryGuard {
+    pub(super) fn start(progress: Arc<Progress>) -> io::Result<Self> {
+        let (running, ended) = channel();
+        let group = group_bytes_max();
+        Builder::new().name("memory-guard".into()).spawn(move || {
+            while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let read = |path| fs::read_to_string(path).unwrap_or_default();
+                let room = Room::of(&read("/proc/self/status"), &read("/proc/meminfo"), group);
+                if let Some(refusal) = room.and_then(|room| room.refusal(progress.bytes())) {
+                    log::error!(target: FATAL, "{refusal}");
+                    std::process::exit(1);
+                }
+            }
+        })?;
+        Ok(Self { _running: running })
+    }
+}
+
+/// How much memory the process uses, and how much it can get.
+struct Room {
+    used_bytes: u64,
+    bytes_max: u64,
+    /// What sets that limit.
+    owner: &'static str,
+}
+
+impl Room {
+    fn of(status: &str, meminfo: &str, group: Option<u64>) -> Option<Self> {
+        let used_bytes = field_bytes(status, "RssAnon:")?;
+        let machine = used_bytes + field_bytes(meminfo, "MemAvailable:")?;
+        let (bytes, owner) = match group.filter(|group| *group < machine) {
+            Some(group) => (group, "its cgroup"),
+            None => (machine, "its host"),
+        };
+        let swap = field_bytes(meminfo, "SwapFree:").unwrap_or(0);
+        Some(Self { used_bytes, bytes_max: bytes + swap, owner })
+    }
+
+    /// Why the start must end, if it must.
+    fn refusal(&self, (read, total): (u64, u64)) -> Option<String> {
+        let Self { used_bytes, bytes_max, owner } = *self;
+        if used_bytes + (bytes_max / 16).min(MARGIN_BYTES_MAX) < bytes_max {
+            return None;
+        }
+        let megabytes = |bytes: u64| bytes / 1_000_000;
+        let need = match megabytes(used_bytes).saturating_mul(total).checked_div(read) {
+            Some(estimate) => format!("about {estimate} MB"),
+            None => format!("more than {} MB", megabytes(used_bytes)),
+        };
+        Some(format!(
+            "the data does not fit in memory: this member needs {need}, but {owner} has only {} MB \
+             for it. No data was lost. Give the member more memory, and start it again. To skip \
+             this check, set --memory-limit=-1",
+            megabytes(bytes_max)
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_is_refused_only_when_the_cgroup_or_the_host_is_nearly_full() {
+        let group = Some(1_024_000_000);
+        let rows = [
+            ((900, 8_000, 0), group, 25, None),
+            ((950, 8_000, 0), group, 25, Some("about 3888 MB, but its cgroup has only 1024 MB")),
+            ((950, 8_000, 0), group, 0, Some("more than 972 MB, but its cgroup has only 1024 MB")),
+            ((950, 8_000, 500), group, 25, None),
+            ((950, 8_000, 0), None, 25, None),
+            ((8_000, 200, 0), None, 50, None),
+            ((8_000, 100, 0), None, 50, Some("about 16384 MB, but its host has only 8294 MB")),
+            ((5, 20, 0), group, 50, None),
+        ];
+        for ((used, available, swap), group, percent, expected) in rows {
+            let status = format!("RssAnon:\t {used}000 kB\n");
+            let meminfo = format!("MemAvailable: {available}000 kB\nSwapFree: {swap}000 kB\n");
+            let room = Room::of(&status, &meminfo, group).expect("all fields are there");
+            let refusal = room.refusal((percent, 100));
+            let sizes =
+                refusal.as_ref().and_then(|it| it.split_once("needs ")?.1.split_once(" for it"));
+            assert_eq!(sizes.map(|(sizes, _)| sizes), expected, "{used} MB in use");
+        }
+    }
+}
