@@ -108,7 +108,7 @@ impl Catalog {
         &self,
         series: Series,
         index: Index,
-    ) -> impl Iterator<Item = (Index, &Piece)> {
+    ) -> impl DoubleEndedIterator<Item = (Index, &Piece)> {
         let pieces = self.pieces_of(series);
         let later = &pieces[pieces.partition_point(|piece| piece.end.index <= index)..];
         later.iter().filter_map(|piece| match piece.content {
@@ -125,7 +125,7 @@ impl Catalog {
         let series = last.max_by_key(|piece| (piece.end.time, piece.end.index))?.series;
         let last_full = self.fulls(series).filter_map(Piece::taken).max()?;
         // The log may lag behind the newest full backup, and is continued from its own end.
-        let newest_log = self.logs_after(series, Index(0)).last().map(|(_, piece)| piece);
+        let newest_log = self.logs_after(series, Index(0)).next_back().map(|(_, piece)| piece);
         let piece = *newest_log.or_else(|| self.fulls(series).next_back())?;
         let is_restorable = self.spans(series).last()?.end.index >= piece.end.index;
         is_restorable.then_some(Tip { piece, last_full })
@@ -160,8 +160,8 @@ impl Catalog {
         Some(Hole { after, last })
     }
 
-    /// The log pieces that a series has lost. Retention leaves no such holes: it deletes the oldest
-    /// log pieces first.
+    /// The log pieces that a series has lost. Retention leaves no such holes. A former leader's upload
+    /// that arrives after its neighbours were deleted shows as one, until it is deleted too.
     #[must_use]
     pub fn holes(&self, series: Series) -> Vec<Hole> {
         let logs = Vec::from_iter(self.logs_after(series, Index(0)));

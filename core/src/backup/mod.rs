@@ -70,8 +70,8 @@ pub enum Task {
         /// When the backup was asked for.
         taken: WallTime,
     },
-    /// Delete the cluster's [obsolete](Catalog::obsolete) pieces.
-    Prune(ClusterId),
+    /// Delete the pieces that are [obsolete](Catalog::obsolete), now that this full backup is stored.
+    Prune(Piece),
 }
 
 /// The result of a [`Task`].

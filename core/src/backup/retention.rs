@@ -3,9 +3,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::{Catalog, Piece, Series};
-use crate::identity::ClusterId;
 use crate::raft::Index;
 use crate::time::{Duration, WallTime};
 
@@ -27,20 +27,27 @@ pub struct Retention {
 }
 
 impl Catalog {
-    /// The files of a cluster that no kept restore point needs. Deleting them in this order leaves a
-    /// valid backup after each step. The newest full backup is always kept.
+    /// The files of a cluster that no kept restore point needs, now that its leader has stored the
+    /// full backup `stored`. Deleting them in this order leaves a valid backup after each step.
+    ///
+    /// Ages count from `stored`, and not from the latest time in the target: a leader with a wrong
+    /// clock may have written that.
     #[must_use]
-    pub fn obsolete(&self, cluster: ClusterId, retention: Retention) -> Vec<String> {
+    pub fn obsolete(&self, stored: &Piece, retention: Retention) -> Vec<String> {
+        let (cluster, Some(now)) = (stored.series.cluster, stored.taken()) else {
+            return Vec::new();
+        };
         let own = || self.pieces().iter().filter(|piece| piece.series.cluster == cluster);
-        let Some(newest) = own().filter_map(Piece::taken).max() else { return Vec::new() };
-        let cutoff = newest - retention.window;
+        let window = now - retention.window..now;
         let mut kept = BTreeSet::<&Piece>::new();
         for (period, count) in [(DAY, retention.days), (WEEK, retention.weeks)] {
             kept.extend(first_of_each(own(), period).rev().take(count));
         }
         let mut obsolete = Vec::new();
         for series in self.series().filter(|series| series.cluster == cluster) {
-            let base = self.window_start(series, cutoff);
+            let base = self
+                .window_start(series, &window)
+                .filter(|_| !self.has_expired(series, stored, &window));
             if let Some(base) = base {
                 let later = self.fulls(series).filter(|full| *full >= base);
                 kept.extend(first_of_each(later, HOUR).chain([base]));
@@ -49,32 +56,49 @@ impl Catalog {
                 }));
                 kept.extend(self.fulls(series).next_back());
             }
+            let fulls = self.fulls(series).filter(|full| !kept.contains(full));
+            let fulls = fulls.flat_map(|full| [full.marker(), full.to_string()]);
             let needed = base.map_or(Index(u64::MAX), |base| base.end.index);
-            for full in self.fulls(series).filter(|full| !kept.contains(full)) {
-                obsolete.extend([full.marker(), full.to_string()]);
-            }
             let logs = self.logs_after(series, Index(0)).map(|(_, piece)| piece);
-            obsolete.extend(logs.filter(|log| log.end.index <= needed).map(Piece::to_string));
+            let logs = logs.filter(|log| log.end.index <= needed).map(Piece::to_string);
+            match base {
+                Some(_) => obsolete.extend(fulls.chain(logs)),
+                // From its end, so that no log piece is left without the pieces before it.
+                None => obsolete.extend(logs.rev().chain(fulls)),
+            }
         }
         let is_abandoned =
-            |it: &Piece| it.series.cluster == cluster && it.made() <= newest - UPLOAD_TIME;
+            |it: &Piece| it.series.cluster == cluster && it.made() <= now - UPLOAD_TIME;
         let abandoned = self.unfinished.iter().filter(|(piece, _)| is_abandoned(piece));
         obsolete.extend(abandoned.map(|(_, name)| name.clone()));
         obsolete
     }
 
-    /// The oldest full backup of a series that the window needs. None if the series had ended, and
-    /// another one had begun, before the window. So a long outage deletes nothing.
-    fn window_start(&self, series: Series, cutoff: WallTime) -> Option<&Piece> {
-        let is_old = |piece: &Piece| piece.made() < cutoff;
+    /// Whether a series had ended, and another one had begun, before the window. So a long outage
+    /// deletes nothing. Whatever the clocks say, a series that this leader or a later one writes to
+    /// has not ended.
+    fn has_expired(&self, series: Series, stored: &Piece, window: &Range<WallTime>) -> bool {
+        let is_old = |it: &Piece| it.made() < window.start && it.end.term <= stored.end.term;
+        // A series cannot replace another with its first full backup: the next leader may have
+        // listed the target before that arrived, and continue the older series.
         let succeeds = |other: Series| {
-            other.cluster == series.cluster && series.begun < other.begun && other.begun <= cutoff
+            other.cluster == series.cluster
+                && series.begun < other.begun
+                && other.begun <= window.start
+                && other.begun < window.end
         };
-        if self.pieces_of(series).iter().all(is_old) && self.series().any(succeeds) {
-            return None;
-        }
-        let before = self.fulls(series).rfind(|full| full.taken() <= Some(cutoff));
-        before.or_else(|| self.fulls(series).next())
+        series != stored.series
+            && self.pieces_of(series).iter().all(is_old)
+            && self.series().any(succeeds)
+    }
+
+    /// The oldest full backup of a series that the window needs.
+    fn window_start(&self, series: Series, window: &Range<WallTime>) -> Option<&Piece> {
+        let fulls = self.fulls(series).filter_map(|full| Some((full, full.taken()?)));
+        // A time in the future, or an old time after a recent one, comes from a wrong clock.
+        let plausible = fulls.filter(|(_, taken)| *taken <= window.end);
+        let before = plausible.take_while(|(_, taken)| *taken <= window.start).last();
+        before.map(|(full, _)| full).or_else(|| self.fulls(series).next())
     }
 }
 

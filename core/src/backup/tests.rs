@@ -18,6 +18,10 @@ struct Target {
     series: Series,
     state: State,
     point: Point,
+    term: Term,
+    /// How many hours the leader's clock is ahead.
+    skew: i64,
+    last_full: Option<Piece>,
 }
 
 impl Source for Target {
@@ -37,7 +41,15 @@ fn hours(count: i64) -> WallTime {
 impl Target {
     fn new() -> Self {
         let series = Series { begun: WallTime(0), cluster: CLUSTER };
-        Self { files: BTreeMap::new(), series, state: State::new(10), point: Point::default() }
+        Self {
+            files: BTreeMap::new(),
+            series,
+            state: State::new(10),
+            point: Point::default(),
+            term: Term(1),
+            skew: 0,
+            last_full: None,
+        }
     }
 
     fn full(&mut self) -> String {
@@ -45,7 +57,9 @@ impl Target {
         let mut writer = self.state.begin_checkpoint(at).expect("nothing is under way");
         let bytes = Vec::from_iter(core::iter::from_fn(|| writer.next_chunk(&mut self.state)));
         let bytes = Bytes::from(bytes.concat());
-        let piece = Piece::of_checkpoint(self.series, self.point.time, &bytes).expect("intact");
+        let taken = WallTime(self.point.time.0 + self.skew * HOUR);
+        let piece = Piece::of_checkpoint(self.series, taken, &bytes).expect("intact");
+        self.last_full = Some(piece);
         self.files.extend([(piece.to_string(), bytes), (piece.marker(), Bytes::new())]);
         piece.to_string()
     }
@@ -59,7 +73,7 @@ impl Target {
             let (stamp, body) = (hours(index.cast_signed()), Body::V3(v3::Write::Put(put)));
             let command =
                 Command { identity: Identity::default(), stamp, user: Bytes::new(), body };
-            let entry = Entry::new(Term(1), Index(index), EntryKind::Command, command.encode());
+            let entry = Entry::new(self.term, Index(index), EntryKind::Command, command.encode());
             self.state.apply(&entry).expect("it is a command");
             entry
         }));
@@ -81,9 +95,20 @@ impl Target {
         Ok(restored.point.index.0)
     }
 
+    fn obsolete(&self, retention: Retention) -> Vec<String> {
+        self.catalog().obsolete(&self.last_full.expect("one was stored"), retention)
+    }
+
+    fn holes(&self) -> Vec<Hole> {
+        let catalog = self.catalog();
+        catalog.series().flat_map(|series| catalog.holes(series)).collect()
+    }
+
+    /// It may be interrupted after any file.
     fn prune(&mut self, retention: Retention) {
-        for name in self.catalog().obsolete(CLUSTER, retention) {
+        for name in self.obsolete(retention) {
             assert!(self.files.remove(&name).is_some());
+            assert_eq!(self.holes(), [], "after {name}");
         }
     }
 }
@@ -174,7 +199,7 @@ fn a_full_backup_counts_only_with_its_marker() {
     assert_eq!(target.restore(Goal::Latest), Err(RestoreError::TooEarly(None)));
     target.log(1);
     target.full();
-    assert_eq!(target.catalog().obsolete(CLUSTER, Retention::default())[1..], [full]);
+    assert_eq!(target.obsolete(Retention::default())[1..], [full]);
 }
 
 #[test]
@@ -227,5 +252,62 @@ fn a_series_outlives_a_long_outage_by_a_whole_window() {
     }
     target.full();
     target.prune(retention);
+    assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
+}
+
+#[test]
+fn a_backup_with_a_wrong_time_does_not_collapse_the_window() {
+    let retention = Retention { window: Duration::from_secs(5 * 3_600), days: 0, weeks: 0 };
+    for (skew, expected) in [(-15, [16, 17, 18, 20, 20, 21]), (10_000, [16, 17, 18, 19, 19, 21])] {
+        let (mut target, mut starts) = (Target::new(), Vec::new());
+        for hour in 1..=26 {
+            target.log(1);
+            target.skew = if hour == 20 { skew } else { 0 };
+            target.full();
+            if hour > 20 {
+                target.prune(retention);
+                starts.push(target.catalog().spans(target.series)[0].first.end.index.0);
+            }
+        }
+        assert_eq!(starts, expected, "{skew} hours ahead");
+    }
+}
+
+#[test]
+fn the_series_of_the_present_leader_survives_a_former_leaders_clock() {
+    let mut target = Target::new();
+    (target.series.begun, target.skew) = (hours(10_000), 10_000);
+    target.log(1);
+    target.full();
+    let former = target.last_full;
+    (target.series.begun, target.skew, target.term) = (hours(2), 0, Term(2));
+    target.log(1);
+    target.full();
+    target.log(1);
+    for stored in [target.last_full, former] {
+        target.last_full = stored;
+        target.prune(Retention::default());
+        assert_eq!(target.restore(Goal::Latest), Ok(3));
+    }
+}
+
+#[test]
+fn an_expired_series_is_deleted_from_its_end_and_a_late_upload_with_the_next_backup() {
+    let mut target = Target::new();
+    target.log(1);
+    target.full();
+    let [.., late] = [1, 1, 1].map(|count| target.log(count));
+    let late = target.files.remove_entry(&late);
+    target.series.begun = target.point.time;
+    for expected_series in [2, 1] {
+        target.full();
+        target.prune(Retention::default());
+        assert_eq!(target.catalog().series().count(), expected_series);
+        target.log(1);
+    }
+    target.files.extend(late);
+    assert_eq!((target.holes().len(), target.restore(Goal::Latest)), (1, Ok(6)));
+    target.full();
+    target.prune(Retention::default());
     assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
 }

@@ -376,7 +376,7 @@ impl Backups {
                     (self.tip, self.log_due) = (Progress::At(piece.series, piece.end), Instant(0));
                 }
                 self.status.last_full = Some(order.taken);
-                Full::Pruning(context.begin(Task::Prune(context.cluster)))
+                Full::Pruning(context.begin(Task::Prune(piece)))
             }
             (stage, Done::Failed(reason)) => {
                 self.status.full_failure = Some(reason);

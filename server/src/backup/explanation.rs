@@ -22,7 +22,13 @@ pub fn start_time(full: &Piece) -> WallTime {
 /// A sentence without its period.
 #[must_use]
 pub fn describe_hole(Hole { after, last }: Hole) -> String {
-    format!("the log piece with the entries {} to {last} is missing", after.index.next())
+    match after.index.0 {
+        0 => format!(
+            "the full backup before entry {}, or its .verified file, is missing",
+            last.next()
+        ),
+        _ => format!("the log piece with the entries {} to {last} is missing", after.index.next()),
+    }
 }
 
 pub(super) fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {

@@ -110,8 +110,8 @@ impl Thread {
                 log::info!(file:% = piece, index = piece.end.index.0; "stored and verified a full backup");
                 Ok(Done::Stored(piece))
             }
-            Task::Prune(cluster) => {
-                let obsolete = self.target.list()?.0.obsolete(cluster, self.retention);
+            Task::Prune(stored) => {
+                let obsolete = self.target.list()?.0.obsolete(&stored, self.retention);
                 obsolete.iter().try_for_each(|name| self.target.delete(name))?;
                 Ok(Done::Pruned)
             }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::backup::{
-    self, Catalog, Done, Goal, Piece, Policy, Retention, Series, Source, Task,
+    self, Catalog, Content, Done, Goal, Hole, Piece, Policy, Retention, Series, Source, Task,
 };
 use quorra_core::disk::DiskRead;
 use quorra_core::plant::Bug;
-use quorra_core::raft::{Entry, Index};
+use quorra_core::raft::{Entry, Index, Term};
 use quorra_core::replica::{Input, JobId, JobResult, Replica};
 use quorra_core::store::State;
 
@@ -23,8 +23,9 @@ use crate::coverage::Rare;
 
 /// One seed in so many takes backups.
 const SEEDS: u64 = 7;
-/// How long a healed cluster may take to complete its backup.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a healed cluster may take to complete its backup. A leader whose checkpoint was damaged
+/// on disk waits 30 s before it takes another one.
+const PATIENCE: Duration = Duration::from_secs(30 + 15);
 
 pub(super) struct Backups {
     policy: Policy,
@@ -33,6 +34,20 @@ pub(super) struct Backups {
     files: Files,
     /// The target is unreachable until then.
     away_until: u64,
+    /// The highest term whose leader has used the target.
+    term: Term,
+    /// Log pieces that arrived after a later leader had used the target.
+    late: Vec<Piece>,
+}
+
+/// A task on its way to the target.
+#[derive(Debug)]
+pub(super) struct Pending {
+    task: Task,
+    /// The term of the leader that began it.
+    term: Term,
+    /// The checkpoint, for a full backup.
+    content: Option<Bytes>,
 }
 
 #[derive(Default)]
@@ -76,7 +91,15 @@ impl Backups {
         let window = milliseconds(&mut chance, &[0, 5_000, 3_600_000]);
         let retention = Retention { window, days: chance.index(2), weeks: 0 };
         let files = Files::default();
-        (seed % SEEDS == 1).then_some(Self { policy, retention, chance, files, away_until: 0 })
+        (seed % SEEDS == 1).then_some(Self {
+            policy,
+            retention,
+            chance,
+            files,
+            away_until: 0,
+            term: Term(0),
+            late: Vec::new(),
+        })
     }
 
     pub(super) fn enable(&self, replica: &mut Replica) {
@@ -88,6 +111,7 @@ impl CoreWorld {
     /// Takes a task. A checkpoint is opened at once, as a file that stays readable when it is removed.
     pub(super) fn begin_backup(&mut self, seat: usize, id: JobId, task: Task) {
         let (Some(backups), member) = (&mut self.backups, &mut self.members[seat]) else { return };
+        let term = member.replica().expect("it has begun the task").status().term;
         let content = match task {
             Task::StoreFull { file, .. } => {
                 member.disk.read(DiskRead { file, offset: 0, length: u32::MAX.into() }).ok()
@@ -100,8 +124,10 @@ impl CoreWorld {
         let longest = if self.troubled && backups.chance.per_mille(100) { 3_000 } else { 30 };
         let due =
             self.now + nanos(backups.chance.time(Duration::ZERO, Duration::from_millis(longest)));
-        self.queue
-            .push(due, Event::Backup(seat, member.incarnation, id, Box::new((task, content))));
+        self.queue.push(
+            due,
+            Event::Backup(seat, member.incarnation, id, Box::new(Pending { task, term, content })),
+        );
     }
 
     pub(super) fn on_backup(
@@ -109,15 +135,26 @@ impl CoreWorld {
         seat: usize,
         incarnation: u64,
         id: JobId,
-        (task, content): (Task, Option<Bytes>),
+        Pending { task, term, content }: Pending,
     ) -> Verdict {
-        let Some(Backups { files, retention, away_until, chance, .. }) = &mut self.backups else {
+        let Some(Backups { files, retention, away_until, chance, term: highest, late, .. }) =
+            &mut self.backups
+        else {
             return Ok(());
         };
+        *highest = term.max(*highest);
         let outcome = match task {
             _ if self.troubled && self.now < *away_until => Err("it is away".into()),
             Task::FindTip(cluster) => Ok(Done::Tip(files.catalog().tip(cluster))),
             Task::StoreLog(piece, bytes) => {
+                if term < *highest {
+                    late.push(piece);
+                } else {
+                    let has_full = files.catalog().fulls(piece.series).next().is_some();
+                    Rule::Backup.require(has_full, || {
+                        format!("m{seat} writes {piece} to a deleted series")
+                    })?;
+                }
                 let done = files.store(piece, bytes);
                 Rule::Backup
                     .require(done.is_ok(), || format!("m{seat} writes {piece}: {done:?}"))?;
@@ -129,8 +166,8 @@ impl CoreWorld {
                     Piece::of_checkpoint(series, taken, &bytes).map_err(|error| error.rule.into());
                 piece.and_then(|piece| files.store(piece, bytes))
             }
-            Task::Prune(cluster) => {
-                for name in files.catalog().obsolete(cluster, *retention) {
+            Task::Prune(stored) => {
+                for name in files.catalog().obsolete(&stored, *retention) {
                     files.0.remove(&name);
                     self.trace.sometimes(Rare::BackupPruned);
                 }
@@ -157,14 +194,9 @@ impl CoreWorld {
         let reaches = |world: &Self| {
             let leader = world.members.iter().filter_map(|member| member.replica()?.backups());
             let is_idle = leader.into_iter().any(|(_, status)| status.complete_until.is_some());
-            let pieces = || {
-                world
-                    .backups
-                    .iter()
-                    .flat_map(|it| it.files.0.keys())
-                    .filter_map(|it| Piece::parse(it))
-            };
-            is_idle && pieces().any(|piece| piece.end.index >= last)
+            let catalog = world.backups.as_ref().map(|it| it.files.catalog()).unwrap_or_default();
+            let mut spans = catalog.series().flat_map(|series| catalog.spans(series));
+            is_idle && spans.any(|span| span.end.index >= last)
         };
         let end = self.now + nanos(PATIENCE);
         while !reaches(self) && self.now < end {
@@ -204,7 +236,13 @@ fn check_series(
     series: Series,
     ledger: &BTreeMap<Index, Entry>,
 ) -> Verdict {
-    let holes = catalog.holes(series);
+    // No leader can prevent a gap beside a former leader's late upload. No restore point is lost by it.
+    let borders = |piece: &Piece, hole: &Hole| {
+        piece.series == series
+            && (piece.end == hole.after || piece.content == Content::Log { after: hole.last })
+    };
+    let mut holes = catalog.holes(series);
+    holes.retain(|hole| !backups.late.iter().any(|piece| borders(piece, hole)));
     Rule::Backup.require(holes.is_empty(), || format!("{series} has lost {holes:?}"))?;
     let mut goals = Vec::from_iter(catalog.fulls(series).next().map(|_| Goal::Latest));
     for span in catalog.spans(series) {

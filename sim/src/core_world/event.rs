@@ -1,11 +1,10 @@
 //! What can be going to happen in a world.
 
-use bytes::Bytes;
-use quorra_core::backup::Task;
 use quorra_core::disk::DiskRead;
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{JobId, Message, ReadId};
 
+use super::backups::Pending;
 use crate::world::Planned;
 
 /// Something that is going to happen.
@@ -19,8 +18,8 @@ pub(super) enum Event {
     Shared(Planned),
     /// A disk read is done.
     ReadDone(usize, u64, ReadId, DiskRead),
-    /// A backup task is done, with the content of its checkpoint.
-    Backup(usize, u64, JobId, Box<(Task, Option<Bytes>)>),
+    /// A backup task is done.
+    Backup(usize, u64, JobId, Box<Pending>),
     /// A client goes on.
     Client(usize),
     /// A member is asked again to take a write.
