@@ -127,8 +127,13 @@ impl Catalog {
         // The log may lag behind the newest full backup, and is continued from its own end.
         let newest_log = self.logs_after(series, Index(0)).next_back().map(|(_, piece)| piece);
         let piece = *newest_log.or_else(|| self.fulls(series).next_back())?;
-        let is_restorable = self.spans(series).last()?.end.index >= piece.end.index;
-        is_restorable.then_some(Tip { piece, last_full })
+        self.reaches(series, piece.end.index).then_some(Tip { piece, last_full })
+    }
+
+    /// Whether a series has all pieces that restore this entry or a later one.
+    #[must_use]
+    pub fn reaches(&self, series: Series, index: Index) -> bool {
+        self.spans(series).last().is_some_and(|span| span.end.index >= index)
     }
 
     /// The ranges of a series that can be restored if their pieces are intact, oldest first.

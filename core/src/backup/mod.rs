@@ -36,6 +36,7 @@ pub use retention::Retention;
 
 use crate::disk::File;
 use crate::identity::ClusterId;
+use crate::raft::Index;
 use crate::time::{Duration, WallTime};
 
 /// What the `--backup-*` flags decide.
@@ -53,12 +54,14 @@ pub struct Policy {
     pub piece_bytes: usize,
 }
 
-/// What a leader asks its driver to do with the target. At most one of the first two, and one of the
+/// What a leader asks its driver to do with the target. At most one of the first three, and one of the
 /// last two, is under way in a term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Find the cluster's [tip](Catalog::tip), and verify its piece unless that is a full backup.
     FindTip(ClusterId),
+    /// Check that the series still [reaches](Catalog::reaches) this entry.
+    Audit(Series, Index),
     /// Store this log piece, and [`verify`] it.
     StoreLog(Piece, Bytes),
     /// Store this checkpoint file, [`verify`] it, and store its [marker](Piece::marker).
@@ -79,6 +82,8 @@ pub enum Task {
 pub enum Done {
     /// None if there is no series to continue.
     Tip(Option<Tip>),
+    /// False if pieces that the series needs are gone.
+    Audited(bool),
     /// The piece is stored and verified.
     Stored(Piece),
     /// The obsolete pieces are deleted.

@@ -24,6 +24,8 @@ use crate::time::{Duration, Instant, Now, WallTime};
 const READ_BYTES: u64 = 512 << 10;
 /// A follower keeps the WAL of at least so many log intervals, to continue the series as the next leader.
 const INTERVALS_KEPT: u32 = 6;
+/// After so many log intervals the leader checks that its pieces are still in the target.
+const INTERVALS_PER_AUDIT: u32 = 6;
 /// The longest wait before a failed task is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
@@ -105,6 +107,7 @@ pub(super) struct Backups {
     tip: Progress,
     log: Log,
     log_due: Instant,
+    audit_due: Instant,
     full: Full,
     full_due: Instant,
     /// The applied index at the last two samples, older first, and when the next one is due.
@@ -128,6 +131,8 @@ enum Log {
     Finding(JobId),
     Reading(ReadId, DiskRead, Round),
     Storing(JobId, Round),
+    /// The last step of some rounds.
+    Auditing(JobId, Round),
 }
 
 /// The entries that were applied when a log piece became due. They may take several pieces.
@@ -165,6 +170,7 @@ impl Backups {
             tip: Progress::Unknown,
             log: Log::Idle,
             log_due: Instant(0),
+            audit_due: Instant(0),
             full: Full::Idle,
             full_due: Instant(0),
             samples: [Index(0); 2],
@@ -259,7 +265,13 @@ impl Backups {
         // A piece ends with a command, whose stamp lets the next leader recognize it.
         while round.entries.pop_if(|entry| entry.kind == EntryKind::Empty).is_some() {}
         if round.entries.is_empty() {
-            (self.status.complete_until, self.status.log_failure) = (Some(round.begun), None);
+            // A listing is not atomic, so one that overlaps with retention could miss both full backups.
+            let may_prune = matches!(self.full, Full::Storing(..) | Full::Pruning(_));
+            if context.now.monotonic >= self.audit_due && !may_prune {
+                self.log = Log::Auditing(context.begin(Task::Audit(series, point.index)), round);
+            } else {
+                (self.status.complete_until, self.status.log_failure) = (Some(round.begun), None);
+            }
             return;
         }
         let (piece, bytes) = log_piece::encode(series, point, &core::mem::take(&mut round.entries));
@@ -344,7 +356,8 @@ impl Backups {
     pub(super) fn on_done(&mut self, id: JobId, done: Done, context: &mut Context<'_>) {
         let retry = context.now.monotonic + self.policy.log_interval.min(RETRY_MAX);
         self.status.failures += u64::from(matches!(done, Done::Failed(_)));
-        if matches!(self.log, Log::Finding(own) | Log::Storing(own, _) if own == id) {
+        if matches!(self.log, Log::Finding(own) | Log::Storing(own, _) | Log::Auditing(own, _) if own == id)
+        {
             self.on_log_done(done, retry, context);
         } else if matches!(self.full, Full::Storing(own, ..) | Full::Pruning(own) if own == id) {
             self.on_full_done(done, retry, context);
@@ -363,6 +376,15 @@ impl Backups {
             (Log::Storing(_, round), Done::Stored(piece)) => {
                 self.tip = Progress::At(piece.series, piece.end);
                 self.continue_round(round, context);
+            }
+            (Log::Auditing(_, round), Done::Audited(true)) => {
+                self.audit_due =
+                    context.now.monotonic + self.policy.log_interval * INTERVALS_PER_AUDIT;
+                self.status.complete_until = Some(round.begun);
+            }
+            (_, Done::Audited(_)) => {
+                self.status.log_failure = Some("pieces have disappeared from the target".into());
+                self.lose_series();
             }
             _ => self.lose_series(),
         }

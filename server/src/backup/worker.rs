@@ -49,7 +49,7 @@ impl Worker {
 
     pub(crate) fn begin(&self, id: JobId, task: Task) {
         let queue = match task {
-            Task::FindTip(_) | Task::StoreLog(..) => &self.log,
+            Task::FindTip(_) | Task::Audit(..) | Task::StoreLog(..) => &self.log,
             Task::StoreFull { .. } | Task::Prune(_) => &self.full,
         };
         assert!(queue.send((id, task)).is_ok(), "the threads end with the event loop");
@@ -94,6 +94,17 @@ impl Thread {
                     return Ok(Done::Tip(None));
                 }
                 Ok(Done::Tip(tip))
+            }
+            Task::Audit(series, index) => {
+                let is_complete = self.target.list()?.0.reaches(series, index);
+                if !is_complete {
+                    log::warn!(
+                        "the backup starts a new series, because pieces of {series} have \
+                         disappeared. Check that the target is mounted, and that nothing else \
+                         deletes its files"
+                    );
+                }
+                Ok(Done::Audited(is_complete))
             }
             Task::StoreLog(piece, bytes) => self.target.store(piece, &bytes[..]).map(Done::Stored),
             Task::StoreFull { series, file, taken } => {

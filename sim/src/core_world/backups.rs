@@ -146,6 +146,7 @@ impl CoreWorld {
         let outcome = match task {
             _ if self.troubled && self.now < *away_until => Err("it is away".into()),
             Task::FindTip(cluster) => Ok(Done::Tip(files.catalog().tip(cluster))),
+            Task::Audit(series, index) => Ok(Done::Audited(files.catalog().reaches(series, index))),
             Task::StoreLog(piece, bytes) => {
                 if term < *highest {
                     late.push(piece);
@@ -195,8 +196,7 @@ impl CoreWorld {
             let leader = world.members.iter().filter_map(|member| member.replica()?.backups());
             let is_idle = leader.into_iter().any(|(_, status)| status.complete_until.is_some());
             let catalog = world.backups.as_ref().map(|it| it.files.catalog()).unwrap_or_default();
-            let mut spans = catalog.series().flat_map(|series| catalog.spans(series));
-            is_idle && spans.any(|span| span.end.index >= last)
+            is_idle && catalog.series().any(|series| catalog.reaches(series, last))
         };
         let end = self.now + nanos(PATIENCE);
         while !reaches(self) && self.now < end {
