@@ -80,10 +80,9 @@ impl Plan {
                 .collect(),
         };
         if let Some(old) = old {
-            // A promotion beside a voter that is down would raise the quorum.
-            let early =
-                steps.iter().position(|step| *step == Step::Promote).filter(|_| !is_up(old));
-            steps.insert(early.unwrap_or(steps.len()), Step::Remove(old.id));
+            // While a voter is down, `--strict-reconfig-check` can refuse even a learner, and a
+            // promotion would raise the quorum.
+            steps.insert(if is_up(old) { steps.len() } else { 0 }, Step::Remove(old.id));
         }
         Ok(Self { peer_urls, steps })
     }
@@ -183,7 +182,7 @@ mod tests {
     fn a_live_member_is_removed_only_after_its_successor_votes() {
         let rows: [(&[&str], &[Step]); 4] = [
             (&["3 c w"], &[Add, Await, Promote, Remove(3)]),
-            (&["3 c w down"], &[Add, Await, Remove(3), Promote]),
+            (&["3 c w down"], &[Remove(3), Add, Await, Promote]),
             (&["3 c w", "4 c x learner"], &[Promote, Remove(3)]),
             (&["3 c w", "4 c x"], &[Remove(3)]),
         ];
