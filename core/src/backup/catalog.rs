@@ -219,8 +219,9 @@ impl Catalog {
             };
             (may_have, reached(*series), core::cmp::Reverse(series.begun))
         };
-        let usable = self.series().filter(|series| self.fulls(*series).any(|it| goal.follows(it)));
-        let Some(chosen) = usable.max_by_key(rank) else {
+        let usable =
+            || self.series().filter(|series| self.fulls(*series).any(|it| goal.follows(it)));
+        let Some(chosen) = usable().max_by_key(rank) else {
             let fulls = self.pieces.iter().filter(|piece| piece.taken().is_some());
             return Err(RestoreError::TooEarly(fulls.min_by_key(|piece| piece.end.time).copied()));
         };
@@ -228,7 +229,7 @@ impl Catalog {
             other.cluster != chosen.cluster
                 && other.begun.max(chosen.begun) < end(*other).min(reached(chosen))
         };
-        self.series()
+        usable()
             .find(overlaps)
             .map_or(Ok(chosen), |other| Err(RestoreError::Ambiguous(chosen, other)))
     }

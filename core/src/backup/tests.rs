@@ -311,3 +311,17 @@ fn an_expired_series_is_deleted_from_its_end_and_a_late_upload_with_the_next_bac
     target.prune(Retention::default());
     assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
 }
+
+#[test]
+fn a_cluster_that_began_after_a_revision_does_not_make_it_ambiguous() {
+    let (mut target, mut copy) = (Target::new(), Target::new());
+    target.full();
+    target.log(9);
+    copy.series = Series { begun: hours(5), cluster: ClusterId(8) };
+    copy.log(5);
+    copy.full();
+    copy.log(2);
+    target.files.extend(copy.files);
+    assert_eq!(target.restore(Goal::Revision(3)), Ok(2));
+    assert!(matches!(target.restore(Goal::Revision(7)), Err(RestoreError::Ambiguous(..))));
+}

@@ -49,10 +49,20 @@ pub struct Point {
     pub revision: i64,
     /// When its last write was made, if that is known.
     pub time: Option<WallTime>,
+    /// False if the backup ends before the wanted time, so that writes may be missing.
+    pub is_exact: bool,
     /// What the operator should know.
     pub warnings: Vec<String>,
     /// No revision in the source is higher.
     revision_bound: i64,
+}
+
+/// Whose series are considered, if several clusters have written to a target.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clusters {
+    All,
+    Except(ClusterId),
+    Preferring(ClusterId),
 }
 
 impl Wanted {
@@ -61,10 +71,18 @@ impl Wanted {
     /// # Errors
     /// What is damaged or missing, and the last point that can be restored.
     pub fn load(&self) -> Result<Point, String> {
-        self.load_without(None)
+        self.load_among(Clusters::All)
     }
 
-    fn load_without(&self, cluster: Option<ClusterId>) -> Result<Point, String> {
+    /// The same from this cluster's own series, if they go back far enough.
+    ///
+    /// # Errors
+    /// See [`Self::load`].
+    pub fn load_preferring(&self, cluster: ClusterId) -> Result<Point, String> {
+        self.load_among(Clusters::Preferring(cluster))
+    }
+
+    fn load_among(&self, clusters: Clusters) -> Result<Point, String> {
         if let Location::Directory(path) = &self.source
             && path.is_file()
         {
@@ -74,10 +92,15 @@ impl Wanted {
         let named = |reason: String| format!("{}: {reason}", self.source);
         let mut target = self.target(&self.source)?;
         let (mut catalog, _) = target.list().map_err(named)?;
-        catalog.retain(|series| Some(series.cluster) != cluster);
+        catalog.retain(|series| clusters != Clusters::Except(series.cluster));
         let revision_bound = catalog.revision_bound();
         self.select_series(&mut catalog).map_err(named)?;
-        let series = choose(&catalog, self.goal).map_err(|error| named(describe(&error)))?;
+        let preferred = match clusters {
+            Clusters::Preferring(cluster) => choose_own(&catalog, self.goal, cluster),
+            Clusters::All | Clusters::Except(_) => None,
+        };
+        let series = preferred.map_or_else(|| choose(&catalog, self.goal), Ok);
+        let series = series.map_err(|error| named(describe(&error)))?;
         let choice = catalog.series().any(|other| other.cluster != series.cluster).then(|| {
             format!(
                 "several clusters have written to this backup, and the series {series} was chosen. \
@@ -103,6 +126,7 @@ impl Wanted {
             revision: state.revision(),
             state,
             time: Some(point.time).filter(|time| time.0 > 0),
+            is_exact,
             warnings,
             revision_bound,
         })
@@ -167,6 +191,14 @@ fn choose(catalog: &Catalog, goal: Goal) -> Result<Series, RestoreError> {
     }
 }
 
+/// The same among one cluster's series. None if its backup began after the goal.
+fn choose_own(catalog: &Catalog, goal: Goal, cluster: ClusterId) -> Option<Series> {
+    let mut own = catalog.clone();
+    own.retain(|series| series.cluster == cluster);
+    let begun = own.series().next()?.begun;
+    choose(&own, goal).ok().filter(|_| !matches!(goal, Goal::Time(time) if time < begun))
+}
+
 /// A goal within the history of a snapshot file.
 fn rewound(state: State, goal: Goal) -> Result<Point, String> {
     let (oldest, newest) = (state.v3().compact_revision().max(1), state.revision());
@@ -182,7 +214,14 @@ fn rewound(state: State, goal: Goal) -> Result<Point, String> {
     let warning = "only the v3 keys go back. Users, leases and v2 keys are as in the file, and keys \
                    whose lease has ended since are left out";
     let warnings = Vec::from_iter((revision < newest).then(|| warning.into()));
-    Ok(Point { time: time(revision), revision, warnings, revision_bound: newest, state })
+    Ok(Point {
+        time: time(revision),
+        revision,
+        is_exact: true,
+        warnings,
+        revision_bound: newest,
+        state,
+    })
 }
 
 /// A member that is ready to be written.
@@ -215,7 +254,7 @@ impl Member {
         // Members that were restored before this one may have started, and written backups of their own.
         if let Some(running) = bootstrap::running_cluster(config)
             && let Ok(member) = wanted
-                .load_without(Some(running))
+                .load_among(Clusters::Except(running))
                 .and_then(|it| Self::of(it, config, keeps_revisions))
             && member.bootstrap.cluster == running
         {

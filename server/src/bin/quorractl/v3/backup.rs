@@ -218,6 +218,7 @@ fn verify(target: &mut Target, catalog: &Catalog, is_json: bool, out: &mut dyn W
     }
     match problems.len() {
         0 => Ok(()),
+        1 => Err(failed(ERROR, "1 piece is damaged, unreadable or missing")),
         count => Err(failed(ERROR, format!("{count} pieces are damaged, unreadable or missing"))),
     }
 }

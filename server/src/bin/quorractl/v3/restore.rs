@@ -100,11 +100,15 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         .to_string(),
         false => format!(
             "{} revision {}{} to {directory}, with {keys} v3 {}.\nThe cluster has the ID {cluster}, and \
-             starts at revision {next}. Every member's restore must print this ID.",
+             starts at revision {next}. {}",
             if is_dry { "Dry run: would restore" } else { "Restored" },
             point.revision,
             time.map(|time| format!(" (last write at {time})")).unwrap_or_default(),
             if keys == 1 { "key" } else { "keys" },
+            match is_dry {
+                true => "The ID also depends on the member list and the cluster token.",
+                false => "Every member's restore must print this ID.",
+            },
         ),
     };
     if !is_dry {

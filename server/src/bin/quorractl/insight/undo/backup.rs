@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorra_core::backup::Goal;
+use quorra_core::identity::ClusterId;
 use quorra_core::store::v3::Record;
 use quorra_core::time::WallTime;
 use serde_json::{Value, json};
@@ -26,9 +27,26 @@ pub(super) fn plans(
 ) -> Result<(i64, Plans), Failure> {
     let wanted =
         restore_point::wanted(flags.text("from-backup").unwrap_or_default(), goal(flags)?, flags)?;
-    let point = wanted.load();
+    let mut from = if key.is_empty() { vec![0] } else { key.to_vec() };
+    let response =
+        source.call("kv/range", &json!({ "key": encoded(&from), "count_only": true }))?;
+    let ours = response["header"]["cluster_id"].as_str().and_then(|id| id.parse().ok());
+    let ours = ClusterId(ours.unwrap_or_default());
+    let point = wanted.load_preferring(ours);
     show("");
     let point = point.map_err(|reason| Failure::new(ERROR, format!("Error: {reason}")))?;
+    let (theirs, last) = (point.state.membership().cluster, point.revision);
+    if theirs == ours && !point.is_exact && last < present {
+        let text = format!(
+            "Error: the backup does not cover that time, so nothing was changed. Wait for the next \
+             upload, or leave out --from-backup. To use its last point before that time, give \
+             --rev {last}"
+        );
+        return Err(Failure::new(ERROR, text));
+    }
+    if theirs != ours && theirs.0 != 0 {
+        eprintln!("Warning: the backup is of another cluster, with the ID {theirs}.");
+    }
     point.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
     let is_prefix = flags.is_set("prefix");
     let is_wanted =
@@ -36,7 +54,6 @@ pub(super) fn plans(
     let records = point.state.v3().records_at(point.revision).filter(is_wanted);
     let mut old = BTreeMap::from_iter(records.map(|record| (record.key(), record)));
     let mut plans = Plans::new();
-    let mut from = if key.is_empty() { vec![0] } else { key.to_vec() };
     loop {
         let mut asked =
             json!({ "key": encoded(&from), "revision": present.to_string(), "limit": PAGE_KEYS });
@@ -52,11 +69,6 @@ pub(super) fn plans(
             plans.pop_if(|(_, plan)| *plan == Plan::Nothing);
         }
         if page["more"] != true {
-            let theirs = point.state.membership().cluster;
-            if page["header"]["cluster_id"].as_str() != Some(&theirs.0.to_string()) && theirs.0 != 0
-            {
-                eprintln!("Warning: the backup is of another cluster, with the ID {theirs}.");
-            }
             break;
         }
     }
