@@ -22,6 +22,8 @@ pub(super) const HASH_REQUEST: RequestId = RequestId(u64::MAX);
 const PAUSE: Duration = Duration::from_millis(100);
 const NO_ROOM: &str = "a member has reached its memory limit, or the leader's disk is full. Raise \
                        --memory-limit or free disk space, and the import continues";
+const NO_FLAGS: &str =
+    "the leader was started without --import-from. Restart it with its --import-* flags";
 
 /// What the driver is told before each step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,9 +57,11 @@ pub enum ImportNext {
     Report,
 }
 
-/// Exists on members that were started with `--import-from`.
+/// Exists on members that were started with `--import-from`, and on those that lead an unfinished import.
 #[derive(Default)]
 pub(super) struct Importer {
+    /// Without a driver, the leader can only record why the import does not advance.
+    has_driver: bool,
     term: Term,
     stage: Stage,
 }
@@ -102,7 +106,7 @@ impl Replica {
     /// Makes an unused cluster import, and this member continue an import when it leads. The driver
     /// must perform [`Job::Import`]. Call it before the first step.
     pub fn enable_import(&mut self) {
-        self.importer = Some(Importer::default());
+        self.importer = Some(Importer { has_driver: true, ..Importer::default() });
     }
 
     /// Whether clients cannot write, because an import is not finished or is about to begin.
@@ -126,13 +130,18 @@ impl Replica {
 
     /// Reports to the driver if it is its turn. `term` is that in which this member leads.
     pub(super) fn advance_import(&mut self, term: Option<Term>, effects: &mut Effects) {
+        if term.is_some() && self.machine.state().is_importing() {
+            self.importer.get_or_insert_default();
+        }
         let Some(importer) = &mut self.importer else { return };
+        let has_driver = importer.has_driver;
         let state = self.machine.state();
         let is_over = state.live_import().is_some_and(|it| it.phase == Phase::Aborted);
         let is_due =
             !is_over && state.level() >= Level::Two && Importer::closes(Some(importer), state);
         if term != Some(importer.term) || !is_due {
-            *importer = Importer { term: term.unwrap_or_default(), stage: Stage::Ready };
+            *importer =
+                Importer { has_driver, term: term.unwrap_or_default(), stage: Stage::Ready };
         }
         let Some(term) = term.filter(|_| is_due) else { return };
         let hash = match importer.stage {
@@ -146,10 +155,12 @@ impl Replica {
             return self.propose_import(Command::Open, effects);
         };
         let is_short = self.storage.is_short() || self.short_of_memory().next().is_some();
-        if is_short && matches!(progress.phase, Phase::Loading | Phase::Following) {
-            return match progress.problem == NO_ROOM {
+        let lacks_room = is_short && matches!(progress.phase, Phase::Loading | Phase::Following);
+        if lacks_room || !has_driver {
+            let problem = if has_driver { NO_ROOM } else { NO_FLAGS };
+            return match progress.problem == problem {
                 true => self.set_import_stage(Stage::Pausing(self.now.monotonic + PAUSE)),
-                false => self.propose_import(Command::Problem(NO_ROOM.into()), effects),
+                false => self.propose_import(Command::Problem(problem.into()), effects),
             };
         }
         let (id, steps) = (self.jobs.next_id(), progress.steps);
