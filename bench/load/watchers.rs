@@ -1,0 +1,79 @@
+//! Watchers that count their events. A load is over only when all of its events have arrived.
+
+use bytes::Bytes;
+use quorra::grpc::{Call, Connection};
+use quorra_net::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse};
+use serde::Deserialize;
+use tokio::sync::watch::{Receiver, Sender, channel};
+use tokio::time::timeout;
+
+use crate::Failure;
+use crate::requests::{PATIENCE, failure, key};
+
+const WATCHERS_PER_STREAM: usize = 1_000;
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Watchers {
+    /// Each watches all keys with `prev_kv` on a stream of its own, as a Kubernetes API server does.
+    all_keys: usize,
+    /// Each watches one key. They are spread evenly over the keys.
+    one_key: usize,
+}
+
+/// The number of events that have arrived.
+pub(crate) struct Watching(Receiver<usize>);
+
+impl Watchers {
+    /// How many of them watch a key.
+    pub(crate) fn of_key(self, number: usize, keys: usize) -> usize {
+        self.all_keys + self.one_key / keys + usize::from(number < self.one_key % keys)
+    }
+
+    /// Returns when the servers have confirmed all of them.
+    pub(crate) async fn create(
+        self,
+        connections: &[Connection],
+        keys: usize,
+    ) -> Result<Watching, Failure> {
+        let one = |number| WatchCreateRequest { key: key(number % keys), ..Default::default() };
+        let all = [WatchCreateRequest { range_end: Bytes::from("\0"), prev_kv: true, ..one(0) }];
+        let singles = Vec::from_iter((0..self.one_key).map(one));
+        let streams =
+            std::iter::repeat_n(&all[..], self.all_keys).chain(singles.chunks(WATCHERS_PER_STREAM));
+        let (events, watching) = channel(0);
+        for (watchers, connection) in streams.zip(connections.iter().cycle()) {
+            let mut call =
+                connection.call("etcdserverpb.Watch/Watch", &[]).await.map_err(failure)?;
+            for watcher in watchers {
+                let request = Some(WatchRequestKind::Create(watcher.clone()));
+                call.send(&WatchRequest { request }, false).map_err(failure)?;
+            }
+            for _ in watchers {
+                let response = call.next::<WatchResponse>().await.map_err(failure)?;
+                response.filter(|it| it.created && !it.canceled).ok_or("a watch was refused")?;
+            }
+            tokio::spawn(count(call, events.clone()));
+        }
+        Ok(Watching(watching))
+    }
+}
+
+async fn count(mut call: Call, events: Sender<usize>) {
+    loop {
+        match call.next::<WatchResponse>().await {
+            Ok(Some(response)) => events.send_modify(|count| *count += response.events.len()),
+            end => return eprintln!("a watch stream has ended: {end:?}"),
+        }
+    }
+}
+
+impl Watching {
+    pub(crate) async fn wait_for(mut self, expected: usize) -> Result<(), Failure> {
+        _ = timeout(PATIENCE, self.0.wait_for(|count| *count >= expected)).await;
+        match *self.0.borrow() {
+            count if count == expected => Ok(()),
+            count => Err(format!("the watchers received {count} of {expected} events").into()),
+        }
+    }
+}
