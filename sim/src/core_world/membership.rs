@@ -99,7 +99,9 @@ impl CoreWorld {
     pub(super) fn is_dispensable(&self, seat: usize) -> bool {
         let Some(replica) = self.members[seat].replica() else { return false };
         let members = &replica.membership().members;
-        let voters = members.values().filter(|member| !member.is_learner).count();
+        // This member may lag by several removals.
+        let is_removed = |id| self.any_shows(|shown| shown.removed.contains(&id));
+        let voters = members.values().filter(|it| !it.is_learner && !is_removed(it.id)).count();
         let is_member = members.contains_key(&self.members[seat].id());
         let changes = self.waiting.values().any(|(.., asked)| matches!(asked, Waiting::Nemesis));
         let enough = voters >= VOTERS_SPARE || voters >= VOTERS_MIN && self.is_quiet();
