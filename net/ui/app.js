@@ -137,6 +137,8 @@ const help = h('dialog', { 'aria-labelledby': 'help' }, h('h1', { id: 'help' }, 
     ' Enable single-letter shortcuts')),
   h('form', { method: 'dialog' }, h('button', { autofocus: true }, 'Close')));
 
+// Rows that are still hidden for the first paint cannot take the focus.
+addEventListener('keydown', () => main.classList.remove('fresh'), { capture: true });
 addEventListener('keydown', (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector('dialog[open]')) return;
   if (event.target.matches('input:not([type=radio], [type=range]), textarea, select')) {
