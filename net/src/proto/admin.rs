@@ -56,5 +56,7 @@ messages! {
         9 failure: String,
         /// How long neither store accepted writes, in milliseconds.
         10 pause: u64,
+        /// The last attempt has failed because the copy was outdated, so a new snapshot is loaded.
+        11 outdated: bool,
     }
 }

@@ -24,16 +24,18 @@ const POLL: Duration = Duration::from_millis(50);
 /// How often the source's compactions are copied, and the pause after a failure.
 const INTERVAL: Duration = Duration::from_secs(1);
 const LEASE_INTERVAL: Duration = Duration::from_secs(30);
+const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
+                           imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
+                           disarm\" there";
 
 /// Runs until the member stops.
 pub(super) async fn run(client: &Client, download: &Path, mut link: Link) {
-    let mut reloads = false;
     while link.await_job().await {
         let outcome = match client.connect().await {
             Ok(source) => {
                 let leases = BTreeMap::new();
                 let session = Session { client, source, download, link: &mut link, leases };
-                session.run(std::mem::take(&mut reloads)).await
+                session.run().await
             }
             Err(reason) => Err(Stop::Failed(reason)),
         };
@@ -47,9 +49,10 @@ pub(super) async fn run(client: &Client, download: &Path, mut link: Link) {
         }
         let _interrupted = match link.phase() {
             Phase::Finishing => link.step(Step::Fail { reason, reloads: is_outdated }).await,
-            _ if is_outdated => {
-                reloads = true;
-                Ok(())
+            // This goes back to `Loading`, so that nobody reads or finishes the outdated copy.
+            Phase::Following if is_outdated => {
+                let origin = link.report().progress.origin.clone();
+                link.step(Step::Reset { origin, revision: 1 }).await
             }
             _ => {
                 let recorded = link.problem(&reason).await;
@@ -74,7 +77,7 @@ fn damaged(error: FileError) -> Stop {
 }
 
 impl Session<'_> {
-    async fn run(mut self, reloads: bool) -> Result<(), Stop> {
+    async fn run(mut self) -> Result<(), Stop> {
         let (header, report) = (self.source.header().await?, self.link.report());
         let expected = report.progress.origin.cluster;
         if header.cluster_id != expected && expected != 0 {
@@ -84,11 +87,9 @@ impl Session<'_> {
                 header.cluster_id
             )));
         }
-        let mut changes = match (self.link.phase(), reloads) {
-            (Phase::Releasing, _) => return self.release().await,
-            (Phase::Loading, _) | (Phase::Following, true) => {
-                self.load(header.cluster_id, header.revision).await?
-            }
+        let mut changes = match self.link.phase() {
+            Phase::Releasing => return self.release().await,
+            Phase::Loading => self.load(header.cluster_id, header.revision).await?,
             _ => Changes::open(&self.source, report.revision + 1).await?,
         };
         self.follow(&mut changes).await?;
@@ -191,15 +192,20 @@ impl Session<'_> {
     /// Returns when the operator has asked to finish.
     async fn follow(&mut self, changes: &mut Changes) -> Result<(), Stop> {
         let (mut check_due, mut leases_due) = (Instant::now(), Instant::now());
+        let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
         while self.link.phase() == Phase::Following {
             if Instant::now() >= check_due {
                 self.catch_up(changes).await?;
+                // Listing alarms costs the source a log entry, and a source that changes is not fenced.
+                let revision = self.link.report().revision;
+                let is_idle = std::mem::replace(&mut checked_revision, revision) == revision;
+                is_fenced = is_idle && self.source.has_other_fence(self.fence()).await?;
                 check_due = Instant::now() + INTERVAL;
             } else if Instant::now() >= leases_due {
                 self.copy_leases().await?;
                 leases_due = Instant::now() + LEASE_INTERVAL;
             } else if !self.copy(changes, POLL).await? {
-                self.link.problem("").await?;
+                self.link.problem(if is_fenced { OTHER_FENCE } else { "" }).await?;
             }
         }
         if self.link.phase() == Phase::Finishing { Ok(()) } else { Err(Stop::Interrupted) }
@@ -230,10 +236,7 @@ impl Session<'_> {
         log::info!("the import has fenced the source");
         // This follows the fence, so that two imports that finish at once cannot both pass.
         if self.source.has_other_fence(self.fence()).await? {
-            let reason = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
-                          imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
-                          disarm\" there";
-            return Err(Stop::Failed(reason.into()));
+            return Err(Stop::Failed(OTHER_FENCE.into()));
         }
         self.compare(changes).await?;
         log::info!(revision = self.link.report().revision; "the import has the same HashKV as the source");

@@ -81,6 +81,7 @@ fn import_status(view: View<'_>) -> ImportResponse {
         warning: import.origin.warning,
         problem: import.problem,
         attempts: import.attempts,
+        outdated: !import.failure.is_empty() && import.after_release == Phase::Loading,
         failure: import.failure,
         pause: import.pause_millis,
     }

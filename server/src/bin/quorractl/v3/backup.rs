@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::client::{Client, Kind};
 use super::replace::is_json;
-use super::{BAD_ARGUMENTS, ERROR, failed, none};
+use super::{BAD_ARGUMENTS, ERROR, failed, import, none};
 use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
@@ -71,8 +71,9 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
 }
 
 fn status(client: &Client, start: bool) -> Result<BackupResponse, Failure> {
-    let response: BackupResponse =
-        client.call("quorra.Admin/Backup", &BackupRequest { start }, Kind::Read)?;
+    let response: BackupResponse = client
+        .call("quorra.Admin/Backup", &BackupRequest { start }, Kind::Read)
+        .map_err(Failure::of_admin_call)?;
     if response.target.is_empty() { Err(failed(ERROR, NO_TARGET)) } else { Ok(response) }
 }
 
@@ -127,10 +128,14 @@ fn start(client: &Client, starts: bool) -> Result<(Client, BackupResponse), Fail
                 return Ok((member, response));
             }
         }
+        if import::is_under_way(client) {
+            let text = "no backup is taken until the import from etcd is finished. Run \"quorractl import status\"";
+            return Err(failed(ERROR, text));
+        }
         std::thread::sleep(POLL);
     }
-    let text = "no leader takes backups. Check that there is a leader, that it is among --endpoints, that \
-                it has --backup-to, and that no import is under way";
+    let text = "no leader takes backups. Check that there is a leader, that it is among --endpoints, and \
+                that it has --backup-to";
     Err(failed(ERROR, text))
 }
 

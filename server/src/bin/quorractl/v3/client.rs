@@ -6,6 +6,7 @@ use std::time::Duration;
 pub(crate) use quorra::grpc::wait;
 pub(super) use quorra::grpc::{CallError, Kind};
 use quorra::grpc::{Dialer, Failover, Settings};
+use quorra_net::grpc::Code;
 
 use super::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, failed};
 use crate::endpoints::{self, Endpoint};
@@ -38,6 +39,18 @@ impl Failure {
             failure.message = format!("Warning: {reason}\n{}", failure.message);
         }
         failure
+    }
+
+    /// The failure of a request to `quorra.Admin`, a service that etcd does not have.
+    pub(super) fn of_admin_call(error: CallError) -> Self {
+        let text = "this subcommand needs Quorra 0.2.0 or later, but the endpoint is etcd or an older \
+                    version. Check --endpoints";
+        match error {
+            CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
+                failed(ERROR, text)
+            }
+            error => error.into(),
+        }
     }
 }
 

@@ -21,6 +21,8 @@ use crate::restore_point::show;
 const POLL: Duration = Duration::from_millis(20);
 /// How long the cluster may be unreachable, or the import stuck, before a command gives up.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How often `finish` tries, if it finds the copy outdated each time.
+const ATTEMPTS_MAX: u64 = 3;
 
 pub(super) fn command() -> Command {
     let finish = "Fence the source, compare both stores, and open this cluster for writes.";
@@ -42,9 +44,13 @@ pub(super) fn command() -> Command {
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     none(flags, "this subcommand takes no arguments: the source is the members' --import-from")?;
     let (is_json, client) = (is_json(flags)?, Client::open(flags, out)?);
-    let mut status = ask(&client, "status")?;
+    let mut status = ask(&client, "status").map_err(Failure::of_admin_call)?;
     let is_dry = path[1] != "status" && flags.is_set("dry-run");
     check(path[1], &status)?;
+    if is_dry && path[1] == "finish" && !status.problem.is_empty() {
+        let problem = go::visible(&status.problem);
+        return Err(failed(ERROR, format!("the import cannot finish: {problem}")));
+    }
     if path[1] != "status" && !is_dry {
         let outcome = drive(&client, path[1], &mut status);
         show("");
@@ -83,6 +89,11 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     Ok(())
 }
 
+/// Whether the cluster rejects writes because of an import.
+pub(super) fn is_under_way(client: &Client) -> bool {
+    ask(client, "status").is_ok_and(|status| !matches!(status.phase.as_str(), "none" | "finished"))
+}
+
 fn ask(client: &Client, action: &str) -> Result<ImportResponse, CallError> {
     client.call("quorra.Admin/Import", &ImportRequest { action: action.into() }, Kind::Write)
 }
@@ -107,23 +118,34 @@ fn check(action: &str, status: &ImportResponse) -> Outcome {
 fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(), String> {
     let attempts_before = status.attempts - u64::from(status.phase == "finishing");
     let (mut advanced, mut has_asked) = (Instant::now(), false);
+    let mut last_notice = String::new();
     loop {
         check(action, status).map_err(|Failure { message, .. }| {
             message.trim_start_matches("Error: ").trim_end().to_owned()
         })?;
         let has_failed =
             action == "finish" && status.attempts > attempts_before && !status.failure.is_empty();
+        let retries =
+            has_failed && status.outdated && status.attempts - attempts_before < ATTEMPTS_MAX;
         let next = match (action, status.phase.as_str()) {
             (_, "finished" | "aborted") => return Ok(()),
-            (_, "following" | "loading") if has_failed => {
+            (_, "following" | "loading") if has_failed && !retries => {
                 return Err(format!("finish has failed: {}", status.failure));
             }
-            ("finish", "following") => "finish",
+            // A request that cannot be carried out now would fence the source at some later time.
+            ("finish", "following") if status.problem.is_empty() => "finish",
             ("abort", phase) if !has_asked || phase != "releasing" => "abort",
             _ => "status",
         };
         if next == "finish" && !has_asked {
             eprintln!("The source is about to be fenced. {}", way_back(status));
+        }
+        if let Some(notice) =
+            delay(status, retries).filter(|it| next != "abort" && *it != last_notice)
+        {
+            show("");
+            eprintln!("{notice}");
+            last_notice = notice;
         }
         has_asked |= next != "status";
         show(&format!("The import is {}, at revision {}", status.phase, status.revision));
@@ -152,6 +174,15 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
     }
 }
 
+/// Why the command takes longer than usual.
+fn delay(status: &ImportResponse, retries: bool) -> Option<String> {
+    let (problem, failure) = (go::visible(&status.problem), go::visible(&status.failure));
+    match status.problem.is_empty() {
+        false => Some(format!("Waiting up to {} s: {problem}.", PATIENCE.as_secs())),
+        true => retries.then(|| format!("Trying again with a new snapshot: {failure}.")),
+    }
+}
+
 fn way_back(status: &ImportResponse) -> String {
     format!(
         "To undo that, run \"quorractl import abort\". Only if this cluster is lost, and will never be \
@@ -177,6 +208,9 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
     let lag = (status.source_revision - revision).max(0);
     match status.phase.as_str() {
         "loading" => writeln!(out, "The import is loading a snapshot of the source."),
+        "following" if !status.problem.is_empty() => {
+            writeln!(out, "The import has copied {source} up to revision {revision}.")
+        }
         "following" => writeln!(
             out,
             "The import follows {source}, at revision {revision}, and lags by {lag} revisions.\nTo switch, \
