@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::compaction::Compaction;
 use super::hashed::Remembered;
 use super::history::{History, Slot};
-use super::key_index::{Changes, KeyIndex, Versions};
+use super::key_index::{Changes, KeyIndex, Lookup, Versions};
 use super::lease::Leases;
 use super::removal::{Ended, Removal, Removals, Victims};
 use super::statistics::Statistics;
@@ -118,13 +118,19 @@ impl Content {
     pub(super) fn put(&mut self, put: &Put) -> Option<Record> {
         let main = self.history.revision();
         self.watches.hit(&put.key, self.removals.first().map_or(main, |place| place.main));
-        let Some(mut changes) = self.index.changes(&put.key) else {
-            let record = version_of(put, main, None).by(self.authorship);
-            self.live_hash = self.live_hash.wrapping_add(record.hash());
-            self.leases.attach(&record);
-            let place = self.history.push(Slot::Put(record.clone()));
-            self.index.insert(record, Versions::one(place));
-            return None;
+        let mut changes = match self.index.lookup(&put.key) {
+            Lookup::Found(changes) => changes,
+            Lookup::Absent(vacancy) => {
+                let record = version_of(put, main, None).by(self.authorship);
+                self.live_hash = self.live_hash.wrapping_add(record.hash());
+                self.leases.attach(&record);
+                let place = self.history.push(Slot::Put(record.clone()));
+                match vacancy {
+                    Some(vacancy) => vacancy.fill(record, Versions::one(place)),
+                    None => self.index.insert(record, Versions::one(place)),
+                }
+                return None;
+            }
         };
         let newest = changes.newest();
         let mut before = match self.history.slot(newest) {

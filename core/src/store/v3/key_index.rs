@@ -242,6 +242,28 @@ impl Deref for Changes<'_> {
     }
 }
 
+/// The result of a search for a key that is about to be put.
+pub(super) enum Lookup<'a> {
+    Found(Changes<'a>),
+    /// The key is new. Without a vacancy its page is full, and it needs [`KeyIndex::insert`].
+    Absent(Option<Vacancy<'a>>),
+}
+
+/// Where a new key belongs, so that adding it needs no second search.
+pub(super) struct Vacancy<'a> {
+    page: &'a mut Page,
+    at: usize,
+    len: &'a mut usize,
+}
+
+impl Vacancy<'_> {
+    /// `version` must have the key that was searched for.
+    pub(super) fn fill(self, version: Record, versions: Versions) {
+        *self.len += 1;
+        self.page.insert(self.at, version, versions);
+    }
+}
+
 /// All keys that have a change in the history.
 ///
 /// # Invariants
@@ -270,10 +292,22 @@ impl KeyIndex {
 
     /// The changes of a key, to be added to.
     pub(super) fn changes(&mut self, key: &[u8]) -> Option<Changes<'_>> {
+        match self.lookup(key) {
+            Lookup::Found(changes) => Some(changes),
+            Lookup::Absent(_) => None,
+        }
+    }
+
+    pub(super) fn lookup(&mut self, key: &[u8]) -> Lookup<'_> {
         let below = (Bound::Unbounded, Bound::Included(key));
-        let (_, page) = self.pages.range_mut::<[u8], _>(below).next_back()?;
-        let at = page.search(key).ok()?;
-        page.changes(at..at + 1).next().map(second)
+        let Some((_, page)) = self.pages.range_mut::<[u8], _>(below).next_back() else {
+            return Lookup::Absent(None);
+        };
+        match page.search(key) {
+            Ok(at) => Lookup::Found(page.changes(at..at + 1).next().expect("it was found").1),
+            Err(_) if page.is_full() => Lookup::Absent(None),
+            Err(at) => Lookup::Absent(Some(Vacancy { page, at, len: &mut self.len })),
+        }
     }
 
     /// Adds a key, named by a version of it.

@@ -136,6 +136,9 @@ impl Page {
         let shared = self.common().iter().zip(key).take_while(|(a, b)| a == b).count();
         let head = head(key, shared);
         self.summary = self.summary.with(&versions);
+        if self.entries.len() == self.entries.capacity() {
+            self.entries.reserve_exact(PAGE_ENTRIES / 4);
+        }
         self.entries.insert(at, Entry { head, version, versions });
         if shared < self.skip {
             self.set_skip(shared);
@@ -166,9 +169,9 @@ impl Page {
 
     /// Cuts the upper half off.
     pub(super) fn split(&mut self) -> Self {
-        let half = self.entries.len() / 2;
-        let mut entries = Vec::with_capacity(PAGE_ENTRIES);
-        entries.extend(self.entries.drain(half..));
+        let entries = self.entries.split_off(self.entries.len() / 2);
+        // If keys arrive in order, one half never grows again.
+        self.entries.shrink_to_fit();
         let mut upper = Self { skip: self.skip, entries, summary: Summary::default() };
         upper.summarize();
         self.summarize();
