@@ -18,7 +18,7 @@ use bytes::Bytes;
 pub enum Lane {
     /// Appends to the log. What claims wait for.
     Log,
-    /// Large, paced writes that no client waits for.
+    /// Checkpoints, which are paced, and the space that is prepared for the log.
     Bulk,
 }
 

@@ -17,8 +17,10 @@ use super::{Completion, Completions, Tally, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
 const BULK_SYNC_BYTES: u64 = 1 << 20;
-/// How fast the bulk lane writes at most.
+/// How fast the bulk lane writes at most. The WAL's zeros do not count, because clients wait for them.
 const BULK_BYTES_PER_SECOND: u64 = 256 << 20;
+/// Writes are joined up to this size. Beyond it, the copy costs more than another system call.
+const JOINED_BYTES_MAX: usize = 256 << 10;
 
 /// Performs the log's batches until there are no more or one fails.
 pub(super) fn run_log(mut files: Files, tray: &Tray, completions: &Completions, tally: &Tally) {
@@ -46,7 +48,7 @@ fn make_durable(files: &mut Files, batches: &[Work], tally: &Tally) -> Result<()
     Ok(())
 }
 
-/// Performs operations in order; writes that follow each other in one file become one.
+/// Performs operations in order; small writes that follow each other in one file become one.
 fn perform_joined<'a>(
     files: &mut Files,
     operations: impl Iterator<Item = &'a DiskOp>,
@@ -60,6 +62,7 @@ fn perform_joined<'a>(
         let mut joined = Cow::Borrowed(&bytes[..]);
         while let Some(DiskOp::Write { file: next, offset: at, bytes }) = operations.peek()
             && (next, *at) == (file, offset + joined.len() as u64)
+            && joined.len() + bytes.len() <= JOINED_BYTES_MAX
         {
             joined.to_mut().extend_from_slice(bytes);
             operations.next();
@@ -184,7 +187,10 @@ impl BulkLane {
                 {
                     return Err(DiskFailure::Full);
                 }
-                DiskOp::Write { file, offset, bytes } => self.write(file, offset, &bytes)?,
+                DiskOp::Write { file, offset, bytes } => {
+                    self.pace(bytes.len() as u64);
+                    self.write(file, offset, &bytes)?;
+                }
                 DiskOp::Zero { file, offset, length } => self.zero(file, offset, length)?,
                 DiskOp::Publish(file) => {
                     self.files.publish(file).map_err(|error| failure_of(&error))?;
@@ -229,13 +235,17 @@ impl BulkLane {
         let begun = Instant::now();
         self.files.sync().map_err(|_| DiskFailure::Io)?;
         self.tally.lock().bulk_syncs.count(begun.elapsed());
-        let nanoseconds = self.unsynced.saturating_mul(1_000_000_000) / BULK_BYTES_PER_SECOND;
         self.unsynced = 0;
+        thread::sleep(self.paced.saturating_duration_since(Instant::now()));
+        Ok(())
+    }
+
+    /// Adds the time that these bytes may take.
+    fn pace(&mut self, bytes: u64) {
         let now = Instant::now();
         self.paced = self.paced.max(now - IDLE_CREDIT_MAX.min(now - self.paced.min(now)));
-        self.paced += Duration::from_nanos(nanoseconds);
-        thread::sleep(self.paced.saturating_duration_since(now));
-        Ok(())
+        self.paced +=
+            Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / BULK_BYTES_PER_SECOND);
     }
 }
 
