@@ -6,6 +6,7 @@
 mod discovered;
 mod discovery;
 mod initial_cluster;
+mod lineage;
 mod running;
 mod v3_discovery;
 
@@ -88,7 +89,8 @@ pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String>
     }
     let cluster = InitialCluster::parse(&config.initial_cluster)?;
     cluster.check_unique()?;
-    described(&config.name, &cluster, &format!("{}{salt}", config.token))
+    let first = described(&config.name, &cluster, &format!("{}{salt}", config.token))?;
+    Ok(Bootstrap { cluster: lineage::restored_id(first.cluster, &config.token), ..first })
 }
 
 /// The cluster of the first other member in `--initial-cluster` that answers.
@@ -148,13 +150,26 @@ fn form(
     let Some(running) = running else { return Ok(bootstrap) };
     // A member that was replaced before has another ID than its flags give.
     let peer_urls = urls::strings(cluster.urls_of(&config.name)?);
-    let is_own = |member: &&Member| {
-        member.id == bootstrap.member
-            || running.cluster == bootstrap.cluster && member.peer_urls == peer_urls
-    };
-    if let Some(own) = running.members.iter().find(is_own).filter(|it| running.has_published(it.id))
-    {
-        return Err(already_bootstrapped(own.id, &config.name));
+    let is_own = |member: &&Member| member.id == bootstrap.member || member.peer_urls == peer_urls;
+    let Some(own) = running.members.iter().find(is_own) else { return Ok(bootstrap) };
+    let has_same_id = running.cluster == bootstrap.cluster || own.id == bootstrap.member;
+    let is_restored = !has_same_id && lineage::is_restored(&running, &config.token);
+    let is_same_cluster =
+        has_same_id || is_restored || lineage::is_bootstrapped(&running, &config.token);
+    match running.has_published(own.id) {
+        true if is_same_cluster => return Err(already_bootstrapped(own.id, &config.name)),
+        true => log::warn!(
+            "this member has no data, and bootstraps a new cluster, although the running cluster {} has a \
+             member at its peer URLs. To return to that cluster, stop this member, move its data \
+             directory aside, and start it with --rejoin-wiped",
+            running.cluster
+        ),
+        false if is_restored => {
+            let text = "the other members were restored from a backup, and this one has no data. Run the \
+                        same \"quorractl restore\" here, or start it with --initial-cluster-state=existing";
+            return Err(text.into());
+        }
+        false => {}
     }
     Ok(bootstrap)
 }
