@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorra_core::backup::{Damaged, Hole, Piece, RestoreError};
+use quorra_core::backup::{Catalog, Content, Damaged, Hole, Piece, RestoreError, Series};
 use quorra_core::time::WallTime;
 
 /// In RFC 3339 and UTC, exact enough for `--at-time` to select the same entry.
@@ -35,12 +35,31 @@ pub(super) fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {
     format!("{piece} cannot be used: {reason}")
 }
 
+/// The warning for a restore that ends at `end`, before the time that was asked for.
+pub(super) fn describe_end(catalog: &Catalog, series: Series, end: WallTime) -> String {
+    let own = catalog.series().filter(|other| other.cluster == series.cluster);
+    let starts = own.flat_map(|other| catalog.fulls(other)).map(start_time);
+    match starts.filter(|start| *start > end).min().map(timestamp) {
+        Some(next) => format!(
+            "the backup has a gap from {} to {next}. Any writes in it are missing",
+            timestamp(end)
+        ),
+        None => {
+            format!("the backup has no write after {}. Any later ones are missing", timestamp(end))
+        }
+    }
+}
+
 pub(super) fn describe(error: &RestoreError) -> String {
     match error {
         RestoreError::TooEarly(None) => "there is no verified full backup".into(),
         RestoreError::TooEarly(Some(oldest)) => {
+            let revision = match oldest.content {
+                Content::Full { revision, .. } => format!(" with revision {revision},"),
+                Content::Log { .. } => String::new(),
+            };
             format!(
-                "the backup does not go back that far. It starts at {}",
+                "the backup does not go back that far. It starts{revision} at {}",
                 timestamp(start_time(oldest))
             )
         }
@@ -60,7 +79,8 @@ pub(super) fn describe(error: &RestoreError) -> String {
                     "The last point before it that can be restored is revision {revision}, at {}",
                     timestamp(point.time)
                 ),
-                None => "No earlier point of this series can be restored".into(),
+                None => "No earlier point of this series can be restored. If \"quorractl backup list\" shows \
+                         another series, try it with --series".into(),
             };
             format!("{}. {advice}", causes.join("; "))
         }

@@ -16,7 +16,7 @@ use quorra_core::store::checkpoint::{self, Loader};
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
-use super::explanation::{describe, describe_damage, start_time, timestamp};
+use super::explanation::{describe, describe_damage, describe_end, start_time};
 use super::{Location, Target};
 use crate::data_dir::{Contents, DataDir, Paths, install};
 use crate::flags::{Config, InitialState};
@@ -116,12 +116,7 @@ impl Wanted {
                 format!("{}. Other pieces hold the same data", describe_damage(damage))
             }));
         warnings.extend(choice);
-        warnings.extend((!is_exact).then(|| {
-            format!(
-                "the backup has no write after {}. Any later ones are missing",
-                timestamp(point.time)
-            )
-        }));
+        warnings.extend((!is_exact).then(|| describe_end(&catalog, series, point.time)));
         Ok(Point {
             revision: state.revision(),
             state,

@@ -38,7 +38,7 @@ impl Changes {
     pub(super) async fn open(source: &Source, start: i64) -> Result<Self, String> {
         let call = source.watch(Bytes::from_static(&[0]), start).await?;
         let (sender, received) = unbounded_channel();
-        let reader = tokio::spawn(read(call, sender));
+        let reader = tokio::spawn(read(call, source.endpoint().to_string(), sender));
         Ok(Self { start, source_revision: start - 1, reader, received, pending: VecDeque::new() })
     }
 
@@ -79,9 +79,11 @@ impl Drop for Changes {
     }
 }
 
-async fn read(mut call: Call, sender: UnboundedSender<Received>) {
+async fn read(mut call: Call, endpoint: String, sender: UnboundedSender<Received>) {
     let room = Arc::new(Semaphore::new(QUEUE_BYTES as usize));
-    let ended = |reason: &str| Stop::Failed(format!("the watch on the source has ended: {reason}"));
+    let ended = |reason: &str| {
+        Stop::Failed(format!("the watch on the source {endpoint} has ended: {reason}"))
+    };
     let stop = loop {
         let response = match call.next::<WatchResponse>().await {
             Ok(Some(WatchResponse { compact_revision: revision @ 1.., .. })) => {

@@ -25,6 +25,23 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 /// Requests for the TTLs of leases that are in flight at once.
 const TTL_REQUESTS: usize = 64;
 const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
+/// Parts of an error's text, and what to do about it.
+const ADVICE: [(&[&str], &str); 5] = [
+    (
+        &["permission denied", "user name is empty", "user name not found"],
+        "Give the password of a user with the role root in --import-password-file",
+    ),
+    (&["unknown authority"], "Give the source's CA in --import-cacert"),
+    (
+        &["CertificateRequired", "BadCertificate", "UnknownCA"],
+        "Give a certificate that the source trusts in --import-cert and --import-key",
+    ),
+    (
+        &["broken pipe", "reset by peer"],
+        "Check that --import-from has the source's client URLs, with the right scheme",
+    ),
+    (&["no leader", "deadline exceeded", "timed out"], "Check that the source has quorum"),
+];
 
 /// The source's endpoints, and how to log in there.
 pub(crate) struct Client(Failover);
@@ -90,17 +107,13 @@ impl Source {
     }
 
     fn describe(&self, doing: &str, error: &CallError) -> String {
-        let advice = match error.is_permission_denied()
-            || error.says("etcdserver: user name is empty")
-        {
-            true => ". Give the password of a user with the role root in --import-password-file",
-            false => "",
+        let reason = match error {
+            CallError::Deadline(reason) if !reason.is_empty() => reason.clone(),
+            _ => format!("{}: {error}", self.endpoint()),
         };
-        match error {
-            CallError::Deadline(reason) if !reason.is_empty() => {
-                format!("cannot {doing}: {reason}")
-            }
-            _ => format!("cannot {doing}: {}: {error}{advice}", self.endpoint()),
+        match ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| reason.contains(sign))) {
+            Some((_, advice)) => format!("cannot {doing}: {reason}. {advice}"),
+            None => format!("cannot {doing}: {reason}"),
         }
     }
 

@@ -67,11 +67,6 @@ impl Survey {
     /// # Errors
     /// If it has no quorum, or refuses.
     pub fn take(client: &Failover) -> Result<Self, Error> {
-        let classify = |error: CallError| match error {
-            CallError::Deadline(reason) if !reason.is_empty() => Error::NoQuorum(reason),
-            _ if is_unavailable(&error) => Error::NoQuorum(error.to_string()),
-            _ => Error::Failed(error.to_string()),
-        };
         let listed = list(client).map_err(classify)?;
         let own = overview(client).map_err(classify)?;
         // A follower may be the only one that cannot reach a member.
@@ -90,6 +85,14 @@ impl Survey {
     #[must_use]
     pub fn is_up(&self, member: &Member) -> bool {
         self.up.contains(&MemberId(member.id).to_string())
+    }
+}
+
+fn classify(error: CallError) -> Error {
+    match error {
+        CallError::Deadline(reason) if !reason.is_empty() => Error::NoQuorum(reason),
+        _ if is_unavailable(&error) => Error::NoQuorum(error.to_string()),
+        _ => Error::Failed(error.to_string()),
     }
 }
 
@@ -151,8 +154,8 @@ fn attempt(
         }
         (Step::Add, None) => {
             let request = MemberAddRequest { peer_urls: plan.peer_urls.clone(), is_learner: true };
-            let _: MemberAddResponse =
-                client.call("etcdserverpb.Cluster/MemberAdd", &request, Kind::Write)?;
+            let added = client.call("etcdserverpb.Cluster/MemberAdd", &request, Kind::Write);
+            let _: MemberAddResponse = added.map_err(|error| naming_learner(error, members))?;
             Ok(false)
         }
         // A member publishes its name once it is connected to the leader.
@@ -165,6 +168,21 @@ fn attempt(
             Err(CallError::Refused(status))
         }
         _ => Ok(true),
+    }
+}
+
+/// Adds which learner is in the way. A mistyped URL leaves one that never starts.
+fn naming_learner(error: CallError, members: &[Member]) -> CallError {
+    let learner = members.iter().filter(|it| it.is_learner).max_by_key(|it| it.name.is_empty());
+    match learner.filter(|_| error.says("etcdserver: too many learner members in cluster")) {
+        Some(Member { id, peer_urls, .. }) => {
+            let urls = peer_urls.join(",");
+            let text = format!(
+                "{error}. Promote the one at {urls}, or run \"quorractl member remove {id:x}\""
+            );
+            CallError::Refused(Status::new(Code::FailedPrecondition, text))
+        }
+        None => error,
     }
 }
 

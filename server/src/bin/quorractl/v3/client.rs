@@ -49,6 +49,9 @@ impl Failure {
             CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
                 failed(ERROR, text)
             }
+            _ if error.is_permission_denied() => {
+                failed(ERROR, format!("{error}. This subcommand needs the role root"))
+            }
             error => error.into(),
         }
     }

@@ -100,7 +100,10 @@ pub(super) fn replace(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         }
         members = perform(&client, &plan, step).map_err(|error| {
             let urls = plan.peer_urls.join(",");
-            failed(ERROR, format!("{error}. To continue, run it again with --peer-urls {urls}"))
+            failed(
+                ERROR,
+                format!("{error}. When that is fixed, run it again with --peer-urls {urls}"),
+            )
         })?;
     }
     let Some(new) = plan.successor(&members).filter(|_| !is_dry) else { return Ok(()) };
