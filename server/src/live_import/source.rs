@@ -38,7 +38,8 @@ const ADVICE: [(&[&str], &str); 5] = [
     ),
     (
         &["broken pipe", "reset by peer"],
-        "Check that --import-from has the source's client URLs, with the right scheme",
+        "Check that --import-from has the source's client URLs, with the right scheme. If it requires \
+         client certificates, give --import-cert and --import-key",
     ),
     (&["no leader", "deadline exceeded", "timed out"], "Check that the source has quorum"),
 ];

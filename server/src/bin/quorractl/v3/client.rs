@@ -49,8 +49,8 @@ impl Failure {
             CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
                 failed(ERROR, text)
             }
-            _ if error.is_permission_denied() => {
-                failed(ERROR, format!("{error}. This subcommand needs the role root"))
+            _ if error.is_permission_denied() || error.says("etcdserver: user name not found") => {
+                failed(ERROR, format!("{error}. This subcommand needs a user with the role root"))
             }
             error => error.into(),
         }
