@@ -44,6 +44,10 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Parts of the errors for a client without a user, with an unknown one, or without the needed role.
+    pub const UNAUTHORIZED: &[&str] =
+        &["user name is empty", "user name not found", "permission denied"];
+
     /// Whether the server refused with this text.
     pub fn says(&self, text: &str) -> bool {
         matches!(self, Self::Refused(status) if status.message == text)

@@ -28,7 +28,7 @@ const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 /// Parts of an error's text, and what to do about it.
 const ADVICE: [(&[&str], &str); 5] = [
     (
-        &["permission denied", "user name is empty", "user name not found"],
+        CallError::UNAUTHORIZED,
         "Give the password of a user with the role root in --import-password-file",
     ),
     (&["unknown authority"], "Give the source's CA in --import-cacert"),

@@ -13,7 +13,7 @@ use quorra_core::store::membership::Member;
 
 use super::{Error, Plan, Step, Survey, classify, perform};
 use crate::flags::Config;
-use crate::grpc::{Dialer, Endpoint, Failover, Settings, wait};
+use crate::grpc::{CallError, Dialer, Endpoint, Failover, Settings, wait};
 use crate::network::MemberTls;
 use crate::tls::ClientTls;
 use crate::urls::{self, Url};
@@ -23,8 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other members may take to notice that the old process has gone.
 const NOTICE_TIME: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_secs(1);
-/// The errors for a client without a user, with an unknown one, and with one that lacks the role.
-const NOT_ROOT: [&str; 3] = ["user name is empty", "user name not found", "permission denied"];
 
 /// What a member needs to ask its cluster.
 pub(crate) struct Rejoin {
@@ -87,7 +85,7 @@ impl Rejoin {
         }
         log::warn!("the data directory is empty, so this member rejoins its cluster with a new ID");
         self.make_room(&listed).map(Some).map_err(|error| match error.to_string() {
-            text if NOT_ROOT.iter().any(|it| text.contains(it)) => {
+            text if CallError::UNAUTHORIZED.iter().any(|it| text.contains(it)) => {
                 format!("cannot rejoin: {text}. Give root's password in --rejoin-password-file")
             }
             text => format!("cannot rejoin: {text}"),

@@ -49,7 +49,7 @@ impl Failure {
             CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
                 failed(ERROR, text)
             }
-            _ if error.is_permission_denied() || error.says("etcdserver: user name not found") => {
+            _ if CallError::UNAUTHORIZED.iter().any(|it| error.to_string().contains(it)) => {
                 failed(ERROR, format!("{error}. This subcommand needs a user with the role root"))
             }
             error => error.into(),
