@@ -11,7 +11,7 @@ import time
 import urllib.parse
 from typing import Any
 
-from ports import free_ports
+from harness import free_ports
 
 Json = dict[str, Any]
 

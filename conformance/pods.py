@@ -19,7 +19,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from releases import FAILURES, Json, wait_for
+from harness import FAILURES, Json, wait_for
 
 API, TOKEN = "https://127.0.0.1:6443", "conformance"
 NETWORK = "10.77.0"

@@ -5,8 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from ports import free_ports
-from releases import wait_for
+from harness import free_ports, wait_for
 
 BUCKET = "backups"
 KEY, SECRET = "conformance", "not-a-secret-at-all"

@@ -14,7 +14,7 @@ import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "conformance"))
-from ports import free_ports
+from harness import free_ports
 
 PATIENCE = 60
 PUTS_OF_A_TXN = 1_000

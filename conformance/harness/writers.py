@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from releases import Node, encode
+from .member import Node, encode
 
 COUNT = 32
 

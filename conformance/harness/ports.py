@@ -8,10 +8,10 @@ import random
 import socket
 
 PORTS = range(13_000, 20_000)
-_claims = []
+_claims: list[socket.socket] = []
 
 
-def free_ports(count):
+def free_ports(count: int) -> list[int]:
     """So many neighbouring ports."""
     while True:
         first = random.SystemRandom().choice(PORTS[:-count])
@@ -19,7 +19,7 @@ def free_ports(count):
         with contextlib.suppress(OSError):
             for port in ports:
                 _claims.append(socket.socket(socket.AF_UNIX))
-                _claims[-1].bind("\0quorra-port-%d" % port)
+                _claims[-1].bind(f"\0quorra-port-{port}")
                 with socket.socket() as probe:
                     probe.bind(("127.0.0.1", port))
             return ports

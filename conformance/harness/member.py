@@ -1,39 +1,17 @@
-"""Released versions of Quorra, built from git history, and members that run any version."""
+"""A member of any version of Quorra or etcd, as a process on loopback."""
+
 import base64
 import http.client
 import json
-import os
+import signal
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-from ports import free_ports
+from .ports import free_ports
+from .waiting import wait_for
 
-ROOT = Path(__file__).resolve().parent.parent
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-# What a request to a member that is stopping or starting can end with.
-FAILURES = (OSError, ValueError, http.client.HTTPException)
-
-T = TypeVar("T")
 Json = dict[str, Any]
-
-
-def build(commit: str) -> Path:
-    """The directory with the binaries of a commit. They are built once, without optimization."""
-    home = TARGET / "releases" / commit
-    if not (home / "quorra").exists():
-        source = home / "source"
-        source.mkdir(parents=True, exist_ok=True)
-        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, stdout=subprocess.PIPE)
-        subprocess.run(["tar", "-xm"], cwd=source, input=archive.stdout, check=True)
-        settings = {"CARGO_TARGET_DIR": str(source / "target"), "CARGO_PROFILE_DEV_OPT_LEVEL": "0",
-                    "CARGO_PROFILE_DEV_DEBUG": "false"}
-        subprocess.run(["cargo", "build", "--locked", "--bins"], cwd=source, env=os.environ | settings, check=True)
-        for name in "quorractl", "quorra":
-            (source / "target/debug" / name).rename(home / name)
-    return home
 
 
 def encode(text: str) -> str:
@@ -43,19 +21,6 @@ def encode(text: str) -> str:
 
 def decode(text: str) -> str:
     return base64.b64decode(text).decode()
-
-
-def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 60) -> T:
-    """The first true result of a condition. A failed request counts as false."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        try:
-            if result := condition():
-                return result
-        except FAILURES:
-            pass
-        time.sleep(0.05)
-    raise AssertionError(f"waited {seconds} s in vain for {what}")
 
 
 class Node:
@@ -88,7 +53,7 @@ class Node:
 
     def stop(self, *, kill: bool = False) -> None:
         if self.process and self.process.poll() is None:
-            self.process.kill() if kill else self.process.terminate()
+            self.process.send_signal(signal.SIGKILL if kill else signal.SIGTERM)
             self.process.wait(60)
 
     def open(self, method: str, path: str, body: str = "") -> http.client.HTTPResponse:
@@ -115,3 +80,27 @@ class Node:
         with self.open("GET", "/metrics") as response:
             lines = response.read().decode().splitlines()
         return next((line.split()[1] for line in lines if line.startswith(name + " ")), None)
+
+
+class SingleMember:
+    """A cluster of one member, and one connection to it that returns errors like any other response."""
+
+    def __init__(self, program: Path, directory: Path) -> None:
+        self.program, self.node = program, Node(directory.parent, "m")
+        self.node.data, self.node.log = directory, directory.with_name(f"{directory.name}.log")
+        self.connection = http.client.HTTPConnection("127.0.0.1", self.node.port, timeout=30)
+        self.headers: dict[str, str] = {}
+
+    def start(self, *flags: str) -> None:
+        self.node.start(self.program, *flags)
+        self.node.wait_until_healthy()
+
+    def ask(self, method: str, path: str, body: str | None = None, media: str = "application/json") -> tuple[int, str]:
+        """The status and the body of the response."""
+        self.connection.request(method, path, body, {"Content-Type": media, **self.headers})
+        response = self.connection.getresponse()
+        return response.status, response.read().decode()
+
+    def stop(self) -> None:
+        self.connection.close()
+        self.node.stop()
