@@ -4,12 +4,14 @@
 //! checkpoint chunks, and peer messages. Each version of Quorra supports the levels up to
 //! [`Level::CURRENT`]. The level that a cluster uses is part of its replicated state. It starts at
 //! 1, and the leader raises it with a log entry once every member, learners included, has reported
-//! that it supports more. It never goes down.
+//! that it supports more. It never goes down. Above [`Level::AUTOMATIC`], a cluster that is not new
+//! also waits until its upgrade is finalized, so that members can return to the previous version.
 //!
 //! | level | version | adds |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
 //! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory; the commands and the checkpoint chunk of a live import |
+//! | 3 | 0.3.0 | members report their readiness to finalize an upgrade; what [`PROTECTIONS`] lists |
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!
@@ -17,9 +19,11 @@
 //! 2. State it in [`Body::level`](crate::store::command::Body::level) or
 //!    [`Message::level`](crate::replica::Message::level). For a chunk or a changed result, test
 //!    [`State::level`](crate::store::State::level).
-//! 3. Run `conformance/upgrade`.
+//! 3. If an upgraded cluster lacks a safeguard until then, add a row to [`PROTECTIONS`].
+//! 4. Run `conformance/upgrade`.
 //!
-//! The layout of the data directory is local to a member and needs no level.
+//! The layout of the data directory is local to a member and needs no level. But until the upgrade is
+//! finalized, the previous version must be able to read it, and the backups too.
 
 use core::fmt;
 
@@ -48,6 +52,12 @@ pub const V2_DUMP_VERSION: u8 = 1;
 /// The version of a backup's log pieces. Their entries, like a full backup, have the cluster's level.
 pub const BACKUP_LOG_VERSION: u8 = 1;
 
+/// The safeguards that a cluster lacks below a level. `quorractl doctor` lists those that still wait.
+pub const PROTECTIONS: &[(Level, &str)] = &[
+    // One row for each, as a clause that can follow "after finalizing, ".
+    (Level::Three, "a history records its parent and the point where it left it"),
+];
+
 /// A format level that this version supports.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -58,12 +68,16 @@ pub enum Level {
     One = 1,
     /// Since 0.2.0.
     Two = 2,
+    /// Since 0.3.0.
+    Three = 3,
 }
 
 impl Level {
     /// The highest level that this version supports.
-    pub const CURRENT: Self = Self::Two;
-    const ALL: [Self; 2] = [Self::One, Self::Two];
+    pub const CURRENT: Self = Self::Three;
+    /// The highest level that an upgraded cluster reaches before the upgrade is finalized.
+    pub const AUTOMATIC: Self = Self::Two;
+    const ALL: [Self; 3] = [Self::One, Self::Two, Self::Three];
 
     /// The level's number. It is also the version of the peer protocol at that level.
     #[must_use]
@@ -83,6 +97,7 @@ impl Level {
         match self {
             Self::One => "0.1.0",
             Self::Two => "0.2.0",
+            Self::Three => "0.3.0",
         }
     }
 

@@ -114,6 +114,8 @@ bugs! {
     UncompactedRestore,
     /// A leader raises the format level although some members do not support it.
     UngatedLevel,
+    /// A leader finalizes an upgrade as soon as all members support the new format level.
+    UnaskedFinalize,
     /// A renewal counts only once the leader has applied all earlier entries.
     WaitingRenewal,
     /// A renewal is acknowledged although a committed entry has revoked its lease.

@@ -52,7 +52,7 @@ impl Versions {
     /// Whether every machine has the current version, and the cluster does not use its level yet.
     pub(crate) fn is_raise_due(&self, leader: &Replica) -> bool {
         self.supported.iter().all(|level| *level == Level::CURRENT)
-            && leader.state().level() < Level::CURRENT
+            && leader.state().level() < Level::AUTOMATIC
     }
 
     /// Checks a message before it is sent.

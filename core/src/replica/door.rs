@@ -166,6 +166,8 @@ pub enum Message {
         /// None if there is no such lease.
         time: Option<super::LeaseTime>,
     },
+    /// Whether the sender is ready to finalize an upgrade. Sent only to peers that support level 3.
+    Readiness(super::Readiness),
 }
 
 impl Message {
@@ -174,6 +176,7 @@ impl Message {
     pub fn level(&self) -> Level {
         match self {
             Self::Refuse { failure, .. } => failure.level(),
+            Self::Readiness(_) => Level::Three,
             Self::Raft(_)
             | Self::Forward(_)
             | Self::Report(_)

@@ -57,7 +57,7 @@ pub use door::{
 pub use importer::{ImportNext, ImportReport};
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
-pub use life::levels::Levels;
+pub use life::levels::{FINALIZE_AFTER_DEFAULT, Levels, Readiness};
 pub use life::origin::Bootstrap;
 pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
 pub use life::reports::Report;
@@ -88,7 +88,6 @@ use snapshots::inbound::Installed;
 use storage::Storage;
 
 use crate::disk::{DiskFailure, Lane, Ticket};
-use crate::format::Level;
 use crate::identity::MemberId;
 use crate::limits;
 use crate::raft::{self, LogBatch, Position, Raft, RoleName};
@@ -179,7 +178,7 @@ impl Replica {
             credentials: Credentials::default(),
             sessions: Sessions::new(options.token_ttl),
             peers: Peers::default(),
-            levels: Levels::new(identity.member, Level::CURRENT),
+            levels: Levels::new(identity.member, parts.tenure, now.monotonic),
             duties: Duties::default(),
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
@@ -198,12 +197,6 @@ impl Replica {
             memory_is_short: false,
             options,
         }
-    }
-
-    /// Makes the member behave like an older version that supports only this format level. The
-    /// simulator and tests call it before the first step.
-    pub fn limit_level(&mut self, supported: Level) {
-        self.levels = Levels::new(self.member, supported);
     }
 
     /// Something happened: adds what is to be done about it.
@@ -265,6 +258,7 @@ impl Replica {
             self.storage.deadline(),
             self.compactor.deadline(),
             self.report_due(),
+            self.levels.deadline(self.machine.state()),
             self.backups.as_ref().and_then(|backups| backups.deadline()),
             self.importer.as_ref().and_then(Importer::deadline),
             duty,
@@ -302,7 +296,7 @@ impl Replica {
             if let Some(body) = due {
                 self.write_own(body, effects);
             }
-            if let Some(level) = self.levels.due(&self.raft, self.machine.state()) {
+            if let Some(level) = self.levels.due(now, &self.raft, self.machine.state()) {
                 let (proposals, mut way) = self.way(effects);
                 if proposals.propose_now(Body::FormatLevel(level), &mut way) {
                     self.levels.proposed(self.raft.term(), level);
@@ -313,6 +307,7 @@ impl Replica {
             }
         }
         self.advance_reports(effects);
+        self.advance_upgrade(effects);
         self.advance_removal(effects);
         self.advance_stop(effects);
     }
@@ -397,6 +392,7 @@ impl Replica {
                     }
                 }
             }
+            Message::Readiness(readiness) => self.levels.report_readiness(from, readiness),
             Message::Published(incarnation) => self.on_published(incarnation),
             Message::LeaseQuestion { number, lease, renews } => {
                 self.on_lease_question(from, number, Purpose::LeaseTime { lease, renews });
@@ -490,6 +486,7 @@ impl Replica {
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);
+        self.advance_upgrade(effects);
         self.keep_leases(effects);
         let leads_in = self.leads_in();
         self.advance_import(leads_in, effects);

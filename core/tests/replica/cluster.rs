@@ -29,6 +29,8 @@ pub(crate) struct Node {
     pub(crate) unreadable: Option<File>,
     /// The format level that its binary supports, from its next start on.
     pub(crate) level: Level,
+    /// `--upgrade-finalize-after`
+    pub(crate) finalize_after: Option<Duration>,
     starts: u64,
 }
 
@@ -77,6 +79,7 @@ impl Cluster {
             is_full: false,
             unreadable: None,
             level: Level::CURRENT,
+            finalize_after: None,
             starts: 0,
         };
         Self {
@@ -197,6 +200,7 @@ impl Cluster {
                 RecoveryStep::Write(ops) => self.node(id).write(ops),
                 RecoveryStep::Ready(mut replica) => {
                     replica.limit_level(self.nodes[&id].level);
+                    replica.finalize_upgrade_after(self.nodes[&id].finalize_after);
                     return Ok(*replica);
                 }
                 RecoveryStep::Failed(error) => return Err(error),

@@ -2,6 +2,7 @@
 
 use quorra_core::format::Level;
 use quorra_core::store::membership::{Change, Member};
+use quorra_core::time::Duration;
 
 use super::*;
 
@@ -77,4 +78,99 @@ fn a_learner_that_has_not_reported_holds_the_level_back() {
     assert_eq!(levels(&cluster), [Level::One; 3]);
     assert!(cluster.call(MemberId(1), change(Change::Remove(MemberId(4)))).outcome.is_ok());
     cluster.wait(|cluster| levels(cluster) == [Level::Two; 3]);
+}
+
+fn replace_version(cluster: &mut Cluster, id: MemberId, level: Level) {
+    cluster.kill(id);
+    cluster.nodes.get_mut(&id).expect("there are three").level = level;
+    cluster.start(id);
+    pass_seconds(cluster, 3);
+}
+
+/// A cluster that 0.2.0 bootstrapped and never wrote to, and whose members now all run this version.
+/// The list holds the `--upgrade-finalize-after` of each, in seconds.
+fn upgraded(waits: [Option<u64>; 3]) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    for (node, wait) in cluster.nodes.values_mut().zip(waits) {
+        (node.level, node.finalize_after) = (Level::Two, wait.map(Duration::from_secs));
+    }
+    cluster.start_all();
+    pass_seconds(&mut cluster, 3);
+    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    assert_eq!(levels(&cluster), [Level::Two; 3]);
+    cluster
+}
+
+#[test]
+fn a_new_cluster_rises_when_its_last_founder_starts() {
+    let mut cluster = Cluster::new(3);
+    (1..=2).for_each(|id| cluster.start(MemberId(id)));
+    pass_seconds(&mut cluster, 3);
+    // Enough for a checkpoint.
+    for _ in 0..40 {
+        assert!(cluster.call(MemberId(1), put("key", &[0; 10_000])).outcome.is_ok());
+    }
+    (1..=2).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    assert_eq!(levels(&cluster), [Level::One; 2]);
+    cluster.start(MemberId(3));
+    cluster.wait(|cluster| levels(cluster) == [Level::Three; 3]);
+}
+
+#[test]
+fn a_cluster_with_an_older_founder_is_not_new() {
+    for old in [Level::One, Level::Two] {
+        let mut cluster = Cluster::new(3);
+        cluster.nodes.get_mut(&OLD).expect("there are three").level = old;
+        cluster.start_all();
+        pass_seconds(&mut cluster, 3);
+        replace_version(&mut cluster, OLD, Level::Three);
+        assert_eq!(levels(&cluster), [Level::Two; 3], "{old}");
+    }
+}
+
+#[test]
+fn any_member_finalizes_once_all_are_upgraded_and_reachable() {
+    let mut cluster = upgraded([None; 3]);
+    let refusal = Failure::FormatLevel { needed: Level::Three, lagging: Some(OLD) };
+    cluster.kill(OLD);
+    assert_eq!(cluster.call(MemberId(1), Request::FinalizeUpgrade).outcome.err(), Some(refusal));
+    cluster.start(OLD);
+    replace_version(&mut cluster, OLD, Level::Two);
+    assert_eq!(cluster.call(MemberId(1), Request::FinalizeUpgrade).outcome.err(), Some(refusal));
+    replace_version(&mut cluster, OLD, Level::Three);
+    assert_eq!(levels(&cluster), [Level::Two; 3], "a refused request has no later effect");
+    // The member that started last is a follower.
+    for id in [OLD, OLD, MemberId(1)] {
+        assert!(cluster.call(id, Request::FinalizeUpgrade).outcome.is_ok());
+    }
+    cluster.wait(|cluster| levels(cluster) == [Level::Three; 3]);
+}
+
+#[test]
+fn the_longest_wait_counts_and_survives_restarts() {
+    let mut cluster = upgraded([Some(5), Some(40), Some(5)]);
+    pass_seconds(&mut cluster, 20);
+    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    assert_eq!(levels(&cluster), [Level::Two; 3]);
+    pass_seconds(&mut cluster, 12);
+    assert_eq!(levels(&cluster), [Level::Three; 3]);
+}
+
+#[test]
+fn the_wait_begins_again_after_a_rollback() {
+    let mut cluster = upgraded([Some(30); 3]);
+    pass_seconds(&mut cluster, 20);
+    replace_version(&mut cluster, OLD, Level::Two);
+    replace_version(&mut cluster, OLD, Level::Three);
+    pass_seconds(&mut cluster, 25);
+    assert_eq!(levels(&cluster), [Level::Two; 3]);
+    pass_seconds(&mut cluster, 5);
+    assert_eq!(levels(&cluster), [Level::Three; 3]);
+}
+
+#[test]
+fn one_member_can_forbid_automatic_finalization() {
+    let mut cluster = upgraded([Some(0), None, Some(0)]);
+    pass_seconds(&mut cluster, 10);
+    assert_eq!(levels(&cluster), [Level::Two; 3]);
 }

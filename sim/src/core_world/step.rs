@@ -28,6 +28,9 @@ impl Summary {
                 let behind = report.wants_behind.map_or(0, |index| index.0);
                 told("Report", report.last_term, [report.last_index.0, time, behind])
             }
+            Message::Readiness(readiness) => {
+                told("Readiness", raft::Term(0), [readiness.running_time.as_secs(), 0, 0])
+            }
             Message::Published(start) => told("Published", raft::Term(0), [start.0, 0, 0]),
             Message::LeaseQuestion { number, lease, renews } => {
                 let numbers = [*number, lease.0.cast_unsigned(), u64::from(*renews)];

@@ -106,6 +106,9 @@ pub enum Request {
     Secret(usize),
     /// Makes a full backup due now. Only the leader takes it, and only if backups are enabled.
     Backup,
+    /// Raises the format level to the highest that this version supports, which ends the way back to
+    /// the previous version. Any member takes it. It succeeds at once if the level is in use.
+    FinalizeUpgrade,
 }
 
 impl Request {
@@ -428,7 +431,8 @@ pub enum Failure {
     FormatLevel {
         /// The command's level.
         needed: Level,
-        /// A member that is not known to support it. None if the level is about to be raised.
+        /// A member that is not known to support it. None if the level is about to be raised, or waits
+        /// for the upgrade to be finalized.
         lagging: Option<MemberId>,
     },
     /// The command would add data, and this member has reached its memory limit.
@@ -457,7 +461,8 @@ impl Failure {
             | Self::Membership(_)
             | Self::Learner
             | Self::Corrupt => Level::One,
-            Self::FormatLevel { .. } | Self::MemoryLimit(_) | Self::Importing => Level::Two,
+            Self::FormatLevel { needed, .. } => needed.max(Level::Two),
+            Self::MemoryLimit(_) | Self::Importing => Level::Two,
         }
     }
 

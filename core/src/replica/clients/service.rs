@@ -24,7 +24,7 @@ impl Replica {
     pub(crate) fn on_request(&mut self, id: RequestId, request: Request, effects: &mut Effects) {
         let reads = self.reads.len() + self.early.len() + self.leases.waiting();
         let works = self.machine.works() + self.jobs.len() + self.alarming.len();
-        let waiting = self.proposals.writes.len() + reads + works;
+        let waiting = self.proposals.writes.len() + reads + works + self.levels.waiting();
         self.count_v2(&request);
         if let Some(failure) = admission::refuse_any(&self.admission_view(waiting), &request) {
             return self.reply(id, Err(failure), effects);
@@ -78,6 +78,7 @@ impl Replica {
             Request::Secret(length) => {
                 effects.push(Effect::Job(self.jobs.begin(id), Job::Secret(length)));
             }
+            Request::FinalizeUpgrade => self.finalize_upgrade(id, effects),
             Request::Backup => {
                 let is_due = self.backups.as_mut().is_some_and(|backups| backups.hurry());
                 self.reply(id, is_due.then_some(Response::Done).ok_or(Failure::NotLeader), effects);
@@ -363,6 +364,7 @@ impl Replica {
 
     pub(crate) fn on_cancel(&mut self, id: RequestId) {
         self.jobs.cancel(id);
+        self.levels.cancel(id);
         self.handovers.retain(|(waiting, ..)| *waiting != id);
         self.alarming.retain(|(waiting, _)| *waiting != id);
         self.watches.close(id, self.machine.state_mut());

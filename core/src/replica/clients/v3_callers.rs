@@ -185,6 +185,7 @@ impl Replica {
             | Request::V3Auth { .. }
             | Request::TransferLeadership(_)
             | Request::Backup
+            | Request::FinalizeUpgrade
             | Request::Permission(Need::Root) => Guard::Root,
             Request::LeaseTime { lease, renews: true } => Guard::Lease(*lease),
             // Which leases he may see is looked at once, when they are told.

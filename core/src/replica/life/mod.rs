@@ -12,3 +12,4 @@ pub(super) mod peers;
 pub(super) mod recovery;
 pub(super) mod repair;
 pub(super) mod reports;
+pub(super) mod tenure;

@@ -98,6 +98,7 @@ impl Replica {
         let now = self.now.monotonic;
         self.peers.connected(now, peer);
         self.reports.hurry();
+        self.levels.hurry();
         self.leases.ask_again();
         self.storage.came_back(now, peer);
         self.raft.acknowledged_before(now, acknowledged, &mut self.out);

@@ -11,9 +11,10 @@
 //! mark     slot (512) | slot (512)
 //! slot     magic (8)  number of the note (8)  record (8)  segment (8)  index (8)  member (8)  CRC (4)
 //!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
+//!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
-//! Version 0.1.0 wrote the first line only.
+//! Version 0.1.0 wrote the first line only, and 0.2.0 the first two.
 //!
 //! Notes go to the two slots in turn, so that one survives whatever a power cut does to the other.
 
@@ -29,11 +30,14 @@ use crate::format::MARK_MAGIC as MAGIC;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::replica::Effects;
+use crate::replica::life::tenure::Tenure;
 use crate::time::{Duration, Instant};
 use crate::wal::{Extent, Identity, Mark};
 
 /// A sector: written at once or not at all.
 const SLOT_BYTES: usize = 512;
+/// Where the tenure lies in a slot.
+const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
 /// How long at least lies between two notes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -46,6 +50,8 @@ pub(crate) struct Remembered {
     /// Whose log it is.
     pub(crate) member: Option<MemberId>,
     pub(crate) details: Option<Details>,
+    /// None if an older version wrote the note.
+    pub(crate) tenure: Option<Tenure>,
 }
 
 /// See the module.
@@ -62,7 +68,7 @@ impl Default for Remembered {
     /// There was a log.
     fn default() -> Self {
         let mark = Mark { record: 0, segment: 1, last: Index(0) };
-        Self { number: 0, mark, member: None, details: None }
+        Self { number: 0, mark, member: None, details: None, tenure: None }
     }
 }
 
@@ -114,12 +120,17 @@ impl Remembered {
             }
             out.put_u32(crc32c(&out));
         }
+        if let Some(tenure) = self.tenure {
+            out.resize(TENURE_OFFSET, 0);
+            out.extend(tenure.encode());
+        }
         out.resize(SLOT_BYTES, 0);
         out.into()
     }
 }
 
-fn decode_slot(slot: Bytes) -> Result<Remembered, DecodeError> {
+fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
+    let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
     let mut reader = Reader::new(slot.clone());
     if reader.bytes(MAGIC.len())? != MAGIC[..] {
         return Err(reader.error("the record has an invalid magic number"));
@@ -130,7 +141,7 @@ fn decode_slot(slot: Bytes) -> Result<Remembered, DecodeError> {
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
     let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
-    Ok(Remembered { number, mark, member, details })
+    Ok(Remembered { number, mark, member, details, tenure })
 }
 
 fn decode_details(slot: &[u8], reader: &mut Reader) -> Result<Details, DecodeError> {
@@ -158,6 +169,7 @@ pub(crate) struct Notes {
     newest: Remembered,
     /// What the next note will hold.
     details: Details,
+    pub(super) tenure: Option<Tenure>,
     is_there: bool,
     is_under_way: bool,
     /// The WAL waits until the newest prepared length is durable.
@@ -168,8 +180,9 @@ pub(crate) struct Notes {
 impl Notes {
     /// Goes on behind what a start found. The file may be there and tell too much, if the member was
     /// forced to start: then the first note corrects it.
-    pub(crate) fn new(identity: Identity, found: Option<Remembered>) -> Self {
+    pub(crate) fn new(identity: Identity, found: Option<Remembered>, tenure: Tenure) -> Self {
         Self {
+            tenure: Some(tenure),
             newest: Remembered { member: Some(identity.member), ..found.unwrap_or_default() },
             details: Details { cluster: identity.cluster, ..Details::default() },
             is_there: found.is_some(),
@@ -180,7 +193,9 @@ impl Notes {
     }
 
     fn is_due(&self, mark: Mark) -> bool {
-        let has_news = mark != self.newest.mark || self.newest.details != Some(self.details);
+        let has_news = mark != self.newest.mark
+            || self.newest.details != Some(self.details)
+            || self.newest.tenure != self.tenure;
         !self.is_under_way && mark.record > 0 && has_news
     }
 
@@ -221,7 +236,7 @@ impl Notes {
             return;
         }
         let (number, details) = (self.newest.number + 1, Some(self.details));
-        self.newest = Remembered { number, mark, details, ..self.newest };
+        self.newest = Remembered { number, mark, details, tenure: self.tenure, ..self.newest };
         let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
@@ -261,7 +276,7 @@ mod tests {
 
     fn note(number: u64) -> Remembered {
         let mark = Mark { record: 10 * number, segment: 1, last: Index(number) };
-        Remembered { number, mark, member: Some(MemberId(5)), details: None }
+        Remembered { number, mark, member: Some(MemberId(5)), details: None, tenure: None }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::life::recovery::Parts;
+use super::life::tenure::Tenure;
 use super::snapshots::inbound::{Destination, Installation, Installed, Taken};
 use super::snapshots::transfer::Transfers;
 use super::{Effect, Effects, Options, ReadId};
@@ -70,7 +71,7 @@ impl Storage {
             bulk: BulkLane::new(),
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
             read_back: ReadBack::default(),
-            notes: Notes::new(parts.identity, parts.remembered),
+            notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
             space: Space::default(),
             leaving: None,
             reset: None,
@@ -156,6 +157,11 @@ impl Storage {
         {
             self.log.submit(gap, effects);
         }
+    }
+
+    /// Sets the tenure that the next note holds.
+    pub(super) fn note_tenure(&mut self, tenure: Option<Tenure>) {
+        self.notes.tenure = tenure;
     }
 
     /// The member goes: what its log holds is noted.

@@ -1,5 +1,6 @@
 //! Every error of the v3 API: its code and its text, in one place (reference, section 12).
 
+use quorra_core::format::Level;
 use quorra_core::replica::Failure;
 use quorra_core::store::membership::MembershipError;
 use quorra_core::store::v3::{Error, auth};
@@ -193,9 +194,13 @@ pub(super) fn of_replica(failure: Failure) -> Status {
         ),
         Failure::Learner => (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
         Failure::FormatLevel { needed, lagging: Some(member) } => {
+            let then = match needed > Level::AUTOMATIC {
+                true => ", and then run \"quorractl upgrade finalize\"",
+                false => "",
+            };
             let text = format!(
                 "etcdserver: the request needs format level {needed}, and member {member} is down \
-                 or runs an older version; start Quorra {} or later on it, or remove it",
+                 or runs an older version; start Quorra {} or later on it, or remove it{then}",
                 needed.since()
             );
             return Status::new(Code::FailedPrecondition, text);
@@ -206,6 +211,13 @@ pub(super) fn of_replica(failure: Failure) -> Status {
                  limit; delete keys and compact, or raise --memory-limit"
             );
             return Status::new(Code::ResourceExhausted, text);
+        }
+        Failure::FormatLevel { needed, lagging: None } if needed > Level::AUTOMATIC => {
+            let text = format!(
+                "etcdserver: the request needs format level {needed}; run \"quorractl upgrade \
+                 finalize\", which ends the way back to the previous version"
+            );
+            return Status::new(Code::FailedPrecondition, text);
         }
         Failure::FormatLevel { lagging: None, .. } => {
             (Code::Unavailable, "etcdserver: the cluster is raising its format level; try again")

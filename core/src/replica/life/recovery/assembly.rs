@@ -10,6 +10,7 @@ use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Position};
 use crate::replica::Replica;
 use crate::replica::life::origin::{self, FIRST_TERM, Life, Origin};
+use crate::replica::life::tenure::{Provenance, Tenure};
 use crate::replica::snapshots::outbound::Published;
 use crate::replica::storage::mark::Remembered;
 use crate::store::State;
@@ -29,9 +30,22 @@ pub(crate) struct Parts {
     pub(crate) life: Option<Life>,
     /// A self-repair is not complete.
     pub(crate) is_repairing: bool,
+    pub(crate) tenure: Tenure,
 }
 
 impl Recovery {
+    /// What the mark says. Without a mark, no version has run here for more than a moment.
+    fn tenure(&self, has_checkpoint: bool) -> Tenure {
+        let provenance = match (self.remembered, &self.origin) {
+            (Some(note), _) => return note.tenure.unwrap_or_default(),
+            (None, Some(origin)) if origin.repair.is_some() => Provenance::Unknown,
+            (None, Some(origin)) if !origin.is_founder() => Provenance::Unknown,
+            (None, Some(_)) if !has_checkpoint => Provenance::New,
+            (None, _) => Provenance::Upgraded,
+        };
+        Tenure { provenance, ..Tenure::default() }
+    }
+
     /// Puts the replica together. The log of a founder that holds nothing yet is given its first
     /// entries; that of a member which joins waits for the leader's.
     pub(super) fn assemble(
@@ -104,6 +118,7 @@ impl Recovery {
             superseded,
             life,
             is_repairing,
+            tenure: self.tenure(published.is_some()),
         };
         let replica = Replica::assemble(self.options.clone(), parts, first, self.now);
         Ok(RecoveryStep::Ready(Box::new(replica)))

@@ -1,0 +1,61 @@
+//! What a member remembers about the time since an older version last used its data directory.
+//!
+//! It is stored at the end of each slot of the `mark` file. Older versions ignore those bytes, and
+//! overwrite them with zeros when they run. So a member that is rolled back forgets its tenure.
+//!
+//! ```text
+//! tenure   format level (1)  provenance (1)  running time in seconds (8)  CRC (4)
+//! ```
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use crc32c::crc32c;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{Reader, Write};
+use crate::format::Level;
+use crate::time::Duration;
+
+/// Whether the cluster has a past under an older version. A member adopts the greatest value that
+/// it hears, so the knowledge outlives the members that had it first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Provenance {
+    /// The member joined the cluster, and has not been told yet.
+    Unknown = 0,
+    /// This version bootstrapped the cluster without any data.
+    New = 1,
+    /// An older version has taken part, or the cluster began with restored data.
+    #[default]
+    Upgraded = 2,
+}
+
+/// See the module. The default is that of a member that was just upgraded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tenure {
+    pub(crate) provenance: Provenance,
+    /// Counted by the monotonic clock, so neither downtime nor a wrong wall clock adds to it.
+    pub(crate) running_time: Duration,
+}
+
+impl Tenure {
+    pub(crate) const BYTES: usize = 14;
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut out = Vec::from([Level::CURRENT.number(), self.provenance as u8]);
+        out.put_u64(self.running_time.as_secs());
+        out.put_u32(crc32c(&out));
+        out
+    }
+
+    /// None if the bytes are absent or damaged, or were written for another level.
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+        let mut reader = Reader::new(bytes.clone());
+        let (level, provenance) = (reader.u8().ok()?, reader.u8().ok()?);
+        let running_time = Duration::from_secs(reader.u64().ok()?);
+        let is_intact = reader.u32().ok()? == crc32c(&bytes[..Self::BYTES - 4]);
+        let all = [Provenance::Unknown, Provenance::New, Provenance::Upgraded];
+        let provenance = all.into_iter().find(|it| *it as u8 == provenance)?;
+        (is_intact && level == Level::CURRENT.number()).then_some(Self { provenance, running_time })
+    }
+}
