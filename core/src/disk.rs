@@ -49,6 +49,9 @@ pub enum File {
     Mark,
     /// Exists only while damaged files are being set aside, so that a crash cannot leave half of them.
     Repair,
+    /// The state of an outvoted member, in the format of a checkpoint, as the set-aside state with
+    /// this number. A start does not list it.
+    Outvoted(u64),
 }
 
 impl fmt::Display for File {
@@ -60,6 +63,7 @@ impl fmt::Display for File {
             Self::Origin => f.write_str("origin"),
             Self::Mark => f.write_str("mark"),
             Self::Repair => f.write_str("repair"),
+            Self::Outvoted(number) => write!(f, "set-aside/{number}/outvoted.damaged"),
         }
     }
 }
@@ -94,8 +98,8 @@ pub enum DiskOp {
     Remove(File),
     /// Changes nothing, and fails with [`DiskFailure::Full`] if less than this is free, in bytes.
     Room(u64),
-    /// Adds `.damaged` to the name of the published file, and syncs the directory. If that name is
-    /// taken, the file is removed instead. Only recovery asks for this.
+    /// Moves the published file to the state that is being set aside, and syncs the directories.
+    /// [`File::Mark`] completes that state. Nothing is overwritten. Only recovery asks for this.
     SetAside(File),
 }
 

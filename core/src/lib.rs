@@ -29,6 +29,7 @@ pub mod plant;
 pub mod raft;
 pub mod random;
 pub mod replica;
+pub mod salvage;
 pub mod store;
 pub mod time;
 pub mod wal;

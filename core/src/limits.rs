@@ -93,6 +93,8 @@ pub const TXN_OPS_MAX: usize = 128;
 /// The most operations and conditions of a transaction with all those within it: they are carried out
 /// in one go, and `--max-txn-ops` alone would allow a million.
 pub const TXN_OPS_IN_ALL_MAX: usize = 4_096;
+/// States that repairs have set aside in one data directory. Another repair waits for the operator.
+pub const SET_ASIDE_STATES_MAX: usize = 3;
 /// Alarms of one kind: one more changes nothing.
 pub const ALARMS_MAX: usize = 1_000;
 /// Streams of one HTTP/2 connection at once, however many `--max-concurrent-streams` allows.

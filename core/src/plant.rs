@@ -130,6 +130,10 @@ bugs! {
     EarlyRepairVote,
     /// A member that repairs itself serves reads before it has its data back.
     EarlyRepairRead,
+    /// A repair deletes the state that it replaces, instead of setting it aside.
+    DiscardedState,
+    /// A salvage claims to have the entries behind the damage.
+    HopefulSalvage,
 }
 
 impl Bug {

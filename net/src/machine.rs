@@ -12,7 +12,7 @@ use quorra_core::replica::{Job, JobId, JobResult, ReadId, StopReason};
 use quorra_core::time::{Instant, Now};
 use serde_json::Value;
 
-use crate::statistics::Measured;
+use crate::statistics::{Measured, SetAsideState};
 use crate::tls::{Expiry, Identity};
 use crate::trace::Span;
 
@@ -125,6 +125,8 @@ pub enum Input<'a> {
     },
     /// Which of its certificates ends first: told now and then where there are any.
     Expiry(Box<Expiry>),
+    /// The states that repairs have set aside: sent whenever they change.
+    SetAside(Vec<SetAsideState>),
     /// Time has passed.
     Tick,
     /// The turn has no more inputs. Ends every turn.

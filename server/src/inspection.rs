@@ -10,7 +10,7 @@ use quorra_core::replica::{Recovery, RecoveryError, RecoveryStep, Replica};
 use quorra_core::wal;
 
 use crate::clock::Clock;
-use crate::data_dir::{Contents, DataDir, DataDirError};
+use crate::data_dir::{Contents, DataDir, DataDirError, SetAside, recorded_wal_dir};
 use crate::flags::{self, Asked};
 use crate::start;
 
@@ -55,6 +55,10 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
             Ok(Inspection { member: read(&directory)?, directory })
         }
         Contents::Etcd => Err(DataDirError::Etcd(root.to_path_buf()).into()),
+        Contents::Empty if let Some(state) = set_aside_at(root, wal_dir) => Err(format!(
+            "{name} holds a state that a repair has set aside. To export it, run: {}",
+            state.export_command()
+        )),
         Contents::Empty => Err(format!(
             "{name} is not a Quorra data directory. Specify the directory that contains member/"
         )),
@@ -62,6 +66,15 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
             "the conversion of {name} was interrupted. Start quorra on it once to complete it"
         )),
     }
+}
+
+/// The set-aside state in a directory, unless that is a data directory. The files that version 0.2.0
+/// has set aside are in `member/` itself, and in its WAL directory.
+pub(crate) fn set_aside_at(directory: &Path, wal_dir: Option<&Path>) -> Option<SetAside> {
+    let root = directory.parent().filter(|_| directory.ends_with("member"));
+    let recorded = root.and_then(|root| recorded_wal_dir(root).ok().flatten());
+    let state = SetAside::at(directory, wal_dir.or(recorded.as_deref()));
+    state.filter(|_| !directory.join("member").exists())
 }
 
 /// Recovers the member without writing anything.

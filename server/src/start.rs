@@ -230,9 +230,12 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     let expiry = watch_expiry(tls.sides).map_err(system)?;
     rejoin.map(Rejoin::promote_later).transpose().map_err(system)?;
+    let set_aside =
+        crate::recovery::watch_set_aside(data_dir.paths(), waiter.wake()).map_err(system)?;
     let ended = Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
         .map(|reactor| reactor.within(Memory::limited(config.memory_bytes_max)))
         .map(|reactor| reactor.with_exporter(exporter).with_expiry(expiry))
+        .map(|reactor| reactor.with_set_aside(set_aside))
         .and_then(Reactor::run)
         .map_err(system)?;
     if ended == Ended::Removed {

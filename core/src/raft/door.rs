@@ -164,6 +164,13 @@ pub enum Notice {
     TimeForgotten,
     /// A self-repair is complete: the member has fetched its data, and votes and serves again.
     Repaired,
+    /// A member that repairs itself has found no leader for a while.
+    RepairStalled,
+    /// An outvoted member cannot set its state aside, so it does not take the leader's.
+    RepairBlocked {
+        /// In a few words.
+        reason: &'static str,
+    },
 }
 
 /// Why a proposal was not taken.

@@ -63,6 +63,7 @@ pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep,
 pub use life::reports::Report;
 pub use machine::Operation;
 pub use snapshots::inbound::Installation;
+pub(crate) use storage::mark::Remembered;
 
 use backups::Backups;
 use clients::credentials::Credentials;
@@ -259,6 +260,7 @@ impl Replica {
             self.compactor.deadline(),
             self.report_due(),
             self.levels.deadline(self.machine.state()),
+            self.repair.as_ref().and_then(Repair::deadline),
             self.backups.as_ref().and_then(|backups| backups.deadline()),
             self.importer.as_ref().and_then(Importer::deadline),
             duty,
@@ -424,6 +426,7 @@ impl Replica {
         let configuration = installed.state.configuration();
         let heals = self.raft.fenced_at().is_some();
         let wanted = installed.at.index > self.machine.applied().index
+            && !self.storage.outvoted.holds_back(&self.raft)
             && self.raft.install(self.now.monotonic, installed.at, configuration, &mut self.out);
         if !wanted {
             if let Some(leader) = self.raft.leader() {

@@ -36,6 +36,10 @@ impl Replica {
             self.storage.begin_outbound(self.now.monotonic, to, &mut self.raft);
         }
         for (from, chunk) in out.chunks.drain(..) {
+            if self.storage.outvoted.is_at_limit(&self.raft) {
+                // Without a response, the leader sends only one window per timeout.
+                continue;
+            }
             let snapshot = chunk.snapshot;
             let answer = match self.storage.on_chunk(self.now.monotonic, (from, chunk), effects) {
                 Taken::Whole => continue,

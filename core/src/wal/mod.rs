@@ -54,6 +54,7 @@ mod places;
 mod record;
 mod recovery;
 mod replay;
+mod salvage;
 mod segments;
 mod survey;
 mod writer;
@@ -61,6 +62,7 @@ mod writer;
 pub use error::RecoveryError;
 pub use hostile::{recover_from_bytes, reseal};
 pub use recovery::{Recovered, Recovery, Step, Tail};
+pub(crate) use salvage::Scan;
 pub(crate) use survey::{Survey, Surveyed};
 pub use writer::Wal;
 

@@ -284,6 +284,16 @@ pub(super) fn decode_entries(
     header: &RecordHeader,
     bytes: &Bytes,
 ) -> Result<Vec<Entry>, &'static str> {
+    let mut entries = Vec::new();
+    decode_entries_into(header, bytes, &mut entries).map(|()| entries)
+}
+
+/// The same. After an error, `entries` has those that come before the damage.
+pub(super) fn decode_entries_into(
+    header: &RecordHeader,
+    bytes: &Bytes,
+    entries: &mut Vec<Entry>,
+) -> Result<(), &'static str> {
     let overrun = "a record's entries do not fit its length";
     let length = usize::try_from(header.length).map_err(|_| overrun)?;
     let count = usize::try_from(header.entries).map_err(|_| overrun)?;
@@ -296,7 +306,7 @@ pub(super) fn decode_entries(
     if crc32c(table) != header.table_checksum {
         return Err("the checksum of a record's table does not match");
     }
-    let mut entries = Vec::with_capacity(count);
+    entries.reserve_exact(count);
     let mut rest = bytes.slice(table_end..length);
     let mut index = header.previous_index;
     for row in table.chunks_exact(ROW_BYTES) {
@@ -306,7 +316,7 @@ pub(super) fn decode_entries(
     if rest.len() >= ALIGNMENT || rest.iter().any(|byte| *byte != 0) {
         return Err("a record's padding is not zeros");
     }
-    Ok(entries)
+    Ok(())
 }
 
 fn decode_entry(

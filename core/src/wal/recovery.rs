@@ -466,7 +466,7 @@ impl Recovery {
 pub(super) fn segment_of(found: &Found) -> Option<(u64, u64)> {
     match found.file {
         File::Segment(sequence) => Some((sequence, found.length)),
-        File::Checkpoint(_) | File::Origin | File::Mark | File::Repair => None,
+        File::Checkpoint(_) | File::Origin | File::Mark | File::Repair | File::Outvoted(_) => None,
     }
 }
 

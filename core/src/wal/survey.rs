@@ -91,7 +91,7 @@ impl Survey {
                 cursor.phase = Phase::Search;
                 continue;
             }
-            let Some(header) = header_at(cursor, &bytes) else {
+            let Some((header, _)) = header_at(cursor, &bytes) else {
                 cursor.advance(self.skip(&bytes));
                 continue;
             };
@@ -124,9 +124,10 @@ impl Survey {
     }
 }
 
-/// The header of a record that was written at the cursor, and fits the file.
-fn header_at(cursor: &Cursor, bytes: &[u8]) -> Option<RecordHeader> {
-    let (header, _) = RecordHeader::decode(bytes).ok()?;
+/// The header of a record that was written at the cursor and fits the file, and its checksum.
+pub(super) fn header_at(cursor: &Cursor, bytes: &[u8]) -> Option<(RecordHeader, u32)> {
+    let (header, checksum) = RecordHeader::decode(bytes).ok()?;
     let fits = (wide(RECORD_HEADER_BYTES)..=cursor.left()).contains(&u64::from(header.length));
-    ((header.segment, header.offset) == (cursor.segment, cursor.offset) && fits).then_some(header)
+    let is_in_place = (header.segment, header.offset) == (cursor.segment, cursor.offset);
+    (is_in_place && fits).then_some((header, checksum))
 }

@@ -1,6 +1,8 @@
 //! What members must agree on beside their logs: the time, and what the log amounts to.
 
+use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
+use quorra_core::limits::SET_ASIDE_STATES_MAX;
 use quorra_core::raft::Notice;
 use quorra_core::replica::{Reply, Response};
 
@@ -94,6 +96,37 @@ fn a_member_whose_state_went_wrong_heals() {
         }
         put_revision(&cluster.call(victim, put("k", b"later")));
     }
+}
+
+/// The outvoted member may be the only one that is right. It is replaced only after its state is set
+/// aside, and at the limit of such states it waits for the operator.
+#[test]
+fn an_outvoted_state_is_set_aside_before_it_is_replaced() {
+    let victim = MemberId(3);
+    let mut cluster = cluster_with_wrong(3, victim);
+    let note = |cluster: &mut Cluster, numbers| {
+        let replica = cluster.nodes.get_mut(&victim).and_then(|node| node.replica.as_mut());
+        replica.expect("it runs").note_set_aside(numbers);
+    };
+    cluster.loses_snapshots = true;
+    cluster.start_all();
+    let limit = SET_ASIDE_STATES_MAX as u64;
+    note(&mut cluster, 1..=limit);
+    cluster.loses_snapshots = false;
+    let is_blocked = |notice: &&Notice| matches!(notice, Notice::RepairBlocked { .. });
+    cluster.wait(|cluster| cluster.notices.iter().any(|notice| is_blocked(&notice)));
+    wait_seconds(&mut cluster, 30);
+    assert!(cluster.nodes[&victim].replica.as_ref().is_some_and(|replica| replica.is_fenced()));
+    assert_eq!(cluster.notices.iter().filter(is_blocked).count(), 1);
+
+    note(&mut cluster, 1..=limit - 1);
+    cluster.wait(|it| it.nodes[&victim].replica.as_ref().is_some_and(|it| !it.is_fenced()));
+    assert_eq!(value_of(&cluster.call(victim, range("k", false))), Some(b"right".to_vec()));
+    let salvaged = cluster.nodes[&victim].salvage(|file| file == File::Outvoted(limit + 1));
+    let mut replaced = cluster_with(3, b"wrong");
+    replaced.start_all();
+    let replaced = replaced.nodes[&victim].replica.as_ref().expect("it runs");
+    assert_eq!(salvaged.state.v3().hash(), replaced.state().v3().hash());
 }
 
 /// After ten seconds a member believed in its wrong state again, unless another one was on its way by

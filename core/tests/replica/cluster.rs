@@ -12,6 +12,7 @@ use quorra_core::replica::{
     AutoCompaction, Bootstrap, Effect, Effects, Input, LearnerPolicy, Message, Options, Recovery,
     RecoveryError, RecoveryStep, Replica, Reply, Request, RequestId, StopReason,
 };
+use quorra_core::salvage::{Salvaged, salvage};
 use quorra_core::store::membership::Member;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
 use quorra_core::wal::Found;
@@ -374,6 +375,13 @@ impl Node {
                 DiskOp::Remove(file) | DiskOp::SetAside(file) => drop(self.files.remove(&file)),
             }
         }
+    }
+
+    /// What is intact of these files.
+    pub(crate) fn salvage(&self, is_wanted: impl Fn(File) -> bool) -> Salvaged {
+        let files = self.files.iter().filter(|(file, _)| is_wanted(**file));
+        let found = files.map(|(file, bytes)| Found { file: *file, length: bytes.len() as u64 });
+        salvage(&Vec::from_iter(found), 100, |read| Some(self.read(read))).expect("it is not newer")
     }
 
     fn put(&mut self, file: File, offset: u64, bytes: &[u8]) {

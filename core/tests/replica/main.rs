@@ -9,6 +9,7 @@ mod levels;
 mod losses;
 mod members;
 mod memory;
+mod salvage;
 mod starts;
 
 use bytes::Bytes;

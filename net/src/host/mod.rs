@@ -256,6 +256,10 @@ impl Machine for Host {
                 self.on_memory(now, resident_bytes, bytes_max);
             }
             Input::Expiry(expiry) => self.statistics.expiry = Some(*expiry),
+            Input::SetAside(states) => {
+                self.replica.note_set_aside(states.iter().map(|state| state.number));
+                self.statistics.set_aside = states;
+            }
             Input::Tick => self.on_tick(now),
             Input::Flush => self.on_flush(now),
             Input::Stop => self.on_stop(now),

@@ -244,7 +244,7 @@ impl Machine for Proxy {
             }
             Input::Measured(_) => unreachable!("a proxy has nothing measured"),
             // What it holds is bounded, and it has no data that grows.
-            Input::Memory { .. } | Input::Expiry(_) => {}
+            Input::Memory { .. } | Input::Expiry(_) | Input::SetAside(_) => {}
         }
     }
 

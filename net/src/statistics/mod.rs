@@ -108,6 +108,26 @@ pub struct Statistics {
     pub expiry: Option<Expiry>,
     /// The data directory that etcd would use with these flags, if it holds data and is not in use.
     pub unused_directory: Option<String>,
+    /// The oldest first.
+    pub(crate) set_aside: Vec<SetAsideState>,
+}
+
+/// A state that a repair has replaced, and that is still on disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SetAsideState {
+    /// Unique in its data directory.
+    pub number: u64,
+    /// How many files it has.
+    pub files: u64,
+    /// A quorum had another state hash. Otherwise its files are damaged.
+    pub is_outvoted: bool,
+    /// Where it is.
+    pub directory: String,
+    /// The shell command that exports it.
+    pub export_command: String,
+    /// The shell command that deletes it.
+    pub deletion_command: String,
 }
 
 /// What only the operating system knows of a member: see `Action::Measure`.

@@ -9,7 +9,8 @@
 //!     incarnation    the number of the last start
 //!     origin         how the member was bootstrapped, until its WAL says more
 //!     mark           the newest WAL record that is known to be durable
-//!     repair         exists while a self-repair renames files to *.damaged
+//!     repair         exists while a self-repair sets the damaged files aside
+//!     set-aside/     1/ 2/ ...                    states that repairs have replaced
 //!     removed        the cluster has removed this member
 //!     etcd/          etcd's files after a takeover, unchanged
 //!   fixtures/        self-signed certificates
@@ -28,6 +29,7 @@ pub(crate) mod install;
 mod layout;
 mod lock;
 mod paths;
+mod set_aside;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -51,7 +53,8 @@ use self::layout::Layout;
 pub(crate) use self::lock::{Access, Lock};
 use self::paths::INCARNATION;
 pub use self::paths::Paths;
-pub(crate) use self::paths::{DAMAGED, ETCD_GUARD, has_etcd_segments};
+pub(crate) use self::paths::{ETCD_GUARD, has_etcd_segments};
+pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
 
 const REMOVED: &str = "removed";
@@ -199,12 +202,8 @@ impl DataDir {
                 durable::remove(&self.root.join(name))?;
             }
         }
+        set_aside::tidy(&self.paths)?;
         sync_directory(&self.root)
-    }
-
-    /// Deletes the files that an earlier self-repair has set aside.
-    pub(crate) fn remove_damaged(&self) -> Result<(), DataDirError> {
-        self.paths.damaged().iter().try_for_each(|path| durable::remove(path))
     }
 
     /// Moves `member/snap/db` out of the way, or deletes it if it is `is_empty`. Returns its new path.
@@ -252,7 +251,18 @@ impl DataDir {
         operations: impl Iterator<Item = DiskOp>,
     ) -> Result<(), DataDirError> {
         self.establish()?;
-        at(&self.paths.member, crate::disk::write(&self.paths, operations))
+        let (paths, mut operations) = (&self.paths, operations.peekable());
+        let is_plain = |operation: &DiskOp| !matches!(operation, DiskOp::SetAside(_));
+        let begins_repair = operations.peek() == Some(&DiskOp::Create(File::Repair));
+        if begins_repair || paths.of(File::Repair).exists() {
+            set_aside::prepare(paths)?;
+        }
+        loop {
+            let plain = std::iter::from_fn(|| operations.next_if(is_plain));
+            at(&paths.member, crate::disk::write(paths, plain))?;
+            let Some(DiskOp::SetAside(file)) = operations.next() else { return Ok(()) };
+            set_aside::add(paths, file)?;
+        }
     }
 
     /// Reads a part of a published file: less than asked for only at its end.
@@ -346,7 +356,7 @@ pub fn is_taken_over(root: &Path) -> bool {
 }
 
 /// The `--wal-dir` that the member last ran with.
-fn recorded_wal_dir(root: &Path) -> Result<Option<PathBuf>, DataDirError> {
+pub(crate) fn recorded_wal_dir(root: &Path) -> Result<Option<PathBuf>, DataDirError> {
     Ok(Layout::read(&root.join("member"))?.and_then(|layout| layout.wal_dir))
 }
 

@@ -84,20 +84,11 @@ impl Paths {
         }
     }
 
-    /// The files that a self-repair has set aside. A directory that cannot be listed has none.
+    /// The files that repairs have set aside. A directory that cannot be listed has none.
     #[must_use]
     pub fn damaged(&self) -> Vec<PathBuf> {
-        let mut files = Vec::new();
-        for directory in [&self.member, &self.wal, &self.snap()] {
-            let names = names(directory).unwrap_or_default().into_iter().filter(|name| {
-                let own = name.with_extension("");
-                let is_own = own == Path::new(&File::Mark.to_string())
-                    || segment(&own).or_else(|| checkpoint(&own)).is_some();
-                is_own && name.extension().is_some_and(|extension| extension == DAMAGED)
-            });
-            files.extend(names.map(|name| directory.join(name)));
-        }
-        files
+        let states = super::SetAside::list(self);
+        states.iter().flat_map(super::SetAside::paths).map(Path::to_path_buf).collect()
     }
 
     /// The core's files, in order. Nothing is synced or changed.

@@ -1,6 +1,7 @@
 //! Directories on a real file system.
 
 mod conversions;
+mod set_aside;
 
 use std::cell::Cell;
 use std::os::unix::fs::PermissionsExt;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf, absolute};
 
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use rustix::fs::Advice;
 use rustix::io::Errno;
 
 use super::deleter::Deleter;
-use crate::data_dir::{DAMAGED, ETCD_GUARD, Paths};
+use crate::data_dir::{ETCD_GUARD, Paths};
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -151,6 +151,13 @@ impl Files {
     }
 
     pub(super) fn create(&mut self, file: File) -> io::Result<()> {
+        if matches!(file, File::Outvoted(_)) {
+            let directory = self.directory(file);
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+            for parent in directory.ancestors().skip(1).take(2) {
+                fs::File::open(parent)?.sync_all()?;
+            }
+        }
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         let opened = options.open(self.temporary(file))?;
@@ -225,15 +232,15 @@ impl Files {
                 _ => {}
             }
         }
-        self.sync_directory(file)
-    }
-
-    pub(super) fn set_aside(&mut self, file: File) -> io::Result<()> {
-        let aside = self.published(file).with_added_extension(DAMAGED);
-        if !aside.exists() {
-            fs::rename(self.published(file), aside)?;
+        match self.sync_directory(file) {
+            // The directory of an outvoted state may not have fitted on the disk.
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && matches!(file, File::Outvoted(_)) =>
+            {
+                Ok(())
+            }
+            synced => synced,
         }
-        self.remove(file)
     }
 
     fn directory(&self, file: File) -> PathBuf {

@@ -89,7 +89,7 @@ fn perform(files: &mut Files, operation: &DiskOp) -> io::Result<()> {
         DiskOp::Publish(file) => files.publish(file),
         DiskOp::Remove(file) => files.remove(file),
         DiskOp::Room(bytes) => files.require(bytes),
-        DiskOp::SetAside(file) => files.set_aside(file),
+        DiskOp::SetAside(file) => unreachable!("the data directory sets {file} aside itself"),
     }
 }
 

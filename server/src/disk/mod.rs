@@ -24,7 +24,6 @@ use std::thread::{Builder, JoinHandle};
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
 use quorra_core::replica::ReadId;
-use quorra_core::time::{Duration, Instant};
 use quorra_net::host::Histogram;
 
 use deleter::Deleter;
@@ -91,7 +90,6 @@ pub struct Disk {
     threads: Vec<JoinHandle<()>>,
     /// What a self-repair had set aside when the member started.
     damaged: Vec<PathBuf>,
-    next_count: Instant,
 }
 
 /// What the disk has done so far.
@@ -166,22 +164,13 @@ impl Disk {
             thread("disk-read", move || run_reads(&read_paths, &reads_wanted, &give))?,
         ];
         let (bulk, reads, damaged) = (Some(bulk), Some(reads), paths.damaged());
-        Ok(Self { log, bulk, reads, completions, tally, threads, damaged, next_count: Instant(0) })
+        Ok(Self { log, bulk, reads, completions, tally, threads, damaged })
     }
 
     /// How many of the files that a self-repair has set aside still exist.
     #[must_use]
     pub fn damaged_files(&self) -> u64 {
         self.damaged.iter().filter(|path| path.exists()).count() as u64
-    }
-
-    /// Whether the count of damaged files is due to be reported again. An operator may delete them.
-    pub(crate) fn is_count_due(&mut self, now: Instant) -> bool {
-        let is_due = !self.damaged.is_empty() && now >= self.next_count;
-        if is_due {
-            self.next_count = now + Duration::from_secs(1);
-        }
-        is_due
     }
 
     /// Hands a batch of operations to a lane. Tickets of a lane only grow.

@@ -3,12 +3,15 @@
 use std::io::Write;
 use std::path::Path;
 
+use quorra_core::raft::Position;
+use quorra_core::store::State;
 use quorra_core::store::export::{Export, Scope};
 use quorra_core::time::Instant;
 
 use crate::inspection::{Inspected, inspect_with_wal_dir};
 
 const PART_BYTES: usize = 32 << 10;
+const SALVAGE: &str = ". To export only what is intact, add --salvage";
 
 /// What was exported.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +34,11 @@ pub fn export(
 ) -> Result<Exported, String> {
     let replica = match inspect_with_wal_dir(root, wal_dir)?.member {
         Inspected::Whole(replica, _) => replica,
-        Inspected::Damaged(error) => return Err(format!("{}: {error}", root.display())),
+        Inspected::Damaged(error) => {
+            let (root, finding) = (root.display(), error.to_string());
+            let advice = if finding.contains("--salvage") { "" } else { SALVAGE };
+            return Err(format!("{root}: {finding}{advice}"));
+        }
     };
     if replica.membership().members.is_empty() {
         return Err(format!("{}: the member has not received any data yet", root.display()));
@@ -39,13 +46,22 @@ pub fn export(
     let is_sole_voter = replica.membership().configuration().voters == [replica.id()].into();
     let committed = replica.status().applied_index;
     let (state, at) = replica.into_final_state().map_err(|error| error.to_string())?;
-    let mut export = Export::of(&state, at, Scope::Both, 0, Instant(0))
+    write_snapshot(&state, at, out)?;
+    let unconfirmed_entries = if is_sole_voter { 0 } else { at.index.0 - committed.0 };
+    Ok(Exported { revision: state.revision(), unconfirmed_entries })
+}
+
+/// Writes both APIs of a state that has no unfinished work, and the checksum.
+pub(super) fn write_snapshot(
+    state: &State,
+    at: Position,
+    out: &mut impl Write,
+) -> Result<(), String> {
+    let mut export = Export::of(state, at, Scope::Both, 0, Instant(0))
         .expect("a state without unfinished work can be exported");
     let failed = |error: std::io::Error| format!("cannot write the snapshot: {error}");
     while export.left() != Some(0) {
-        out.write_all(&export.take(&state, PART_BYTES)).map_err(failed)?;
+        out.write_all(&export.take(state, PART_BYTES)).map_err(failed)?;
     }
-    out.write_all(&export.checksum()).map_err(failed)?;
-    let unconfirmed_entries = if is_sole_voter { 0 } else { at.index.0 - committed.0 };
-    Ok(Exported { revision: state.revision(), unconfirmed_entries })
+    out.write_all(&export.checksum()).map_err(failed)
 }

@@ -14,6 +14,7 @@ mod member;
 mod members;
 mod replay;
 mod restore;
+mod salvage;
 mod snap;
 mod takeover;
 #[cfg(test)]
@@ -29,5 +30,6 @@ pub use hash::hash_history;
 pub(crate) use leftover::check_unchanged;
 pub(crate) use restore::load;
 pub use restore::{Restore, Restored, restore, restore_with_wal_dir};
+pub use salvage::salvage;
 pub use takeover::take_over;
 pub(crate) use takeover::{clear_stray_db, take_over_locked};

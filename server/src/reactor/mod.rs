@@ -34,6 +34,7 @@ use quorra_core::replica::{JobId, JobResult, StopReason};
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Input, Listener, Machine, Measured, Step};
 use quorra_net::id_map::IdMap;
+use quorra_net::statistics::SetAsideState;
 use quorra_net::tls::Expiry;
 use quorra_net::turn::{self, Driver, Ready};
 use signal_hook::consts::SIGTERM;
@@ -121,6 +122,8 @@ pub struct Reactor<M> {
     exporter: Option<Exporter>,
     /// None without certificates.
     expiry: Option<Receiver<Expiry>>,
+    /// None without a data directory.
+    set_aside: Option<Receiver<Vec<SetAsideState>>>,
 }
 
 impl<M: Machine> Reactor<M> {
@@ -164,6 +167,7 @@ impl<M: Machine> Reactor<M> {
             memory: None,
             exporter: None,
             expiry: None,
+            set_aside: None,
         })
     }
 
@@ -177,6 +181,11 @@ impl<M: Machine> Reactor<M> {
     #[must_use]
     pub fn with_expiry(self, expiry: Option<Receiver<Expiry>>) -> Self {
         Self { expiry, ..self }
+    }
+
+    /// The same, and the host is told which states are set aside.
+    pub(crate) fn with_set_aside(self, states: Receiver<Vec<SetAsideState>>) -> Self {
+        Self { set_aside: Some(states), ..self }
     }
 
     /// The same, and the host's spans go there.
@@ -393,7 +402,6 @@ impl<M: Machine> Reactor<M> {
         let measured = Measured {
             steps: self.meter.steps,
             memory_bytes_max: self.memory.as_ref().map(Memory::bytes_max),
-            damaged_files: self.disk.as_ref().map_or(0, Disk::damaged_files),
             ..process::measure()
         };
         match self.disk.as_ref().map(Disk::done) {
@@ -473,9 +481,8 @@ impl<M: Machine> Driver for Reactor<M> {
         if let Some(expiry) = self.expiry.as_ref().and_then(|told| told.try_recv().ok()) {
             self.host.input(now, Input::Expiry(Box::new(expiry)));
         }
-        if self.disk.as_mut().is_some_and(|disk| disk.is_count_due(now.monotonic)) {
-            let measured = Box::new(self.measure());
-            self.host.input(now, Input::Measured(measured));
+        if let Some(states) = self.set_aside.as_ref().and_then(|sent| sent.try_iter().last()) {
+            self.host.input(now, Input::SetAside(states));
         }
         let measured = self.memory.as_mut().and_then(|memory| memory.measure(now.monotonic));
         if let Some((resident_bytes, bytes_max)) = measured {

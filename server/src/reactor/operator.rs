@@ -89,6 +89,18 @@ pub(super) fn notice(notice: Notice) {
             "self-repair is complete: this member has fetched its data from the leader, and votes \
              and serves again"
         ),
+        Notice::RepairStalled => log::error!(
+            "self-repair has found no leader to fetch the data from. Start the other members. If \
+             no quorum of them is intact, no leader can be elected: then use --force-new-cluster \
+             on an intact member. If all members are repairing, stop them, run \"quorractl \
+             snapshot save --data-dir DIR --salvage FILE\" for each, and restore the newest \
+             snapshot. Do not delete any data directory"
+        ),
+        Notice::RepairBlocked { reason } => log::error!(
+            "this member cannot repair itself: {reason}. It keeps its state and serves nothing \
+             until it can set that aside. Check the disk, and export and delete older states in \
+             member/set-aside: \"quorractl doctor\" prints the commands"
+        ),
         Notice::TimeForgotten => {
             log::info!(
                 "the cluster clock is not known, so TTLs continue from this member's wall clock"

@@ -4,6 +4,7 @@
 mod memory_guard;
 mod progress;
 mod read_ahead;
+mod set_aside;
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -13,11 +14,12 @@ use std::time::{Duration, Instant};
 use quorra_core::replica::{Recovery, RecoveryStep, Replica};
 use quorra_core::wal::Found;
 
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, SetAside};
 use crate::reactor::{EarlyProbes, Listening};
 use memory_guard::MemoryGuard;
 use progress::Progress;
 use read_ahead::ReadAhead;
+pub(crate) use set_aside::watch as watch_set_aside;
 
 /// A shorter recovery logs no progress, and leaves probes to the member.
 const QUIET_TIME: Duration = Duration::from_secs(1);
@@ -77,7 +79,9 @@ fn no_thread(error: std::io::Error) -> String {
 }
 
 /// Reads and writes what recovery asks for, until the replica is ready.
-fn run(mut recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Result<Replica, String> {
+fn run(recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Result<Replica, String> {
+    let set_aside = || SetAside::list(data_dir.paths());
+    let mut recovery = recovery.with_set_aside(set_aside().len());
     let mut reader = ReadAhead::start(data_dir.paths()).map_err(no_thread)?;
     let mut bytes = None;
     loop {
@@ -92,15 +96,15 @@ fn run(mut recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Resul
             RecoveryStep::Write(operations) => {
                 if let Some(cause) = recovery.take_repair_cause() {
                     log::error!(
-                        "{}. Starting a self-repair: the WAL and the snapshots are renamed to \
-                         *.damaged. Check the disk",
+                        "{}. Starting a self-repair: the WAL and the snapshots are moved to \
+                         member/set-aside. Check the disk",
                         cause.finding()
                     );
-                    data_dir.remove_damaged()?;
                 }
                 data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
             }
-            RecoveryStep::Ready(replica) => {
+            RecoveryStep::Ready(mut replica) => {
+                replica.note_set_aside(set_aside().iter().map(|state| state.number));
                 if let Some(tail) = recovery.dropped() {
                     let (offset, reason) = (tail.offset, tail.reason);
                     log::warn!(
@@ -120,6 +124,7 @@ fn run(mut recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Resul
                 if let Some(obstacle) = recovery.obstacle() {
                     log::error!("self-repair is not possible: {obstacle}");
                 }
+                set_aside().iter().for_each(set_aside::log);
                 return Err(error.to_string());
             }
         }

@@ -193,6 +193,7 @@ impl Disk {
                 File::Segment(_) => false,
                 File::Checkpoint(_) => keeps_checkpoints,
                 File::Origin | File::Mark | File::Repair => keeps_notes,
+                File::Outvoted(_) => true,
             });
             self.lacks_log = true;
             self.struck.push(Fault::DeletedLog);

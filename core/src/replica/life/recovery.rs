@@ -16,6 +16,7 @@ use bytes::Bytes;
 pub(crate) use assembly::Parts;
 pub use error::{Damage, RecoveryError};
 pub use options::Options;
+pub(crate) use repair::truncations;
 use repair::{Assessed, Assessment};
 use replayed::{Recent, Replayed};
 
@@ -23,6 +24,7 @@ use super::origin::{Bootstrap, Life, Origin};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::MemberId;
+use crate::limits::SET_ASIDE_STATES_MAX;
 use crate::plant::Bug;
 use crate::raft::{HardState, Position};
 use crate::replica::Replica;
@@ -66,6 +68,8 @@ pub struct Recovery {
     remembered: Option<Remembered>,
     alone: bool,
     repairs: bool,
+    /// How many states earlier repairs have set aside.
+    set_aside: usize,
     /// The damage for which a self-repair has just begun.
     repair_cause: Option<RecoveryError>,
     /// Why no self-repair is possible.
@@ -134,6 +138,7 @@ impl Recovery {
             remembered: None,
             alone: false,
             repairs: false,
+            set_aside: 0,
             repair_cause: None,
             obstacle: None,
             now,
@@ -156,6 +161,13 @@ impl Recovery {
     #[must_use]
     pub fn repairing(mut self) -> Self {
         self.repairs = true;
+        self
+    }
+
+    /// Says how many states earlier repairs have set aside. At the limit, no self-repair begins.
+    #[must_use]
+    pub fn with_set_aside(mut self, states: usize) -> Self {
+        self.set_aside = states;
         self
     }
 
@@ -258,6 +270,9 @@ impl Recovery {
                 self.stage = Stage::Assessing(assessment);
                 Ok(RecoveryStep::Read(read))
             }
+            Ok(Assessed::Repairable(_)) if self.set_aside >= SET_ASIDE_STATES_MAX => {
+                self.give_up(assessment.cause, repair::AT_LIMIT)
+            }
             Ok(Assessed::Repairable(origin)) => {
                 self.repair_cause = Some(assessment.cause);
                 Ok(self.start_over(&origin))
@@ -335,7 +350,7 @@ impl Recovery {
         if found.record < note.mark.record {
             return Err(RecoveryError::Lost { known: note.mark, found: Some(found) });
         }
-        match repair::truncations(note, &self.found).next() {
+        match truncations(note, &self.found).next() {
             Some((prepared, found)) => Err(RecoveryError::Truncated { prepared, found }),
             None => Ok(()),
         }

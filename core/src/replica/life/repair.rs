@@ -8,12 +8,17 @@ use crate::plant::Bug;
 use crate::raft::{self, Notice};
 use crate::replica::{Effect, Effects, Replica};
 use crate::store::command::Body;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
+
+/// After this long without a leader, the operator is told how to continue without one.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A self-repair that is not complete.
 pub(crate) struct Repair {
     /// When the command is proposed again. It may be lost, or be hidden by a snapshot.
     next_attempt: Instant,
+    /// When the lack of a leader is reported. None once it was.
+    stalls_at: Option<Instant>,
 }
 
 impl Repair {
@@ -22,7 +27,11 @@ impl Repair {
             // The driver reports the repair. The notice of an outdated directory would mislead.
             raft.lost_everything(now, &mut raft::Output::default());
         }
-        Self { next_attempt: now }
+        Self { next_attempt: now, stalls_at: Some(now + PATIENCE) }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.stalls_at
     }
 }
 
@@ -33,6 +42,18 @@ impl Replica {
         self.repair.is_some()
     }
 
+    /// Takes the numbers of the set-aside states that are on disk. A driver calls this before the
+    /// first step, and whenever an operator may have removed one.
+    pub fn note_set_aside(&mut self, numbers: impl IntoIterator<Item = u64>) {
+        self.storage.outvoted.note(numbers.into_iter().collect());
+    }
+
+    /// Why this member, which a quorum has outvoted, cannot set its state aside and take the leader's.
+    #[must_use]
+    pub fn repair_obstacle(&self) -> Option<&'static str> {
+        self.storage.outvoted.obstacle(&self.raft)
+    }
+
     /// Whether reads must wait for a self-repair.
     pub(crate) fn awaits_repair(&self) -> bool {
         self.is_repairing() && !Bug::EarlyRepairRead.is_planted()
@@ -41,6 +62,11 @@ impl Replica {
     pub(crate) fn advance_repair(&mut self, effects: &mut Effects) {
         let Some(repair) = &mut self.repair else { return };
         let now = self.now.monotonic;
+        if self.raft.leader().is_some() {
+            repair.stalls_at = Some(now + PATIENCE);
+        } else if repair.stalls_at.take_if(|at| now >= *at).is_some() {
+            effects.push(Effect::Notice(Notice::RepairStalled));
+        }
         let follows =
             self.raft.leader().is_some() && self.machine.applied().term == self.raft.term();
         if self.life.is_none() {

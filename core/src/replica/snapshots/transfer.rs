@@ -22,12 +22,20 @@ pub(crate) struct Transfers {
     pub(crate) outbound: Outbound,
     inbound: Option<Inbound>,
     attempts: u64,
+    /// An outvoted state is still to be set aside: no checkpoint begins, and no snapshot is completed.
+    pub(crate) is_held_back: bool,
 }
 
 impl Transfers {
     /// Sends snapshots in parts of that size.
     pub(crate) fn new(checkpoints: Checkpoints, part_bytes: usize) -> Self {
-        Self { checkpoints, outbound: Outbound::new(part_bytes), inbound: None, attempts: 0 }
+        Self {
+            checkpoints,
+            outbound: Outbound::new(part_bytes),
+            inbound: None,
+            attempts: 0,
+            is_held_back: false,
+        }
     }
 
     /// The snapshot that is coming in.
@@ -215,7 +223,7 @@ impl Transfers {
         effects: &mut Effects,
     ) {
         let comes_first = |it: &Inbound| it.is_complete() || Bug::StaleSnapshot.is_planted();
-        if !self.inbound.as_ref().is_some_and(comes_first) {
+        if !self.is_held_back && !self.inbound.as_ref().is_some_and(comes_first) {
             self.checkpoints.begin_if_due(now, load, state, applied, bulk, effects);
         }
         self.checkpoints.advance(state, bulk, effects);
@@ -226,7 +234,7 @@ impl Transfers {
     /// Whether a checkpoint, or the state of a snapshot, could go on at once.
     pub(crate) fn has_work(&self, bulk: &BulkLane) -> bool {
         let is_founding = self.inbound.as_ref().is_some_and(Inbound::is_founding);
-        is_founding || self.checkpoints.has_work(bulk)
+        is_founding && !self.is_held_back || self.checkpoints.has_work(bulk)
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

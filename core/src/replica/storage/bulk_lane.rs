@@ -24,6 +24,8 @@ pub(crate) enum Purpose {
     Received(Attempt, u64),
     /// The snapshot that the leader sent is complete.
     ReceivedPublished(Attempt),
+    /// The copy of an outvoted state.
+    Outvoted,
     /// Files that are no longer needed.
     Removal,
     /// What the log is known to hold.

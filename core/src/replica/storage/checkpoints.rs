@@ -181,6 +181,11 @@ impl Checkpoints {
         })
     }
 
+    /// Whether a checkpoint is being pulled from the state. Only one can be at a time.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.taking.as_ref().is_some_and(|taking| !taking.complete)
+    }
+
     /// Whether the checkpoint is complete, but was not read back yet: it cannot be given up.
     pub(crate) fn is_publishing(&self) -> bool {
         self.taking.as_ref().is_some_and(|taking| taking.complete)

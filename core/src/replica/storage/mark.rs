@@ -30,9 +30,10 @@ use crate::format::MARK_MAGIC as MAGIC;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::replica::Effects;
+use crate::replica::life::recovery::truncations;
 use crate::replica::life::tenure::Tenure;
 use crate::time::{Duration, Instant};
-use crate::wal::{Extent, Identity, Mark};
+use crate::wal::{Extent, Found, Identity, Mark};
 
 /// A sector: written at once or not at all.
 const SLOT_BYTES: usize = 512;
@@ -87,6 +88,11 @@ impl Remembered {
     /// The prepared segments that the note names.
     pub(crate) fn prepared(self) -> impl Iterator<Item = Extent> {
         self.details.into_iter().flat_map(|it| it.prepared).filter(|extent| extent.segment > 0)
+    }
+
+    /// Whether the WAL had more than `found`, whose newest intact record has this number.
+    pub(crate) fn is_ahead_of(self, record: u64, found: &[Found]) -> bool {
+        self.mark.record > record || truncations(self, found).next().is_some()
     }
 
     /// The note that a start writes once it has proved that the WAL ends at `mark`. A start removes

@@ -9,6 +9,7 @@ pub(super) mod bulk_lane;
 pub(super) mod checkpoints;
 mod log_lane;
 pub(super) mod mark;
+mod outvoted;
 mod read_back;
 mod space;
 
@@ -32,6 +33,7 @@ use bulk_lane::{BulkLane, Purpose};
 use checkpoints::{Checkpoints, Load};
 use log_lane::LogLane;
 use mark::Notes;
+use outvoted::Outvoted;
 use read_back::{ReadBack, Subject, Verdict};
 use space::Space;
 
@@ -42,6 +44,7 @@ pub(super) struct Storage {
     bulk: BulkLane,
     transfers: Transfers,
     read_back: ReadBack,
+    pub(super) outvoted: Outvoted,
     notes: Notes,
     space: Space,
     /// The segment that is left so that it can be cut off.
@@ -72,6 +75,7 @@ impl Storage {
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
             read_back: ReadBack::default(),
             notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
+            outvoted: Outvoted::default(),
             space: Space::default(),
             leaving: None,
             reset: None,
@@ -117,6 +121,9 @@ impl Storage {
         out: &mut raft::Output,
         effects: &mut Effects,
     ) {
+        if self.outvoted.holds_back(raft) {
+            return;
+        }
         let unusable = self.transfers.found_state(&mut self.bulk, effects);
         if let (Some(snapshot), Some(leader)) = (unusable, raft.leader()) {
             raft.chunk_received(leader, snapshot, None, out);
@@ -142,11 +149,28 @@ impl Storage {
             disk: self.disk_bytes(),
             is_short: self.space.is_short(),
         };
+        self.set_outvoted_aside(now, raft, (state, applied), effects);
         self.transfers.advance(now, load, applied, state, &mut self.bulk, effects);
         self.transfers.outbound.read_ahead(&mut self.next_read, effects);
         self.read_back.advance(now, &mut self.next_read, effects);
         self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
+    }
+
+    /// An outvoted state is set aside once the snapshot that replaces it begins to arrive.
+    fn set_outvoted_aside(
+        &mut self,
+        now: Instant,
+        raft: &Raft,
+        (state, applied): (&mut State, Position),
+        effects: &mut Effects,
+    ) {
+        if self.transfers.inbound().is_some() && !self.transfers.checkpoints.is_writing() {
+            self.outvoted.begin(now, raft, (state, applied), &mut self.bulk, effects);
+        }
+        self.outvoted.advance(state, &mut self.next_read, &mut self.bulk, effects);
+        self.outvoted.report(raft, effects);
+        self.transfers.is_held_back = self.outvoted.holds_back(raft);
     }
 
     /// Writes down how far the log is committed, without waiting for it to be quiet. The next start
@@ -206,7 +230,7 @@ impl Storage {
                         self.use_prepared(raft, effects);
                     }
                 }
-                Purpose::Checkpoint | Purpose::Removal => {}
+                Purpose::Checkpoint | Purpose::Outvoted | Purpose::Removal => {}
                 Purpose::Note => {
                     if self.notes.written() {
                         self.use_prepared(raft, effects);
@@ -366,6 +390,7 @@ impl Storage {
             Some(Purpose::Received(..) | Purpose::ReceivedPublished(_)) => {
                 self.transfers.drop_inbound(&mut self.bulk, effects);
             }
+            Some(Purpose::Outvoted) => self.outvoted.on_full(now, state, &mut self.bulk, effects),
             Some(Purpose::Removal) => {}
             Some(Purpose::Note) => {
                 if self.notes.failed() {
@@ -405,6 +430,8 @@ impl Storage {
                 effects.push(Effect::Notice(Notice::Unreadable { file: read.file, reason }));
             }
             raft.entries_read(to, entries.unwrap_or_default(), out);
+        } else if self.outvoted.owns(id) {
+            self.outvoted.on_read(now, bytes, &mut self.bulk, effects);
         } else if self.transfers.outbound.owns(id) {
             let term = raft.term();
             self.transfers.on_read(id, bytes, term, raft, effects);
@@ -475,7 +502,9 @@ impl Storage {
 
     /// Whether something could go on at once.
     pub(super) fn has_work(&self) -> bool {
-        self.transfers.has_work(&self.bulk) || self.read_back.has_work()
+        self.transfers.has_work(&self.bulk)
+            || self.read_back.has_work()
+            || self.outvoted.has_work(&self.bulk)
     }
 
     /// Whether the disk has no room for what takes space.

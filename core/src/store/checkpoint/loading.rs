@@ -87,6 +87,7 @@ pub struct Loader {
     trailer: Option<Trailer>,
     /// A chunk with a valid checksum could not be loaded.
     is_misunderstood: bool,
+    checks_hash: bool,
 }
 
 #[derive(Debug)]
@@ -116,7 +117,13 @@ impl Loader {
             v2: None,
             trailer: None,
             is_misunderstood: false,
+            checks_hash: true,
         }
+    }
+
+    /// Also accepts a state that does not match its own hash, as after a corruption in memory.
+    pub(crate) fn without_hash_check(self) -> Self {
+        Self { checks_hash: false, ..self }
     }
 
     /// The next bytes.
@@ -282,7 +289,7 @@ impl Loader {
         let Head { at, particulars, .. } = head;
         let (v2, (v3, census)) = (v2.finish()?, v3.finish(self.slice_keys)?);
         let state = State::restored((v2, v3), particulars, self.slice_keys);
-        if state.hash() != Some(trailer.hash) {
+        if self.checks_hash && state.hash() != Some(trailer.hash) {
             return Err(error("the hash of the snapshot's state does not match"));
         }
         Ok((at, state, census))

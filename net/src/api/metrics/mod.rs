@@ -254,8 +254,9 @@ fn own(families: &mut Families, view: View<'_>) {
     let measured = &view.statistics.measured;
     let help = "1 while this member fetches its data after a self-repair, else 0.";
     families.gauge("quorra_repairing", help, f64::from(view.replica.is_repairing()));
-    let help = "Files that a self-repair has renamed to *.damaged, and that still exist.";
-    families.gauge("quorra_damaged_files", help, measured.damaged_files as f64);
+    let help = "Files that repairs have set aside as *.damaged, and that still exist.";
+    let files: u64 = view.statistics.set_aside.iter().map(|state| state.files).sum();
+    families.gauge("quorra_damaged_files", help, files.max(measured.damaged_files) as f64);
     let names = Step::ALL.map(|(_, name)| [("step", name)]);
     let series = || {
         let seen = Step::ALL.map(|(step, _)| measured.steps.seen(step));

@@ -68,6 +68,14 @@ fn storage() -> Vec<Row> {
             "A follower that lags further can be sent a snapshot instead.",
         ),
         row("Alarms of one type", count(ALARMS_MAX), "Further alarms are ignored."),
+        row(
+            "States that repairs have set aside",
+            format!(
+                "{SET_ASIDE_STATES_MAX}, each at most the size of the member's WAL and snapshot files"
+            ),
+            "The member does not [repair itself](data-directory.md#self-repair) again until you \
+             delete one. None is ever deleted automatically.",
+        ),
     ]
 }
 

@@ -51,11 +51,14 @@ pub enum RecoveryError {
 const WAYS_BACK: &str = "If the file was moved, move it back. Otherwise this member has lost \
                          acknowledged writes: remove it from the cluster and add it again with an \
                          empty data directory. If it is the only member left, start it once with \
-                         --force-new-cluster to continue with the remaining data";
+                         --force-new-cluster to continue with the remaining data, or export that \
+                         with: quorractl snapshot save --data-dir DIR --salvage FILE";
 
 /// How to go on with a member whose files are damaged.
 const REPLACE: &str = "Check the disk. Then remove this member from the cluster and add it again \
-                       with an empty data directory. If it is the only member, restore a backup";
+                       with an empty data directory. If no member is intact, restore a backup, or \
+                       export what is intact with: quorractl snapshot save --data-dir DIR \
+                       --salvage FILE";
 
 /// How to go on with files that a newer version wrote.
 const UPGRADE: &str = "Start that version or a newer one";
@@ -170,7 +173,9 @@ impl fmt::Display for RecoveryError {
             Self::Repairing => f.write_str(
                 "this member has not finished repairing itself, so its data is incomplete. Start \
                  it without --force-new-cluster while the other members have quorum, or use \
-                 another member's data directory",
+                 another member's data directory. If no member is intact, export what the repair \
+                 has set aside, and restore it: quorractl snapshot save --data-dir DIR --salvage \
+                 FILE",
             ),
             Self::RepairFile(rule) => write!(f, "{} is corrupt: {rule}. {REPLACE}", File::Repair),
         }

@@ -9,6 +9,9 @@
 //!
 //! The `repair` file is written first and removed last. A start that finds it repeats the steps
 //! between them. From then on the `origin` file tells every start that the data is incomplete.
+//!
+//! The damaged files are set aside, the `mark` last. Without a `mark`, a repeated start therefore
+//! finds only files that the repair itself has created.
 
 use alloc::vec::Vec;
 
@@ -22,6 +25,10 @@ use crate::raft::HardState;
 use crate::replica::life::origin::{Bootstrap, Origin, publish};
 use crate::replica::storage::mark::Remembered;
 use crate::wal::{self, Found, Survey, Surveyed, Wal};
+
+/// The obstacle when too many states are set aside already.
+pub(super) const AT_LIMIT: &str = "the limit of set-aside states is reached. Export those that you \
+                                   need, delete or move away at least one, and start again";
 
 /// Decides whether a member may repair itself.
 pub(super) struct Assessment {
@@ -90,7 +97,7 @@ impl Assessment {
 }
 
 /// The prepared segments that are shorter now, or missing, with the length of each file.
-pub(super) fn truncations(
+pub(crate) fn truncations(
     note: Remembered,
     found: &[Found],
 ) -> impl Iterator<Item = (wal::Extent, Option<u64>)> {
@@ -116,11 +123,13 @@ pub(super) fn start_over(origin: &Origin, found: &[Found]) -> (Vec<DiskOp>, Vec<
     if found.iter().all(|found| found.file != File::Repair) {
         operations.extend(publish(File::Repair, origin.encode()));
     }
-    operations.extend(found.iter().filter_map(|found| match found.file {
-        File::Segment(_) | File::Checkpoint(_) | File::Mark => Some(DiskOp::SetAside(found.file)),
-        File::Origin => Some(DiskOp::Remove(File::Origin)),
-        File::Repair => None,
-    }));
+    let has = |file| found.iter().any(|found| found.file == file);
+    let keeps = has(File::Mark) && !Bug::DiscardedState.is_planted();
+    let data = found.iter().map(|found| found.file);
+    let data = data.filter(|file| matches!(file, File::Segment(_) | File::Checkpoint(_)));
+    let old = data.chain(has(File::Mark).then_some(File::Mark));
+    operations.extend(old.map(if keeps { DiskOp::SetAside } else { DiskOp::Remove }));
+    operations.extend(has(File::Origin).then_some(DiskOp::Remove(File::Origin)));
     operations.extend(files.iter().flat_map(|(file, bytes)| publish(*file, bytes.clone())));
     operations.push(DiskOp::Remove(File::Repair));
     (operations, files.map(|(file, bytes)| Found { file, length: bytes.len() as u64 }).into())

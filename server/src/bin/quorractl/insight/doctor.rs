@@ -142,7 +142,10 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let mut findings = list(&best["findings"]).to_vec();
     let own = told.iter().flat_map(|(name, told)| {
         // Only the leader knows the state of the backup.
-        let is_own = move |it: &&Value| it["about"] == *name || it["id"] == "backup-old";
+        // A member without data knows itself only by its ID.
+        let is_own = move |it: &&Value| {
+            it["about"] == *name || it["id"] == "backup-old" || it["id"] == "self-repair"
+        };
         list(&told["findings"]).iter().filter(is_own).cloned()
     });
     let down = silent.iter().map(|(name, reason)| {
@@ -156,6 +159,16 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         if !findings.iter().any(|it| it["id"] == finding["id"] && it["about"] == finding["about"]) {
             findings.push(finding);
         }
+    }
+    let is_stalled = |it: &&Value| it["id"] == "self-repair" && it["level"] == "bad";
+    let stalled = findings.iter().filter(is_stalled).count();
+    if stalled > 0 && stalled == told.len() {
+        findings.retain(|it| it["id"] != "no-leader");
+        best["verdict"] = format!(
+            "Unavailable: every member that responds ({stalled}) is repairing itself, and none has a \
+             leader to fetch its data from."
+        )
+        .into();
     }
     best["findings"] = findings.into();
     if !silent.is_empty() && best["level"] == "good" {

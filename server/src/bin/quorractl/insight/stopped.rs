@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use quorra::data_dir::{SetAside, shell_word};
 use quorra::inspection::{Inspected, inspect_with_wal_dir};
-use quorra_core::replica::Replica;
+use quorra_core::replica::{RecoveryError, Replica};
 use serde_json::{Value, json};
 
 use super::UNREACHABLE;
@@ -13,18 +14,38 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     let unreadable = |reason| Failure::new(UNREACHABLE, format!("Error: {reason}"));
     let inspection =
         inspect_with_wal_dir(Path::new(directory), wal_dir.map(Path::new)).map_err(unreadable)?;
+    let states = SetAside::list(inspection.directory.paths());
+    let salvage = format!(
+        "quorractl snapshot save --data-dir {} --salvage salvaged.db",
+        shell_word(Path::new(directory))
+    );
+    let report = |verdict: &str, finding: Value| {
+        let findings = Vec::from_iter([finding].into_iter().chain(states.iter().map(set_aside)));
+        Ok(json!({ "level": "bad", "verdict": verdict, "findings": findings }))
+    };
     let (replica, tail) = match inspection.member {
         Inspected::Whole(replica, tail) => (replica, tail),
+        Inspected::Damaged(RecoveryError::Repairing) => {
+            let finding = json!({
+                "id": "data-damaged", "level": "bad",
+                "what": format!("{directory} is in the middle of a self-repair"),
+                "evidence": "The member has set its damaged files aside, and has not fetched its \
+                             data from a leader yet.",
+                "follows": "If the other members have quorum, start it. If all members are \
+                            repairing, export what is intact on each, and restore the newest snapshot.",
+                "mend": salvage,
+            });
+            return report("Repairing: this member needs a leader to get its data back.", finding);
+        }
         Inspected::Damaged(error) => {
             let finding = json!({
                 "id": "data-damaged", "level": "bad", "what": format!("{directory} is damaged"),
                 "evidence": format!("{error}."),
                 "follows": "Copy the directory before you change it. If the other members have quorum, \
                             a start repairs the member unless its vote or identity is in doubt.",
-                "mend": "",
+                "mend": salvage,
             });
-            let verdict = "Damaged: this member would not start from its own files.";
-            return Ok(json!({ "level": "bad", "verdict": verdict, "findings": [finding] }));
+            return report("Damaged: this member would not start from its own files.", finding);
         }
     };
     let alarms = replica.state().alarms().iter().map(|alarm| {
@@ -48,6 +69,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
         }));
     }
     let level = if findings.is_empty() { "good" } else { "bad" };
+    findings.extend(states.iter().map(set_aside));
     findings.extend(tail.map(|tail| {
         json!({
             "id": "torn-tail", "level": "note", "what": "The WAL ends in an incomplete write",
@@ -64,6 +86,23 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
         "level": level, "verdict": verdict, "then": contents(&replica), "members": members(&replica),
         "findings": findings,
     }))
+}
+
+fn set_aside(state: &SetAside) -> Value {
+    let cause = match state.is_outvoted() {
+        true => "A quorum had another state hash than this member.",
+        false => "The member found its WAL or a snapshot damaged at a start.",
+    };
+    json!({
+        "id": "self-repair", "level": "note",
+        "what": format!("A repair has set a state aside in {}", state.directory.display()),
+        "evidence": cause,
+        "follows": format!(
+            "The command below exports it. Once the cluster is healthy, delete it with: {}",
+            state.deletion_command()
+        ),
+        "mend": state.export_command(),
+    })
 }
 
 fn contents(replica: &Replica) -> String {

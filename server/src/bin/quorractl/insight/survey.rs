@@ -1,6 +1,6 @@
 //! Asks every member by itself, all at once: a silent one costs its time-out and hinders no other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
@@ -42,8 +42,10 @@ impl Survey {
         let answered = given.iter().zip(&answers);
         let answered: Vec<_> =
             answered.filter_map(|(at, told)| Some((at, told.as_ref().ok()?))).collect();
+        // A member that has no data yet knows no members, so it is the last choice.
         let silent = |told: &Value| {
-            list(&told["members"]).iter().filter(|it| it["role"] == "silent").count()
+            let silent = members(told).iter().filter(|it| it["role"] == "silent");
+            (members(told).is_empty(), silent.count())
         };
         let Some(&(first, overview)) = answered.iter().min_by_key(|(_, told)| silent(told)) else {
             let mut reasons = String::new();
@@ -76,10 +78,18 @@ impl Survey {
                 _ => Ok(source.at(urls)),
             }
         };
-        let sources = list(&overview["members"]).iter().map(reach).collect();
+        let mut overview = overview.clone();
+        if members(&overview).is_empty() {
+            let known = answered.iter().map(|(at, told)| {
+                json!({ "id": told["member"], "name": told["answers"], "urls": [at.to_string()] })
+            });
+            let known = BTreeMap::from_iter(known.map(|it| (text(&it["id"]).to_owned(), it)));
+            overview["members"] = known.into_values().collect();
+        }
+        let sources = members(&overview).iter().map(reach).collect();
         let foreign = foreign.into_iter().map(|(at, other)| (at.clone(), other.clone())).collect();
         let unanswered = answers.iter().filter_map(|it| it.as_ref().err()).map(reason).collect();
-        let (overview, endpoint) = (overview.clone(), first.clone());
+        let endpoint = first.clone();
         Ok(Self { overview, sources, endpoint, foreign, unanswered })
     }
 
@@ -136,7 +146,11 @@ fn are_apart(one: &Value, other: &Value) -> bool {
     let clusters = one["cluster"].as_str().zip(other["cluster"].as_str());
     clusters.is_some_and(|(one, other)| one != other)
         || (one["member"] == other["member"] && own_urls(one) != own_urls(other))
-        || (ids(one) != ids(other) && !is_stale(one, other) && !is_stale(other, one))
+        || (!ids(one).is_empty()
+            && !ids(other).is_empty()
+            && ids(one) != ids(other)
+            && !is_stale(one, other)
+            && !is_stale(other, one))
 }
 
 fn members(overview: &Value) -> &[Value] {

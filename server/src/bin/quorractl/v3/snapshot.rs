@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Command;
-use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir};
+use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir, salvage};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
@@ -41,6 +41,11 @@ pub(super) fn command() -> Command {
                 "WAL directory of the stopped member in --data-dir, if it ran with --wal-dir.",
             )
             .value_name("DIR"),
+            boolean(
+                "salvage",
+                "Export what is intact in --data-dir although its files are damaged, and print \
+                 what is missing. DIR may also be a directory in member/set-aside.",
+            ),
         ]),
         verb(
             "snapshot status",
@@ -113,7 +118,13 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     let arguments = flags.arguments();
     match (path[1], arguments.as_slice()) {
         ("save", [path]) => match flags.text("data-dir") {
+            Some(root) if flags.is_set("salvage") => {
+                save_salvaged(path, Path::new(root), flags, out)
+            }
             Some(root) => save_stopped(path, Path::new(root), flags, out),
+            None if flags.is_set("salvage") => {
+                Err(failed(BAD_ARGUMENTS, "--salvage needs --data-dir, with a stopped member"))
+            }
             None => save(path, flags, out),
         },
         ("save", _) => Err(failed(BAD_ARGUMENTS, "snapshot save expects one argument <filename>")),
@@ -162,6 +173,17 @@ fn save_stopped(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write)
         );
     }
     Ok(())
+}
+
+/// Exports what is intact of a damaged data directory, or of a set-aside state.
+fn save_salvaged(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
+    let notes = publish(path, out, |part| {
+        let mut file = create(part)?;
+        let notes = salvage(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))?;
+        file.sync_all().map_err(|error| unwritten(part, &error))?;
+        Ok(notes)
+    })?;
+    Ok(notes.iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
 
 fn wal_dir<'a>(flags: &'a Flags<'_>) -> Option<&'a Path> {

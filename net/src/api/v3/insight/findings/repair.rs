@@ -1,30 +1,63 @@
-//! The finding `self-repair`. Only a member itself knows that it has set damaged files aside.
+//! The findings `self-repair` and `repair-blocked`. Only a member itself knows what it has set aside.
+
+use quorra_core::limits::SET_ASIDE_STATES_MAX;
 
 use super::{Finding, Level, Standing};
 use crate::api::View;
+use crate::statistics::SetAsideState;
 
 pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
-    let (name, files) = (standing.name(view.replica.id()), view.statistics.measured.damaged_files);
-    let (what, follows) = match (view.replica.is_repairing(), files) {
-        (true, _) => (
-            format!("{name} is repairing itself"),
-            "It does not vote or serve until it has fetched its data from the leader.",
+    let (name, states) = (standing.name(view.replica.id()), &view.statistics.set_aside);
+    let deletion = Vec::from_iter(states.iter().map(|it| it.deletion_command.as_str())).join(" ; ");
+    let (id, level, what, follows) = match view.replica.repair_obstacle() {
+        Some(obstacle) => (
+            "repair-blocked",
+            Level::Bad,
+            format!("{name} cannot repair itself: {obstacle}"),
+            "A quorum has another state hash, so it serves nothing. The repair continues when it \
+             can set its state aside: free disk space, or export and delete older states."
+                .into(),
         ),
-        (false, 0) => return None,
-        (false, _) => (
+        None if view.replica.is_repairing() && view.replica.raft().leader().is_none() => (
+            "self-repair",
+            Level::Bad,
+            format!("{name} is repairing itself, and has no leader to fetch its data from"),
+            "Start the other members. If no quorum of them is intact, no leader can be elected. \
+             Then use --force-new-cluster on an intact member. If there is none, export what is \
+             intact on each member with the command below, and restore the newest snapshot. Do \
+             not delete any data directory."
+                .into(),
+        ),
+        None if view.replica.is_repairing() => (
+            "self-repair",
+            Level::Warn,
+            format!("{name} is repairing itself"),
+            "It does not vote or serve until it has fetched its data from the leader.".into(),
+        ),
+        None if states.is_empty() => return None,
+        None => (
+            "self-repair",
+            Level::Warn,
             format!("{name} has repaired itself"),
-            "Check its disk. Then delete the *.damaged files, which clears this finding.",
+            format!(
+                "Check its disk and memory. It keeps {} of at most {SET_ASIDE_STATES_MAX} states, \
+                 and at that limit it no longer repairs itself. The command below exports the \
+                 newest. To delete them and clear this finding, run on its host: {deletion}",
+                states.len()
+            ),
         ),
     };
-    Some(Finding {
-        id: "self-repair",
-        level: Level::Warn,
-        about: Some(name),
-        what,
-        evidence: "It found its WAL or a snapshot damaged at a start, and renamed its files to \
-                   *.damaged. Its log has the details."
-            .into(),
-        follows: follows.into(),
-        mend: String::new(),
-    })
+    let mut evidence: Vec<String> = states.iter().map(describe).collect();
+    evidence.push("Its log has the details.".into());
+    let mend = states.last().map(|newest| newest.export_command.clone()).unwrap_or_default();
+    let (about, evidence) = (Some(name), evidence.join(" "));
+    Some(Finding { id, level, about, what, evidence, follows, mend })
+}
+
+fn describe(state: &SetAsideState) -> String {
+    let cause = match state.is_outvoted {
+        true => "A quorum had another state hash, and it set its own state",
+        false => "It found its WAL or a snapshot damaged at a start, and set its files",
+    };
+    format!("{cause} aside in {}.", state.directory)
 }

@@ -1,0 +1,232 @@
+//! Sets the state of an outvoted member aside before the leader's snapshot replaces it.
+//!
+//! A quorum with another state hash is probably right, but it may also have lost data that only this
+//! member still has. So the state is written to a file in the format of a checkpoint, and read back.
+//! The read-back compares bytes only, because a state that was corrupted in memory does not match its
+//! own hash.
+//!
+//! # Invariants
+//! - No snapshot is installed while [`Outvoted::holds_back`] is true.
+//! - At most one disk operation of this module is in flight.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::Bytes;
+use crc32c::crc32c_append;
+
+use super::bulk_lane::{BulkLane, Purpose};
+use crate::disk::{DiskFailure, DiskOp, DiskRead, File};
+use crate::limits::SET_ASIDE_STATES_MAX;
+use crate::plant::Bug;
+use crate::raft::{Index, Notice, Position, Raft};
+use crate::replica::{Effect, Effects, ReadId};
+use crate::store::State;
+use crate::store::checkpoint::Writer;
+use crate::time::{Duration, Instant};
+
+const READ_BYTES: u64 = 1 << 20;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+const AT_LIMIT: &str = "the limit of set-aside states is reached";
+const NO_SPACE: &str = "the disk has no space for a copy of the state";
+const UNREADABLE: &str = "the copy of the state failed verification";
+
+/// The copy of an outvoted state, and the numbers of all states that are set aside.
+#[derive(Default)]
+pub(crate) struct Outvoted {
+    numbers: BTreeSet<u64>,
+    /// Never decreases, so that an outdated listing cannot make a copy overwrite another.
+    highest: u64,
+    copy: Option<Box<Copying>>,
+    /// The applied index of the state that was last set aside.
+    saved: Option<Index>,
+    /// Why the last attempt has failed.
+    obstacle: Option<&'static str>,
+    /// The obstacle that the operator knows of.
+    reported: Option<&'static str>,
+    retry_at: Instant,
+}
+
+struct Copying {
+    number: u64,
+    index: Index,
+    /// None once the file is being published.
+    writer: Option<Writer>,
+    written: Sum,
+    verified: Sum,
+    read: Option<ReadId>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Sum {
+    bytes: u64,
+    checksum: u32,
+}
+
+impl Sum {
+    fn add(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.checksum = crc32c_append(self.checksum, bytes);
+    }
+}
+
+impl Outvoted {
+    /// Takes the numbers of the set-aside states that are on disk now.
+    pub(crate) fn note(&mut self, numbers: BTreeSet<u64>) {
+        self.highest = self.highest.max(numbers.last().copied().unwrap_or(0));
+        self.numbers = numbers;
+    }
+
+    fn is_needed(&self, raft: &Raft) -> bool {
+        raft.fenced_at().is_some()
+            && self.saved != Some(raft.snapshot_floor())
+            && !Bug::DiscardedState.is_planted()
+    }
+
+    /// Whether the state must not be replaced yet. No other checkpoint may begin meanwhile.
+    pub(crate) fn holds_back(&self, raft: &Raft) -> bool {
+        self.copy.is_some() || self.is_needed(raft)
+    }
+
+    /// Whether only an operator can let the repair continue.
+    pub(crate) fn is_at_limit(&self, raft: &Raft) -> bool {
+        self.copy.is_none() && self.is_needed(raft) && self.numbers.len() >= SET_ASIDE_STATES_MAX
+    }
+
+    /// Why the state cannot be set aside at present.
+    pub(crate) fn obstacle(&self, raft: &Raft) -> Option<&'static str> {
+        let failed = self.obstacle.filter(|_| self.is_needed(raft));
+        self.is_at_limit(raft).then_some(AT_LIMIT).or(failed)
+    }
+
+    /// Begins a copy if one is needed. No other checkpoint may be in progress.
+    pub(crate) fn begin(
+        &mut self,
+        now: Instant,
+        raft: &Raft,
+        (state, applied): (&mut State, Position),
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) {
+        let is_due = self.copy.is_none() && self.is_needed(raft) && now >= self.retry_at;
+        if !is_due || self.is_at_limit(raft) {
+            return;
+        }
+        let Some(writer) = state.begin_checkpoint(applied) else { return };
+        let (number, sum) = (self.highest + 1, Sum::default());
+        bulk.submit(
+            Purpose::Outvoted,
+            Vec::from([DiskOp::Create(File::Outvoted(number))]),
+            effects,
+        );
+        let (index, writer) = (applied.index, Some(writer));
+        let copy = Copying { number, index, writer, written: sum, verified: sum, read: None };
+        self.copy = Some(Box::new(copy));
+    }
+
+    /// Whether [`Self::advance`] has something to do now.
+    pub(crate) fn has_work(&self, bulk: &BulkLane) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.read.is_none())
+            && bulk.in_flight(Purpose::Outvoted) == 0
+    }
+
+    /// Writes, publishes or reads back the next piece.
+    pub(crate) fn advance(
+        &mut self,
+        state: &mut State,
+        next_read: &mut u64,
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) {
+        let has_work = self.has_work(bulk);
+        let Some(copy) = self.copy.as_mut().filter(|_| has_work) else { return };
+        let file = File::Outvoted(copy.number);
+        let operation = match copy.writer.as_mut().map(|writer| writer.next_chunk(state)) {
+            Some(Some(bytes)) if bytes.is_empty() => return,
+            Some(Some(bytes)) => {
+                let offset = copy.written.bytes;
+                copy.written.add(&bytes);
+                DiskOp::Write { file, offset, bytes }
+            }
+            Some(None) => {
+                copy.writer = None;
+                DiskOp::Publish(file)
+            }
+            None => {
+                let (id, offset) = (ReadId(*next_read), copy.verified.bytes);
+                *next_read += 1;
+                copy.read = Some(id);
+                let length = READ_BYTES.min(copy.written.bytes - offset);
+                return effects.push(Effect::Read(id, DiskRead { file, offset, length }));
+            }
+        };
+        bulk.submit(Purpose::Outvoted, Vec::from([operation]), effects);
+    }
+
+    /// Reports each obstacle once.
+    pub(crate) fn report(&mut self, raft: &Raft, effects: &mut Effects) {
+        let obstacle = self.obstacle(raft);
+        if mem::replace(&mut self.reported, obstacle) != obstacle
+            && let Some(reason) = obstacle
+        {
+            effects.push(Effect::Notice(Notice::RepairBlocked { reason }));
+        }
+    }
+
+    pub(crate) fn owns(&self, id: ReadId) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.read == Some(id))
+    }
+
+    /// Takes a piece that was read back.
+    pub(crate) fn on_read(
+        &mut self,
+        now: Instant,
+        bytes: Result<Bytes, DiskFailure>,
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) {
+        let Some(copy) = &mut self.copy else { return };
+        let bytes = bytes.unwrap_or_default();
+        copy.read = None;
+        copy.verified.add(&bytes);
+        if copy.verified == copy.written {
+            self.numbers.insert(copy.number);
+            self.highest = self.highest.max(copy.number);
+            (self.saved, self.obstacle) = (Some(copy.index), None);
+            self.copy = None;
+        } else if bytes.is_empty() || copy.verified.bytes >= copy.written.bytes {
+            self.give_up(now, UNREADABLE, bulk, effects);
+        }
+    }
+
+    /// The disk is full.
+    pub(crate) fn on_full(
+        &mut self,
+        now: Instant,
+        state: &mut State,
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) {
+        if let Some(writer) = self.copy.as_mut().and_then(|copy| copy.writer.take()) {
+            writer.abandon(state);
+        }
+        self.give_up(now, NO_SPACE, bulk, effects);
+    }
+
+    /// Removes an incomplete copy. The state itself is still in memory.
+    fn give_up(
+        &mut self,
+        now: Instant,
+        obstacle: &'static str,
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) {
+        let Some(copy) = self.copy.take() else { return };
+        let remove = DiskOp::Remove(File::Outvoted(copy.number));
+        bulk.submit(Purpose::Removal, Vec::from([remove]), effects);
+        (self.obstacle, self.retry_at) = (Some(obstacle), now + RETRY_AFTER);
+    }
+}

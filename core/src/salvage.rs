@@ -1,0 +1,162 @@
+//! Recovers what is intact from a member's damaged or set-aside files. It only reads.
+//!
+//! The result is the newest intact checkpoint, plus the committed entries that follow it without a
+//! gap. So it is a state that the cluster really had, and never a mixture of several.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::disk::{DiskRead, File};
+use crate::identity::MemberId;
+use crate::plant::Bug;
+use crate::raft::{Entry, Index, Position};
+use crate::replica::{RecoveryError, Remembered};
+use crate::store::State;
+use crate::store::checkpoint::Loader;
+use crate::wal::{Found, Scan, Tail};
+
+const READ_BYTES: u64 = 4 << 20;
+/// After a read error, the rest is read in pieces of this size.
+const PAGE_BYTES: u64 = 4 << 10;
+
+/// What could be recovered, and what could not.
+#[non_exhaustive]
+pub struct Salvaged {
+    /// The state after the entry `at`.
+    pub state: State,
+    /// The last entry that was applied. Its index is zero if nothing could be recovered.
+    pub at: Position,
+    /// The member that wrote the files, if they still say so.
+    pub member: Option<MemberId>,
+    /// The last entry that the files are known to have held.
+    pub last: Index,
+    /// The end of the WAL is lost, so there may have been entries after `last`.
+    pub is_end_lost: bool,
+    /// The first damaged place of each file.
+    pub damage: Vec<Tail>,
+    /// The intact end of the log, which the member did not know to be committed.
+    unconfirmed: Vec<Entry>,
+}
+
+impl Salvaged {
+    /// Also applies the end of the log that is not known to be committed, if no entry is missing
+    /// behind it. The leader may have acknowledged those entries. Returns their number.
+    ///
+    /// # Errors
+    /// If an entry needs a newer version.
+    pub fn apply_unconfirmed(&mut self) -> Result<u64, RecoveryError> {
+        let entries = core::mem::take(&mut self.unconfirmed);
+        for entry in &entries {
+            self.at = apply(&mut self.state, entry)?;
+        }
+        Ok(entries.len() as u64)
+    }
+}
+
+/// Salvages the files in `found`. `read` returns none if the disk cannot read that part of a file.
+///
+/// # Errors
+/// If the files were written by a newer version.
+pub fn salvage(
+    found: &[Found],
+    slice_keys: usize,
+    mut read: impl FnMut(DiskRead) -> Option<Bytes>,
+) -> Result<Salvaged, RecoveryError> {
+    let has_mark = found.iter().any(|found| found.file == File::Mark);
+    let note = has_mark.then(|| Remembered::decode(&read(Remembered::READ)?)).flatten();
+    let read = &mut |wanted| read_or_zeros(wanted, &mut read);
+
+    let mut checkpoints: Vec<Found> = found.to_vec();
+    checkpoints.retain(|found| matches!(found.file, File::Checkpoint(_) | File::Outvoted(_)));
+    checkpoints.sort_by_key(|found| found.file);
+    let mut damage = Vec::new();
+    let mut newest_first = checkpoints.iter().rev();
+    let loaded = newest_first
+        .find_map(|file| load(*file, slice_keys, read).map_err(|at| damage.push(at)).ok());
+    let (start, mut state) =
+        loaded.unwrap_or_else(|| (Position::default(), State::new(slice_keys)));
+
+    let mut applied = Ok(start);
+    let scan = Scan::run(found, start, read, &mut |entry| {
+        applied = applied.and_then(|_| apply(&mut state, entry));
+    })?;
+    let mut at = applied?;
+    let cluster = scan.identity.map(|it| it.cluster).or_else(|| Some(note?.details?.cluster));
+    match cluster {
+        Some(cluster) if start.index == Index(0) => state.found_cluster(cluster),
+        Some(cluster) if state.membership().cluster != cluster => {
+            return Err(RecoveryError::Foreign(File::Checkpoint(start.index.0)));
+        }
+        _ => {}
+    }
+    if Bug::HopefulSalvage.is_planted() {
+        at.index = at.index.max(scan.last);
+    }
+
+    let is_cut = note.is_some_and(|note| note.is_ahead_of(scan.newest.0, found));
+    let marked = note.filter(|note| note.mark.record > scan.newest.0).map(|note| note.mark.last);
+    let named = checkpoints.iter().filter_map(|found| match found.file {
+        File::Checkpoint(index) => Some(Index(index)),
+        _ => None,
+    });
+    let last = named.chain(marked).fold(scan.last.max(at.index), Index::max);
+    let member = scan.identity.map(|it| it.member).or_else(|| note?.member);
+    // What a sole voter has written to its disk is committed.
+    let is_alone = member.is_some_and(|own| state.configuration().voters == [own].into());
+    let is_complete = scan.held.back().is_some_and(|entry| entry.index == last);
+    damage.extend(scan.damage);
+    damage.sort_by_key(|at| at.file);
+    Ok(Salvaged {
+        state,
+        at,
+        member,
+        last,
+        is_end_lost: is_cut || scan.has_remains,
+        damage,
+        unconfirmed: if is_alone || is_complete { scan.held.into() } else { Vec::new() },
+    })
+}
+
+fn apply(state: &mut State, entry: &Entry) -> Result<Position, RecoveryError> {
+    state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
+    state.finish_work();
+    Ok(Position { term: entry.term, index: entry.index })
+}
+
+/// Loads a checkpoint, or says where it is damaged.
+fn load(
+    Found { file, length }: Found,
+    slice_keys: usize,
+    read: &mut dyn FnMut(DiskRead) -> Bytes,
+) -> Result<(Position, State), Tail> {
+    let (mut loader, mut offset) = (Loader::new(slice_keys), 0);
+    if matches!(file, File::Outvoted(_)) {
+        loader = loader.without_hash_check();
+    }
+    while offset < length {
+        let wanted = DiskRead { file, offset, length: READ_BYTES.min(length - offset) };
+        offset += wanted.length;
+        if let Err(error) = loader.feed(read(wanted)) {
+            return Err(Tail { file, offset: offset - loader.unread() as u64, reason: error.rule });
+        }
+    }
+    let offset = offset - loader.unread() as u64;
+    loader.finish().map_err(|error| Tail { file, offset, reason: error.rule })
+}
+
+/// A bad sector costs only its own page. The zeros in its place fail the checksums.
+fn read_or_zeros(wanted: DiskRead, read: &mut impl FnMut(DiskRead) -> Option<Bytes>) -> Bytes {
+    if let Some(bytes) = read(wanted).filter(|bytes| bytes.len() as u64 == wanted.length) {
+        return bytes;
+    }
+    let (mut bytes, mut offset, end) = (Vec::new(), wanted.offset, wanted.offset + wanted.length);
+    while offset < end {
+        let length = (PAGE_BYTES - offset % PAGE_BYTES).min(end - offset);
+        let filled = bytes.len() + usize::try_from(length).expect("a page fits in memory");
+        bytes.extend(read(DiskRead { offset, length, ..wanted }).unwrap_or_default());
+        bytes.resize(filled, 0);
+        offset += length;
+    }
+    bytes.into()
+}

@@ -1,0 +1,72 @@
+//! What is recovered from damaged files.
+
+use quorra_core::disk::File;
+use quorra_core::identity::MemberId;
+use quorra_core::raft::Index;
+use quorra_core::salvage::Salvaged;
+
+use crate::cluster::Cluster;
+use crate::{put, put_revision};
+
+const MEMBER: MemberId = MemberId(1);
+
+/// A stopped cluster in which the put of `value-N` has made revision N, up to 100.
+fn written(size: u64, padding: usize) -> Cluster {
+    let mut cluster = Cluster::started(size);
+    for revision in 2..=100 {
+        let value = format!("value-{revision:03}{}", " ".repeat(padding));
+        put_revision(&cluster.call(MEMBER, put("key", value.as_bytes())));
+    }
+    let end = cluster.now.monotonic.0 + 3_000_000_000;
+    cluster.wait(|cluster| cluster.now.monotonic.0 >= end);
+    (1..=size).for_each(|id| cluster.kill(MemberId(id)));
+    cluster
+}
+
+/// Salvages after a bit has flipped in the first WAL segment that has this text.
+fn salvage_without(cluster: &mut Cluster, text: &str) -> Salvaged {
+    let node = cluster.nodes.get_mut(&MEMBER).expect("it is a member");
+    let mut segments = node.files.iter_mut().filter(|(file, _)| matches!(file, File::Segment(_)));
+    let byte = segments.find_map(|(_, bytes)| {
+        let at = bytes.windows(text.len()).position(|found| found == text.as_bytes())?;
+        bytes.get_mut(at)
+    });
+    *byte.expect("the WAL has the text") ^= 1;
+    let mut salvaged = node.salvage(|_| true);
+    salvaged.apply_unconfirmed().expect("the entries are known");
+    salvaged
+}
+
+#[test]
+fn every_entry_before_the_damage_is_recovered_and_the_rest_is_counted() {
+    for size in [1, 3] {
+        let mut cluster = written(size, 0);
+        let intact = cluster.nodes[&MEMBER].salvage(|_| true);
+        assert_eq!((intact.state.revision(), intact.at.index), (100, intact.last));
+        for revision in [100, 60, 2] {
+            let salvaged = salvage_without(&mut cluster, &format!("value-{revision:03}"));
+            assert_eq!(salvaged.state.revision(), revision - 1, "of {size} members");
+            assert_eq!((salvaged.last, salvaged.is_end_lost), (intact.last, false));
+            assert_eq!(salvaged.damage.len(), 1);
+        }
+    }
+}
+
+#[test]
+fn damage_that_the_checkpoint_covers_costs_nothing() {
+    let salvaged = salvage_without(&mut written(3, 2_000), "QREC");
+    assert_eq!((salvaged.state.revision(), salvaged.last), (100, salvaged.at.index));
+    assert_eq!(salvaged.damage.len(), 1);
+}
+
+#[test]
+fn a_damaged_checkpoint_is_passed_over() {
+    let mut cluster = written(1, 0);
+    let node = cluster.nodes.get_mut(&MEMBER).expect("it is a member");
+    node.files.insert(File::Checkpoint(50), vec![7; 100]);
+    let salvaged = node.salvage(|_| true);
+    assert_eq!((salvaged.state.revision(), salvaged.damage[0].file), (100, File::Checkpoint(50)));
+    let without_wal = node.salvage(|file| !matches!(file, File::Segment(_)));
+    assert_eq!((without_wal.at.index, without_wal.last), (Index(0), salvaged.last));
+    assert!(without_wal.is_end_lost);
+}

@@ -1,0 +1,60 @@
+//! Tells the member and its operator which states are set aside. An operator may delete them at any
+//! time. A thread of its own lists them, so that a hung disk does not block the event loop.
+
+use std::io;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::Duration;
+
+use quorra_net::statistics::SetAsideState;
+
+use crate::data_dir::{Paths, SetAside};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Sends the listing whenever it changes, and calls `wake`.
+pub(crate) fn watch(
+    paths: &Paths,
+    wake: impl Fn() + Send + 'static,
+) -> io::Result<Receiver<Vec<SetAsideState>>> {
+    let (paths, (sender, receiver)) = (paths.clone(), channel());
+    let watch = move || {
+        let mut known: Vec<SetAside> = Vec::new();
+        loop {
+            let states = SetAside::list(&paths);
+            if states != known {
+                let is_new = |state: &&SetAside| known.iter().all(|it| it.number != state.number);
+                states.iter().filter(is_new).for_each(log);
+                if sender.send(states.iter().map(describe).collect()).is_err() {
+                    return;
+                }
+                wake();
+                known = states;
+            }
+            thread::sleep(INTERVAL);
+        }
+    };
+    thread::Builder::new().name("set-aside".into()).spawn(watch)?;
+    Ok(receiver)
+}
+
+pub(super) fn log(state: &SetAside) {
+    log::warn!(
+        "a repair has set aside this member's previous state in {}. To export it, run: {} ; when \
+         you no longer need it, run: {}",
+        state.directory.display(),
+        state.export_command(),
+        state.deletion_command()
+    );
+}
+
+fn describe(state: &SetAside) -> SetAsideState {
+    let mut described = SetAsideState::default();
+    described.number = state.number;
+    described.files = state.paths().count() as u64;
+    described.is_outvoted = state.is_outvoted();
+    described.directory = state.directory.display().to_string();
+    described.export_command = state.export_command();
+    described.deletion_command = state.deletion_command();
+    described
+}
