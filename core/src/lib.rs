@@ -21,6 +21,7 @@ pub mod backup;
 pub mod codec;
 pub mod disk;
 pub mod format;
+pub mod history;
 pub mod identity;
 pub mod limits;
 mod paged_map;

@@ -124,6 +124,8 @@ bugs! {
     KeptValues,
     /// The prepared length of a WAL segment is not recorded, so a truncated file goes unnoticed.
     UnnotedLength,
+    /// Members with the same IDs and peer secret talk to each other, whatever their histories.
+    HistoriesMix,
     /// A member that repairs itself forgets its term and its vote.
     ForgetfulRepair,
     /// A member that repairs itself votes before it has its data back.

@@ -89,6 +89,7 @@ use snapshots::inbound::Installed;
 use storage::Storage;
 
 use crate::disk::{DiskFailure, Lane, Ticket};
+use crate::history::Foundation;
 use crate::identity::MemberId;
 use crate::limits;
 use crate::raft::{self, LogBatch, Position, Raft, RoleName};
@@ -122,6 +123,8 @@ pub struct Replica {
     compactor: Compactor,
     /// None once the log holds a command that was made in it.
     life: Option<Life>,
+    /// The state that an initial member began with, if this start knows it.
+    foundation: Option<Foundation>,
     repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
@@ -184,6 +187,7 @@ impl Replica {
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
+            foundation: parts.foundation,
             repair,
             clock,
             reports: Reports::default(),

@@ -28,6 +28,7 @@ use super::state::{Particulars, State};
 use super::v3;
 use crate::codec::Write;
 use crate::format::{CHECKPOINT_VERSION as VERSION, Level};
+use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
 use crate::raft::Position;
@@ -57,6 +58,8 @@ mod kind {
     pub(super) const V3_AUTH: u8 = 8;
     /// Who has changed something in the v3 store, behind that.
     pub(super) const AUTHORS: u8 = 9;
+    /// The parent of the state's history, before the leases. Only from level 3 on.
+    pub(super) const LINEAGE: u8 = 24;
     /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
     /// The progress of a live import, after the authors.
@@ -74,6 +77,7 @@ pub struct Writer {
     auth: Rc<v3::auth::Auth>,
     authors: Rc<v3::Authors>,
     live_import: Option<Progress>,
+    lineage: Option<Lineage>,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
     hashes: (u64, Option<u64>),
@@ -145,6 +149,7 @@ impl Writer {
             auth,
             authors,
             live_import: particulars.live_import.clone(),
+            lineage: particulars.lineage,
             v3,
             hashes,
             chunk,
@@ -197,6 +202,11 @@ impl Writer {
         if let Some(import) = self.live_import.take() {
             open_chunk(&mut self.chunk, kind::IMPORT);
             import.write(&mut self.chunk);
+            out.extend_from_slice(&self.close_chunk());
+        }
+        if let Some(lineage) = self.lineage.take() {
+            open_chunk(&mut self.chunk, kind::LINEAGE);
+            lineage.write(&mut self.chunk);
             out.extend_from_slice(&self.close_chunk());
         }
         match self.stage {

@@ -236,6 +236,7 @@ impl Machine for Host {
                 }
             }
             Input::Connected(id) => {
+                self.update_standing(now);
                 let replica = &self.replica;
                 self.links.connected(now.monotonic, id, &|peer| replica.acknowledged_by(peer));
             }
@@ -369,6 +370,7 @@ impl Host {
             }
             Sniffed::Peer(beginning) => {
                 self.clients.connections.swap_remove(&id);
+                self.update_standing(now);
                 self.links.accept(now.monotonic, id);
                 self.on_received(now, id, &beginning);
             }
@@ -439,7 +441,7 @@ impl Host {
         self.make_room(now, self.replica.state().v3().is_starved());
         self.limit_backlog(now);
         self.limit_calls(now);
-        if !self.links.has_key() {
+        if !self.links.has_key() || !self.links.has_history() {
             self.look_for_key(now);
             self.drain(now);
         }
@@ -540,15 +542,9 @@ impl Host {
                 self.statistics.story.heard(now.wall, from, &message);
                 self.step(now, replica::Input::Peer(from, message));
             }
-            Order::OtherCluster(peer) => {
-                if self.statistics.split.add(peer)
-                    && let Some((text, _)) =
-                        self.statistics.split.describe(self.replica.membership())
-                {
-                    let advice = "Do not delete any data directory before you have read \
-                                  \"quorractl doctor explain cluster-replaced\"";
-                    self.log(Level::Error, format!("{text}. {advice}"));
-                }
+            Order::OtherCluster(peer) => self.report_split(peer, self.replica.standing(), None),
+            Order::OtherHistory { peer, ours, theirs } => {
+                self.report_split(peer, ours, Some(theirs));
             }
             Order::Unreadable(peer) => {
                 self.statistics.peers.entry(peer).or_default().unreadable_at = Some(now.monotonic);

@@ -133,6 +133,7 @@ impl Coded for Rejection {
             Self::Removed => put(out, &4_u32),
             Self::Incarnation(seen) => put(out, &(5_u32, seen)),
             Self::Stranger => put(out, &6_u32),
+            Self::History(held) => put(out, &(7_u32, held)),
         }
     }
 
@@ -145,6 +146,7 @@ impl Coded for Rejection {
             4 => Self::Removed,
             5 => Self::Incarnation(fields.take()?),
             6 => Self::Stranger,
+            7 => Self::History(fields.take()?),
             _ => return Err(UNKNOWN),
         })
     }

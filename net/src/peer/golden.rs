@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::format::Level;
+use quorra_core::history::{Foundation, HistoryId, Root, Stage, Standing};
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::peer_key::PeerKey;
 use quorra_core::raft::{
     Entry, EntryKind, Index, Message as Raft, ReadContext, SnapshotChunk, SnapshotId, Term,
 };
@@ -173,7 +175,7 @@ fn encoded() -> Vec<(String, BytesMut)> {
         let urls = vec!["http://a:1".to_owned()];
         let hello = Hello { cluster, from, to, incarnation, lane, mark_term, mark_index, urls };
         let mut out = BytesMut::new();
-        let content = hello.put(Level::One, &mut out);
+        let content = hello.put(Level::One, &Standing::default(), &mut out);
         assert_eq!(Hello::get(&content), Ok(hello));
         all.push((format!("Hello/{lane:?}"), out));
     }
@@ -195,6 +197,20 @@ fn encoded() -> Vec<(String, BytesMut)> {
         handshake::put_answer(&mut out, Kind::Refused, &rejection, b"", None);
         assert_eq!(Signed::get(&only_frame(&out)).map(|it| it.value), Ok(rejection));
         all.push((format!("Refused/{name}"), out));
+    }
+    let root = Root::of(&Root::stamp(&PeerKey::of_text(b"key"), Foundation::restored(7), Term(2)));
+    let (foundation, id) = (Foundation::EMPTY, Some(HistoryId(3)));
+    let stages = [
+        ("Open", Stage::Open),
+        ("Initial", Stage::Initial { foundation, proposed: Some(root), confirmed: id }),
+        ("Member", Stage::Member { root, id }),
+    ];
+    for (name, stage) in stages {
+        let (rejection, mut out) =
+            (Rejection::History(Standing::new(stage, 8, 9)), BytesMut::new());
+        handshake::put_answer(&mut out, Kind::Refused, &rejection, b"", None);
+        assert_eq!(Signed::get(&only_frame(&out)).map(|it| it.value), Ok(rejection));
+        all.push((format!("Refused/History/{name}"), out));
     }
     let memory = Some(MemoryUse { resident_bytes: 14, limit_bytes: 15, is_short: true });
     for (name, vitals) in [("Vitals", vitals()), ("Vitals/2", Vitals { memory, ..vitals() })] {

@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::{Bytes, BytesMut};
 use quorra_core::codec::{DecodeError, Write};
 use quorra_core::format::Level;
+use quorra_core::history::Standing;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::peer_key::{PeerKey, Proof};
 use quorra_core::raft::{Index, Position, Term};
@@ -81,6 +82,8 @@ pub enum Rejection {
     Incarnation(Incarnation),
     /// The opener has not shown that it belongs to the cluster.
     Stranger,
+    /// The two have different histories, and it holds this. Sent only to an opener that has told its own.
+    History(Standing),
 }
 
 impl fmt::Display for Rejection {
@@ -103,6 +106,7 @@ impl fmt::Display for Rejection {
                     seen.0
                 )
             }
+            Self::History(held) => write!(f, "history mismatch: this member holds {held}"),
             Self::Stranger => f.write_str(
                 "peer authentication failed: the member did not prove that it belongs to the \
                  cluster",
@@ -120,9 +124,12 @@ impl Hello {
 
     /// Appends magic, version and the hello. What it says comes back as its bytes: a proof is
     /// about them.
-    pub(super) fn put(&self, version: Level, out: &mut BytesMut) -> Bytes {
+    pub(super) fn put(&self, version: Level, standing: &Standing, out: &mut BytesMut) -> Bytes {
         let mut content = BytesMut::new();
         control::put(&mut content, self);
+        if version >= Level::Two {
+            control::put(&mut content, standing);
+        }
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&u32::from(version.number()).to_le_bytes());
         frame::put(out, Kind::Hello, |out| out.put_bytes(&content));
@@ -131,6 +138,12 @@ impl Hello {
 
     pub(super) fn get(content: &Bytes) -> Result<Self, DecodeError> {
         control::get(content)
+    }
+
+    /// The sender's standing, which follows the hello. Versions before 0.3.0 send none.
+    pub(super) fn standing(content: &Bytes) -> Option<Standing> {
+        let mut fields = Fields(content);
+        fields.take::<Self>().and_then(|_| fields.take()).ok()
     }
 
     /// Whether a member accepts it. `seen` is the newest start of the opener heard before.

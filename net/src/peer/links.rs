@@ -14,6 +14,7 @@ mod backlog;
 mod belonging;
 mod channel;
 mod greeting;
+mod histories;
 mod newcomer;
 mod order;
 mod versions;
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::codec::DecodeError;
 use quorra_core::format;
+use quorra_core::history::Standing;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::peer_key::PeerKey;
@@ -68,6 +70,7 @@ pub struct Links {
     writable: Vec<ConnectionId>,
     keys: Keys,
     versions: Versions,
+    standing: Standing,
     /// When these links began.
     began: Option<Instant>,
 }
@@ -88,6 +91,10 @@ struct Peer {
     seen: Option<Incarnation>,
     /// The protocol version that it last used or asked for.
     version: format::Level,
+    /// It has refused a connection, and asked for that version.
+    has_named_version: bool,
+    /// What it holds, while it refuses this member for having another history.
+    foreign: Option<Standing>,
     up: bool,
 }
 
@@ -108,6 +115,7 @@ impl Links {
             writable: Vec::new(),
             keys: Keys::default(),
             versions: Versions::default(),
+            standing: Standing::default(),
             began: None,
         }
     }
@@ -212,9 +220,9 @@ impl Links {
             urls: self.own_urls(),
         };
         let mut said = Bytes::new();
-        let theirs = self.peers.get(&id).map(|peer| peer.version).unwrap_or_default();
-        let version = self.versions.for_peer(theirs);
-        self.put(now, connection, |out| said = hello.put(version, out));
+        let version = self.versions.for_peer(self.version_for(id));
+        let standing = self.standing;
+        self.put(now, connection, |out| said = hello.put(version, &standing, out));
         if let Some(found) = self.connections.get_mut(&connection) {
             found.hello = said;
         }
@@ -227,6 +235,11 @@ impl Links {
     /// A connection is gone, or could not be opened.
     pub fn closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some(gone) = self.connections.remove(&connection) {
+            if let Role::Outgoing(id, _) = gone.role
+                && let Some(peer) = self.peers.get_mut(&id)
+            {
+                peer.foreign = None;
+            }
             self.lost(now, connection, gone.role, "the connection was closed");
         }
     }

@@ -1,20 +1,42 @@
-//! Peers that have this cluster's ID, but belong to a cluster that was bootstrapped separately.
+//! Peers that have this cluster's ID, but another [history](quorra_core::history).
 //!
-//! That is what remains when a quorum loses its data and starts again with its initial flags.
+//! That happens when a quorum loses its data and bootstraps again, or when a restore misses a host.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use quorra_core::history::{Conflict, Foundation, Stage, Standing};
 use quorra_core::identity::MemberId;
-use quorra_core::store::membership::Membership;
+use quorra_core::replica::Replica;
+use quorra_core::store::membership::Member;
 
-/// The peers whose last handshake showed another cluster key.
+/// The peers whose last handshake showed another history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Split(BTreeSet<MemberId>);
+pub struct Split(BTreeMap<MemberId, Foreign>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Foreign {
+    /// None for a peer of 0.2.0, which only shows another cluster key.
+    holds: Option<Standing>,
+    /// This member was restored, and waits for a quorum to report the peer's history, or the reverse.
+    is_unconfirmed: bool,
+}
+
+/// A split in the operator's words.
+pub(crate) struct Description {
+    pub(crate) summary: String,
+    /// Which side holds what.
+    pub(crate) holdings: String,
+    pub(crate) advice: &'static str,
+    /// It may end by itself.
+    pub(crate) is_waiting: bool,
+}
 
 impl Split {
-    /// Records a peer. True if that is new.
-    pub(crate) fn add(&mut self, peer: MemberId) -> bool {
-        self.0.insert(peer)
+    /// Records a peer. True if that is news.
+    pub(crate) fn add(&mut self, peer: MemberId, ours: Standing, holds: Option<Standing>) -> bool {
+        let is_unconfirmed = holds.and_then(|it| ours.conflict(&it)) == Some(Conflict::Unconfirmed);
+        let before = self.0.insert(peer, Foreign { holds, is_unconfirmed });
+        before.is_none_or(|before| before.is_unconfirmed != is_unconfirmed)
     }
 
     /// The peer has proven that it belongs to this cluster.
@@ -22,27 +44,52 @@ impl Split {
         self.0.remove(&peer);
     }
 
-    /// What has happened, as this member can tell, and whether this member is the one that was left
-    /// behind. None if no such peer is a member.
-    pub(crate) fn describe(&self, membership: &Membership) -> Option<(String, bool)> {
-        let apart: Vec<_> = self.0.iter().filter_map(|id| membership.members.get(id)).collect();
-        let names = apart.iter().map(|member| match member.name.is_empty() {
-            true => member.peer_urls.join(","),
-            false => member.name.clone(),
-        });
+    /// What has happened, as far as this member can tell. None if no such peer is a member.
+    pub(crate) fn describe(&self, replica: &Replica) -> Option<Description> {
+        let membership = replica.membership();
+        let apart = self.0.iter().filter_map(|(id, it)| Some((membership.members.get(id)?, it)));
+        let apart: Vec<_> = apart.collect();
+        let names = apart.iter().map(|(member, _)| label(member));
         let names = names.reduce(|all, name| format!("{all}, {name}"))?;
+        let (own, ours) = (replica.member().map(label).unwrap_or_default(), replica.standing());
+        let mut holdings = format!("{own} holds {ours}.");
+        for (member, foreign) in &apart {
+            let held = foreign.holds.map_or_else(|| "another history".into(), |it| it.to_string());
+            holdings += &format!(" {} holds {held}.", label(member));
+        }
         let voters = membership.configuration().voters.len();
-        let has_quorum = apart.iter().filter(|member| !member.is_learner).count() > voters / 2;
-        let text = match has_quorum {
-            true => format!(
-                "A quorum of this cluster ({names}) lost its data and was bootstrapped again as a \
-                 new, empty cluster. This member still has the old data, and does not join it"
+        let is_outnumbered = apart.iter().filter(|(it, _)| !it.is_learner).count() > voters / 2;
+        let is_waiting = apart.iter().all(|(_, foreign)| foreign.is_unconfirmed);
+        let were_wiped = apart
+            .iter()
+            .all(|(_, it)| it.holds.is_none_or(|it| it.foundation() == Some(Foundation::EMPTY)));
+        let has_data = !matches!(ours.stage, Stage::Initial { foundation: Foundation::EMPTY, .. });
+        let summary = match (is_waiting, is_outnumbered && were_wiped && has_data) {
+            (true, _) => format!("{own} and {names} wait until a quorum has the same history"),
+            (false, true) => format!(
+                "A quorum of this cluster ({names}) was bootstrapped separately, and only {own} has \
+                 its data"
             ),
-            false => format!(
-                "The data of {names} belongs to another cluster with the same ID: one of the two \
-                 was bootstrapped again after its data was wiped"
-            ),
+            (false, false) => {
+                format!("{own} and {names} have the same cluster ID, but different histories")
+            }
         };
-        Some((text, has_quorum))
+        let advice = match is_waiting {
+            true => {
+                "Start the other members. If a restore has missed a host, restore that host too."
+            }
+            false => {
+                "Do not delete any data directory: it may hold the only copy. Read \"quorractl doctor \
+                 explain cluster-replaced\"."
+            }
+        };
+        Some(Description { summary, holdings, advice, is_waiting })
+    }
+}
+
+fn label(member: &Member) -> String {
+    match member.name.is_empty() {
+        true => member.peer_urls.join(","),
+        false => member.name.clone(),
     }
 }

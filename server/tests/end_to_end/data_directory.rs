@@ -142,25 +142,3 @@ pub(crate) fn doctor(flags: &[&str]) -> Value {
     let output = doctor.args(["doctor", "-w", "json"]).args(flags).output().expect("it starts");
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
-
-#[test]
-fn the_member_with_the_data_says_that_the_others_were_bootstrapped_again() {
-    let mut cluster = Cluster::start("wiped-quorum", 3);
-    (0..20).for_each(|_| put(&cluster.members[0], "precious"));
-    cluster.members.iter_mut().for_each(Member::kill);
-    for member in &mut cluster.members[1..] {
-        fs::remove_dir_all(&member.data_dir).expect("it is there");
-        member.start();
-    }
-    put(&cluster.members[1], "new");
-    let keeper = &mut cluster.members[0];
-    keeper.start();
-    keeper.wait_for_line(&["lost its data and was bootstrapped again"]);
-    assert!(!keeper.log().contains("--peer-secret-file"), "{}", keeper.log());
-    let report = doctor(&["--endpoints", &keeper.client.to_string()]);
-    let findings = report["findings"].as_array().expect("it has findings");
-    let is_about_keeper = |it: &Value| it["id"] == "cluster-replaced" && it["about"] == "infra0";
-    assert!(findings.iter().any(is_about_keeper), "{report}");
-    let kept = Api::V3.local_pairs(keeper, "k/").and_then(|pairs| pairs.into_values().next());
-    assert_ne!(kept.as_deref(), Some("new"));
-}

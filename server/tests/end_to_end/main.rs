@@ -13,6 +13,7 @@ mod dns;
 mod etcdctl;
 mod front_door;
 mod health;
+mod histories;
 mod insight;
 mod lives;
 mod logs;

@@ -7,6 +7,7 @@ pub(super) mod duties;
 pub(super) mod ending;
 pub(super) mod learners;
 pub(super) mod levels;
+mod lineage;
 pub(super) mod origin;
 pub(super) mod peers;
 pub(super) mod recovery;

@@ -23,6 +23,7 @@ use replayed::{Recent, Replayed};
 use super::origin::{Bootstrap, Life, Origin};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
+use crate::history::Foundation;
 use crate::identity::MemberId;
 use crate::limits::SET_ASIDE_STATES_MAX;
 use crate::plant::Bug;
@@ -66,6 +67,8 @@ pub struct Recovery {
     origin: Option<Origin>,
     /// What the log is known to have held.
     remembered: Option<Remembered>,
+    /// The checkpoint that was loaded, if it is the state that the cluster was restored to.
+    restored: Option<Foundation>,
     alone: bool,
     repairs: bool,
     /// How many states earlier repairs have set aside.
@@ -136,6 +139,7 @@ impl Recovery {
             found,
             origin,
             remembered: None,
+            restored: None,
             alone: false,
             repairs: false,
             set_aside: 0,
@@ -433,6 +437,8 @@ impl Recovery {
         let is_garbled = loader.is_garbled();
         match fed.and_then(|()| loader.finish()) {
             Ok((at, state)) => {
+                let hash = state.hash().filter(|_| at == Bootstrap::FOUNDED_BEHIND);
+                self.restored = hash.map(Foundation::restored);
                 let published = Published { at, bytes: file.length };
                 self.begin_replay(state, at, Some(published))
             }

@@ -8,6 +8,7 @@ use crc32c::crc32c;
 use super::{FRONT_BYTES, MAGIC, VERSION, kind};
 use crate::codec::{DecodeError, Reader};
 use crate::format::Level;
+use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::raft::{Index, Position, Term};
 use crate::store::live_import::Progress;
@@ -195,6 +196,7 @@ impl Loader {
             (kind::V3_AUTH, Some(_), None) if self.chunks <= 3 => self.load_auth(&mut reader),
             (kind::AUTHORS, Some(_), None) if self.chunks <= 4 => self.load_authors(&mut reader),
             (kind::IMPORT, Some(_), None) if self.chunks <= 5 => self.load_import(&mut reader),
+            (kind::LINEAGE, Some(_), None) => self.load_lineage(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
             (kind::V3, Some(v3), None) => v3.load(&mut reader),
             (kind::V3_REST, Some(v3), None) => v3.load_rest(&mut reader),
@@ -229,6 +231,14 @@ impl Loader {
         if let Some(head) = &mut self.head {
             head.particulars.level = level;
             head.particulars.is_v2_closed = is_v2_closed;
+        }
+        reader.end()
+    }
+
+    fn load_lineage(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let lineage = Lineage::read(reader)?;
+        if let Some(head) = &mut self.head {
+            head.particulars.lineage = Some(lineage);
         }
         reader.end()
     }

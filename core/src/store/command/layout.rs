@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use super::{Body, v2, v2_auth, v3, v3_auth};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::Level;
+use crate::history::HistoryId;
 use crate::identity::MemberId;
 use crate::peer_key::{KEY_BYTES, PeerKey};
 use crate::raft::Index;
@@ -29,6 +30,7 @@ pub(super) mod tag {
     pub(in crate::store::command) const MEMBER_PROMOTE: u8 = 11;
     pub(in crate::store::command) const V2_AUTH: u8 = 12;
     pub(in crate::store::command) const CLUSTER_KEY: u8 = 13;
+    pub(in crate::store::command) const FORK: u8 = 64;
     pub(in crate::store::command) const V3_COMPACT: u8 = 14;
     pub(in crate::store::command) const ALARM_RAISE: u8 = 15;
     pub(in crate::store::command) const ALARM_DISARM: u8 = 16;
@@ -75,6 +77,11 @@ impl Body {
             Self::ClusterVersion(version) => {
                 out.put_byte(tag::CLUSTER_VERSION);
                 out.put_block(version.as_bytes());
+            }
+            Self::Fork { id, last } => {
+                out.put_byte(tag::FORK);
+                id.write(out);
+                out.put_u64(last.0);
             }
             Self::ClusterKey(key) => {
                 out.put_byte(tag::CLUSTER_KEY);
@@ -145,6 +152,7 @@ impl Body {
                 client_urls: read_texts(reader)?,
             },
             tag::CLUSTER_VERSION => Self::ClusterVersion(reader.text()?),
+            tag::FORK => Self::Fork { id: HistoryId::read(reader)?, last: Index(reader.u64()?) },
             tag::CLUSTER_KEY => Self::ClusterKey(read_key(reader)?),
             tag::ALARM_RAISE => Self::Alarm(alarm::Change::Raise(read_alarm(reader)?)),
             tag::ALARM_DISARM => Self::Alarm(alarm::Change::Disarm(read_alarm(reader)?)),

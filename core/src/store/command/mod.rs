@@ -37,6 +37,7 @@ use super::membership::Change;
 use super::v3::{LeaseCheckpoint, LeaseId};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::{COMMAND_VERSION as VERSION, Level};
+use crate::history::HistoryId;
 use crate::identity::{Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::{EntryKind, Index};
@@ -94,6 +95,13 @@ pub enum Body {
     ClusterVersion(String),
     /// By which members know each other. The first one that is committed stays.
     ClusterKey(PeerKey),
+    /// Begins a new history under the same cluster key. Only `--force-new-cluster` writes it.
+    Fork {
+        /// The new history.
+        id: HistoryId,
+        /// The last entry of its parent.
+        last: Index,
+    },
     /// The alarms.
     Alarm(alarm::Change),
     /// The way back to the release before.
@@ -312,6 +320,7 @@ impl Body {
             | Self::LeaseRevoke { .. }
             | Self::LeaseCheckpoint(_)
             | Self::Membership(_) => Level::One,
+            Self::Fork { .. } => Level::Three,
             Self::FormatLevel(level) => Level::Two.max(*level),
             Self::Import(_) => Level::Two,
         }
@@ -357,6 +366,7 @@ impl Body {
             | Self::Publish { .. }
             | Self::ClusterVersion(_)
             | Self::FormatLevel(_)
+            | Self::Fork { .. }
             | Self::ClusterKey(_) => Guard::Open,
         }
     }
@@ -377,6 +387,7 @@ impl Body {
             | Self::Publish { .. }
             | Self::ClusterVersion(_)
             | Self::ClusterKey(_)
+            | Self::Fork { .. }
             | Self::Alarm(_)
             | Self::Downgrade(_)
             | Self::FormatLevel(_)

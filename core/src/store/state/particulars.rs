@@ -9,6 +9,7 @@ use alloc::string::String;
 use super::State;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::Level;
+use crate::history::{History, HistoryId, Lineage};
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
@@ -29,6 +30,8 @@ pub(in crate::store) struct Particulars {
     /// Of the newest command. Leaders keep time going: whoever leads goes on from the last one's.
     pub(in crate::store) stamp: WallTime,
     pub(in crate::store) cluster_key: Option<PeerKey>,
+    /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
+    pub(in crate::store) lineage: Option<Lineage>,
     /// The start in which each member published itself last. No part of the hash: checkpoints of
     /// earlier builds lack it.
     pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
@@ -98,6 +101,14 @@ impl State {
     #[must_use]
     pub fn cluster_key(&self) -> Option<&PeerKey> {
         self.particulars.cluster_key.as_ref()
+    }
+
+    /// The history that this state belongs to, once its first leader has drawn the cluster key.
+    #[must_use]
+    pub fn history(&self) -> Option<History> {
+        let (key, lineage) = (self.cluster_key()?, self.particulars.lineage);
+        let id = lineage.and_then(|it| it.forced).unwrap_or_else(|| HistoryId::of_key(key));
+        Some(History { id, parent: lineage.map(|it| it.parent) })
     }
 
     /// v3's users and roles.
@@ -196,6 +207,7 @@ impl Particulars {
             cluster_version,
             stamp,
             cluster_key,
+            lineage: None,
             published_in,
             alarms,
             downgrade,

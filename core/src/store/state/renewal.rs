@@ -1,17 +1,42 @@
 //! Turns a state from a backup into the first state of a new cluster.
 
 use super::{Particulars, State};
+use crate::format::Level;
+use crate::history::{Fork, HistoryId, Lineage};
+use crate::raft::Index;
 use crate::store::membership::Membership;
 use crate::store::v3;
 
 impl State {
+    /// Ends the state's history, and records it as the parent of the next one. `index` and `revision`
+    /// are the restore point. Call it before [`Self::renew_cluster`], which does not know them.
+    pub fn leave_history(&mut self, index: Index, revision: i64) {
+        self.record_parent(index, revision, None);
+        self.particulars.cluster_key = None;
+    }
+
+    /// Applies `--force-new-cluster`: a history with this ID begins after the entry `last`.
+    pub(super) fn fork(&mut self, id: HistoryId, last: Index) {
+        self.record_parent(last, self.revision(), Some(id));
+    }
+
+    fn record_parent(&mut self, index: Index, revision: i64, forced: Option<HistoryId>) {
+        if let Some(history) = self.history().filter(|_| self.level() >= Level::Three) {
+            let parent = Fork { id: history.id, index, revision };
+            self.particulars.lineage = Some(Lineage { parent, forced });
+        }
+    }
+
     /// Gives the state these members, and forgets what belonged to the old ones: their peer key,
     /// their alarms and a downgrade.
     pub fn renew_cluster(&mut self, membership: Membership) {
+        self.leave_history(Index(0), self.revision());
+        let lineage = self.particulars.lineage;
         let Particulars { stamp, auth, authors, level, is_v2_closed, live_import, .. } =
             core::mem::take(&mut self.particulars);
         let kept = Particulars {
             membership,
+            lineage,
             stamp,
             auth,
             authors,

@@ -59,6 +59,10 @@ impl Keys {
         self.shared.is_some()
     }
 
+    pub(super) fn is_given(&self) -> bool {
+        self.is_given
+    }
+
     /// A member's own key.
     pub(super) fn of(&self, member: MemberId) -> Option<PeerKey> {
         self.shared.as_ref().map(|shared| shared.of_member(member))

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use quorra_core::codec::DecodeError;
+use quorra_core::history::Conflict;
 use quorra_core::identity::MemberId;
 use quorra_core::time::Instant;
 
@@ -56,8 +57,12 @@ impl Links {
         let hello = Hello::get(&content)?;
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         found.hello = content;
-        let refusal = self.judge(now, &hello, false).err();
-        let may_belong = matches!(refusal, None | Some(Rejection::Unknown));
+        let refusal = self.judge(now, connection, &hello, false).err();
+        let may_belong = match refusal {
+            // Members of different histories have a key in common only if an operator gave it.
+            Some(Rejection::History(_)) => self.keys.is_given(),
+            refusal => matches!(refusal, None | Some(Rejection::Unknown)),
+        };
         if may_belong && self.keys.are_known() {
             if let Some(found) = self.connections.get_mut(&connection) {
                 found.role = Role::Claimant;
@@ -85,7 +90,7 @@ impl Links {
         let hello = Hello::get(&found.hello)?;
         found.proven = self.keys.accept(hello.from, &found.hello, &proof);
         let refusal = match found.proven {
-            true => self.judge(now, &hello, true).err(),
+            true => self.judge(now, connection, &hello, true).err(),
             false => Some(Rejection::Stranger),
         };
         self.let_in(now, connection, hello, refusal, mark);
@@ -93,13 +98,26 @@ impl Links {
     }
 
     /// Whether a caller may come.
-    fn judge(&self, now: Instant, hello: &Hello, is_proven: bool) -> Result<(), Rejection> {
+    fn judge(
+        &self,
+        now: Instant,
+        connection: ConnectionId,
+        hello: &Hello,
+        is_proven: bool,
+    ) -> Result<(), Rejection> {
         let seen = self.peers.get(&hello.from).and_then(|peer| peer.seen);
-        match hello.check(self.me, &self.membership, seen) {
+        let checked = match hello.check(self.me, &self.membership, seen) {
             Err(Rejection::Unknown) if is_proven || self.hears_anybody(now) => {
                 self.check_newcomer(hello, seen)
             }
             checked => checked,
+        };
+        match (checked, self.conflict(connection)) {
+            (Err(Rejection::Cluster(_) | Rejection::Member(_)), _) | (_, None) => checked,
+            // The members that `--force-new-cluster` has removed must learn of that.
+            (Err(Rejection::Removed), Some(Conflict::Forked)) => checked,
+            // A removal or a newer process in one history says nothing about another.
+            _ => Err(Rejection::History(self.standing)),
         }
     }
 
@@ -121,12 +139,15 @@ impl Links {
                 hello.cluster,
                 self.keys.describe(refusal)
             );
-            self.orders.push_back(Order::Complain("refused peers", text));
+            // Another history is reported once, when this member calls that peer.
+            if !matches!(refusal, Rejection::History(_)) {
+                self.orders.push_back(Order::Complain("refused peers", text));
+            }
             return self.refuse(now, connection, refusal);
         }
         let heard = self.peers.get(&id).and_then(|peer| peer.heard);
         if heard.is_some_and(|heard| heard != hello.incarnation) {
-            self.restart(now, id);
+            self.disconnect(now, id, "the peer has restarted");
         }
         self.take_in(now, &hello);
         let acknowledged = mark(id);
@@ -139,13 +160,13 @@ impl Links {
         self.admit(now, connection, &hello);
     }
 
-    /// A peer has started anew: what leads to its earlier start is dead.
-    fn restart(&mut self, now: Instant, id: MemberId) {
+    /// Closes all connections to and from a peer.
+    pub(super) fn disconnect(&mut self, now: Instant, id: MemberId, reason: &str) {
         let Some(peer) = self.peers.get(&id) else { return };
         let outgoing = peer.outgoing.values().filter_map(Outgoing::connection);
         let dead: Vec<_> = outgoing.chain(peer.incoming.values().copied()).collect();
         for connection in dead {
-            self.abandon(now, connection, "the peer has restarted");
+            self.abandon(now, connection, reason);
         }
     }
 
@@ -197,6 +218,7 @@ impl Links {
         found.open = true;
         found.proven = welcome.has_proof();
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
+        peer.foreign = None;
         if is_proven || (!self.keys.are_known() && !peer.newcomer) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());
         }
@@ -230,6 +252,14 @@ impl Links {
             false => !peer.newcomer,
         };
         let refusal = answer.value;
+        if let Rejection::History(theirs) = refusal {
+            // Without a given key the peer can prove nothing, and its address has to vouch for it.
+            if is_believed || !(peer.newcomer || self.keys.is_given()) {
+                self.on_other_history(now, id, theirs);
+            }
+            return self.abandon(now, connection, "the peer has another history");
+        }
+        peer.foreign = None;
         match refusal {
             Rejection::Removed if is_believed => self.orders.push_back(Order::Removed(id)),
             Rejection::Incarnation(later) if is_believed && later > self.incarnation => {
@@ -237,6 +267,7 @@ impl Links {
             }
             Rejection::Version(demanded) => {
                 peer.version = self.versions.readable(demanded).unwrap_or(peer.version);
+                peer.has_named_version = true;
             }
             _ => {}
         }

@@ -37,6 +37,8 @@ impl Peer {
             heard: None,
             seen: None,
             version: quorra_core::format::Level::One,
+            has_named_version: false,
+            foreign: None,
             up: false,
         }
     }

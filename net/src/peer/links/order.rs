@@ -1,5 +1,6 @@
 //! What the links want from their host.
 
+use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Position;
 use quorra_core::replica::Message;
@@ -32,6 +33,15 @@ pub enum Order {
     Unreadable(MemberId),
     /// At its address runs a member with the same IDs, of a cluster that was bootstrapped separately.
     OtherCluster(MemberId),
+    /// It refuses this member because the two have different histories.
+    OtherHistory {
+        /// Who.
+        peer: MemberId,
+        /// What this member holds.
+        ours: Standing,
+        /// What the peer holds.
+        theirs: Standing,
+    },
     /// It says this.
     Message(MemberId, Message),
     /// It says this of itself.

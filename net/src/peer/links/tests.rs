@@ -173,7 +173,9 @@ impl World {
             Order::Message(from, message) => panic!("{from} said {message:?}"),
             Order::Vitals(from, _) => self.seen.push(format!("{id} hears of {from}")),
             Order::Unreadable(from) => self.seen.push(format!("{id} cannot read {from}")),
-            Order::OtherCluster(peer) => self.seen.push(format!("{id} is apart from {peer}")),
+            Order::OtherCluster(peer) | Order::OtherHistory { peer, .. } => {
+                self.seen.push(format!("{id} is apart from {peer}"));
+            }
             Order::Removed(_) => self.seen.push(format!("{id} removed")),
             Order::Superseded => self.seen.push(format!("{id} superseded")),
             Order::Complain(_, line) | Order::Log(Level::Warn, line) => {
@@ -441,12 +443,12 @@ fn a_connection_that_breaks_a_rule_is_closed() {
         urls: Vec::new(),
     };
     let mut greeting = BytesMut::new();
-    hello.put(format::Level::One, &mut greeting);
+    hello.put(format::Level::One, &Standing::default(), &mut greeting);
     let mut early = BytesMut::from(&frame::MAGIC[..]);
     early.extend_from_slice(&1_u32.to_le_bytes());
     message::encode(ping(1), &mut early);
     let mut twice = greeting.clone();
-    hello.put(format::Level::One, &mut twice);
+    hello.put(format::Level::One, &Standing::default(), &mut twice);
     let mut torn = greeting.clone();
     torn.extend_from_slice(&[255; 16]);
     for bytes in [early, twice, torn] {

@@ -39,7 +39,7 @@ impl Versions {
 
     /// The version for a connection to a peer that was last seen to use `theirs`.
     pub(super) fn for_peer(self, theirs: Level) -> Level {
-        theirs.max(self.in_use)
+        theirs.min(self.supported).max(self.in_use)
     }
 
     /// What a peer's demand for this version means for the operator. None if the next attempt will

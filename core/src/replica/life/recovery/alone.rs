@@ -3,17 +3,20 @@
 //! What is committed stays, and so do the ids of the member and of its cluster. What is not
 //! committed goes, and the others are removed by entries that count as committed from the start:
 //! the member alone decides. Those that come back are told that they were removed, and end, however many they are:
-//! what they have written in the meantime goes with them.
+//! what they have written in the meantime goes with them. From format level 3 on, the last entry begins a
+//! new [history](crate::history).
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::RecoveryError;
+use crate::format::Level;
+use crate::history::HistoryId;
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Term};
 use crate::store::State;
-use crate::store::command::{Body, Command, Identity};
+use crate::store::command::{self, Body, Command, Identity};
 use crate::store::membership::Change;
 use crate::store::v3::auth::Caller;
 
@@ -24,6 +27,7 @@ pub(crate) fn batch(
     member: MemberId,
     term: Term,
     applied: Index,
+    seed: u64,
 ) -> Result<LogBatch, RecoveryError> {
     let members = &state.membership().members;
     let own = members.get(&member).ok_or(RecoveryError::NotAMember(member))?;
@@ -31,12 +35,17 @@ pub(crate) fn batch(
     let others = members.keys().filter(|other| **other != member);
     let changes = promotion.into_iter().chain(others.map(|other| Change::Remove(*other)));
     let mut entries: Vec<Entry> = Vec::new();
-    for change in changes {
+    let keyed = state.cluster_key().zip(state.history()).filter(|_| state.level() >= Level::Three);
+    let fork = keyed.map(|(key, parent)| Body::Fork {
+        id: HistoryId::of_forced(key, parent.id, seed),
+        last: applied,
+    });
+    for body in changes.map(Body::Membership).chain(fork) {
         let index = Index(applied.0 + 1 + entries.len() as u64);
         let (identity, user) = (Identity::default(), Caller::Member.encode());
-        let (stamp, body) = (state.stamp(), Body::Membership(change));
+        let (stamp, kind) = (state.stamp(), command::entry_kind(&body));
         let command = Command { identity, stamp, user, body };
-        entries.push(Entry::new(term, index, EntryKind::Configuration, command.encode()));
+        entries.push(Entry::new(term, index, kind, command.encode()));
     }
     if entries.is_empty() {
         entries.push(Entry::new(term, applied.next(), EntryKind::Empty, Bytes::new()));

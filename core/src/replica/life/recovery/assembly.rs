@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::replayed::Replayed;
 use super::{Recovery, RecoveryError, RecoveryStep, alone};
 use crate::disk::File;
+use crate::history::Foundation;
 use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Position};
 use crate::replica::Replica;
@@ -28,6 +29,8 @@ pub(crate) struct Parts {
     pub(crate) superseded: Vec<File>,
     /// None once the log holds a command of it.
     pub(crate) life: Option<Life>,
+    /// The state that an initial member began with, if that is still known.
+    pub(crate) foundation: Option<Foundation>,
     /// A self-repair is not complete.
     pub(crate) is_repairing: bool,
     pub(crate) tenure: Tenure,
@@ -63,6 +66,11 @@ impl Recovery {
         if is_repairing && !self.may_repair() {
             return Err(RecoveryError::Repairing);
         }
+        let is_bootstrapped = self.origin.as_ref().is_some_and(Origin::is_founder);
+        let foundation = match published {
+            Some(_) => self.restored,
+            None => is_bootstrapped.then_some(Foundation::EMPTY),
+        };
         let identity = wal.identity();
         state.found_cluster(identity.cluster);
         if Bug::FallenRevision.is_planted() {
@@ -74,7 +82,8 @@ impl Recovery {
         if first.is_none() && self.alone {
             let term = hard_state.term.next();
             uncommitted.clear();
-            let batch = alone::batch(&state, identity.member, term, applied.index)?;
+            let batch =
+                alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
         } else if first.is_none() && is_anew {
             first = Some(origin::batch_behind(applied));
@@ -117,6 +126,7 @@ impl Recovery {
             published,
             superseded,
             life,
+            foundation,
             is_repairing,
             tenure: self.tenure(published.is_some()),
         };

@@ -339,17 +339,14 @@ fn memory_limit(seen: &Seen<'_>) -> Option<Finding> {
 /// What only this member knows of itself.
 fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let name = standing.name(view.replica.status().member);
-    if let Some((text, is_left)) = view.statistics.split.describe(view.replica.membership()) {
+    if let Some(split) = view.statistics.split.describe(view.replica) {
         found.push(Finding {
             id: "cluster-replaced",
             about: Some(name.clone()),
             level: Level::Bad,
-            what: match is_left {
-                true => format!("The other members were wiped, and only {name} has the old data"),
-                false => format!("{name} and some of its peers belong to different clusters"),
-            },
-            evidence: format!("{text}."),
-            follows: "Do not delete any data directory: it may hold the only copy.".into(),
+            what: split.summary,
+            evidence: split.holdings,
+            follows: split.advice.into(),
             mend: String::new(),
         });
     }

@@ -15,7 +15,7 @@ fn forged(from: u64, incarnation: u64) -> BytesMut {
         urls: vec!["http://66".into()],
     };
     let mut out = BytesMut::new();
-    hello.put(format::Level::One, &mut out);
+    hello.put(format::Level::One, &Standing::default(), &mut out);
     out
 }
 

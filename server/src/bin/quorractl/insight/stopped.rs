@@ -107,8 +107,9 @@ fn set_aside(state: &SetAside) -> Value {
 
 fn contents(replica: &Replica) -> String {
     let (status, header) = (replica.status(), replica.header());
+    let history = replica.state().history().map(|it| format!(" History {it}.")).unwrap_or_default();
     format!(
-        "Cluster ID {}, term {}, commit index {}, v3 revision {}, v2 index {}.",
+        "Cluster ID {}, term {}, commit index {}, v3 revision {}, v2 index {}.{history}",
         status.cluster, status.term.0, status.commit_index.0, header.revision, header.v2_index
     )
 }

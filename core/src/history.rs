@@ -1,0 +1,113 @@
+//! The identity of a history: one line of committed log entries, from a bootstrap, a restore or a
+//! `--force-new-cluster` onwards.
+//!
+//! Cluster and member IDs are derived from flags, so two histories can have the same ones. A history's
+//! ID is random. It is derived from the cluster key, which the first leader draws and every version
+//! replicates, so it needs no [format level](crate::format). From level 3 on, the state also records
+//! the parent history, and `--force-new-cluster` begins a new history although it keeps the key.
+//!
+//! [`Standing`] decides which members may talk to each other.
+
+mod standing;
+
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::standing::{Conflict, Foundation, Root, Stage, Standing};
+use crate::codec::{DecodeError, Reader, Write};
+use crate::peer_key::PeerKey;
+use crate::raft::Index;
+
+/// The ID of a history. It reveals nothing about the cluster key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct HistoryId(pub u128);
+
+impl HistoryId {
+    /// The ID of the history whose first leader drew this key.
+    #[must_use]
+    pub fn of_key(key: &PeerKey) -> Self {
+        Self::derive(key, &[b"history"])
+    }
+
+    /// The ID of a history that `--force-new-cluster` begins. `seed` is random.
+    pub(crate) fn of_forced(key: &PeerKey, parent: Self, seed: u64) -> Self {
+        Self::derive(key, &[b"forced history", &parent.0.to_le_bytes(), &seed.to_le_bytes()])
+    }
+
+    fn derive(key: &PeerKey, parts: &[&[u8]]) -> Self {
+        let digest = key.prove(parts);
+        Self(u128::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes")))
+    }
+
+    pub(crate) fn write(self, out: &mut impl Write) {
+        out.put_u64(self.0 as u64);
+        out.put_u64((self.0 >> 64) as u64);
+    }
+
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self(u128::from(reader.u64()?) | u128::from(reader.u64()?) << 64))
+    }
+}
+
+impl fmt::Display for HistoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+/// The point at which a history left its parent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fork {
+    /// The parent.
+    pub id: HistoryId,
+    /// The last log entry of the parent that the child includes. Zero if it is not known.
+    pub index: Index,
+    /// The parent's v3 revision at that point.
+    pub revision: i64,
+}
+
+/// A history, as its state describes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct History {
+    /// Its ID.
+    pub id: HistoryId,
+    /// None after a bootstrap, and if it began below format level 3.
+    pub parent: Option<Fork>,
+}
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.id.fmt(f)?;
+        let Some(Fork { id, revision, .. }) = self.parent else { return Ok(()) };
+        write!(f, ", which left history {id} at revision {revision}")
+    }
+}
+
+/// What a state of format level 3 records about the beginning of its history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    pub(crate) parent: Fork,
+    /// The history's ID, if it does not follow from the cluster key.
+    pub(crate) forced: Option<HistoryId>,
+}
+
+impl Lineage {
+    pub(crate) fn write(&self, out: &mut impl Write) {
+        self.parent.id.write(out);
+        out.put_u64(self.parent.index.0);
+        out.put_i64(self.parent.revision);
+        out.put_flag(self.forced.is_some());
+        if let Some(id) = self.forced {
+            id.write(out);
+        }
+    }
+
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let id = HistoryId::read(reader)?;
+        let parent = Fork { id, index: Index(reader.u64()?), revision: reader.i64()? };
+        let forced = reader.flag()?.then(|| HistoryId::read(reader)).transpose()?;
+        Ok(Self { parent, forced })
+    }
+}

@@ -1,0 +1,115 @@
+//! Keeps members of different [histories](quorra_core::history) apart.
+//!
+//! From protocol version 2 on, a hello ends with its sender's standing, which 0.2.0 ignores. The
+//! accepting member compares it with its own, and refuses with its own standing. So each member learns
+//! what the others hold from the addresses that its log names, and never from an unknown caller.
+
+use std::collections::BTreeSet;
+
+use quorra_core::format::Level;
+use quorra_core::history::{Conflict, Stage, Standing};
+use quorra_core::identity::MemberId;
+use quorra_core::raft::Position;
+use quorra_core::time::Instant;
+
+use super::attempt::Attempt;
+use super::channel::Role;
+use super::{Links, Order};
+use crate::machine::ConnectionId;
+use crate::peer::handshake::Hello;
+
+impl Links {
+    /// Sets what this member holds. Peers that turn out to have another history are disconnected.
+    pub fn set_standing(&mut self, now: Instant, mut standing: Standing) {
+        if let (Stage::Initial { confirmed, .. }, Stage::Initial { confirmed: before, .. }) =
+            (&mut standing.stage, self.standing.stage)
+        {
+            *confirmed = before;
+        }
+        let has_changed = standing.stage != self.standing.stage;
+        self.standing = standing;
+        if !has_changed {
+            return;
+        }
+        // What a peer said as an initial member may be outdated, but a history is kept for good.
+        let is_foreign = |connection: ConnectionId| {
+            let theirs = self.standing_of(connection);
+            theirs.is_some_and(|it| matches!(it.stage, Stage::Member { .. }))
+                && matches!(self.conflict(connection), Some(Conflict::Separate | Conflict::Forked))
+        };
+        let foreign = self.connections.iter().filter_map(|(connection, found)| match found.role {
+            Role::Incoming(id, _) if is_foreign(*connection) => Some(id),
+            _ => None,
+        });
+        for id in foreign.collect::<BTreeSet<_>>() {
+            self.disconnect(now, id, "the peer has another history");
+        }
+    }
+
+    /// Whether this member's history is known for good.
+    #[must_use]
+    pub fn has_history(&self) -> bool {
+        self.standing.is_final()
+    }
+
+    /// The protocol version to try with a peer. A history that this version began is still at level 1
+    /// until all members have started. It has no member of 0.1.0 as a rule, so version 2 is tried first.
+    pub(super) fn version_for(&self, id: MemberId) -> Level {
+        let Some(peer) = self.peers.get(&id) else { return Level::One };
+        match self.standing.foundation().is_some() && !peer.has_named_version {
+            true => peer.version.max(Level::Two),
+            false => peer.version,
+        }
+    }
+
+    fn standing_of(&self, connection: ConnectionId) -> Option<Standing> {
+        Hello::standing(&self.connections.get(&connection)?.hello)
+    }
+
+    /// Why the member that opened this connection must not talk to this one, if so.
+    pub(super) fn conflict(&self, connection: ConnectionId) -> Option<Conflict> {
+        self.standing.conflict(&self.standing_of(connection)?)
+    }
+
+    /// A peer has refused a connection because it holds this.
+    pub(super) fn on_other_history(&mut self, now: Instant, id: MemberId, theirs: Standing) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        peer.foreign = Some(theirs);
+        self.confirm(now, theirs);
+        // The hello may have been older than this member's present standing.
+        let Some(conflict) = self.standing.conflict(&theirs) else { return };
+        if let Some(peer) = self.peers.get_mut(&id).filter(|_| conflict == Conflict::Separate) {
+            // These came from another process at this address, or from another history.
+            (peer.acknowledged, peer.seen) = (Position::default(), None);
+        }
+        self.orders.push_back(Order::OtherHistory { peer: id, ours: self.standing, theirs });
+    }
+
+    /// Accepts the history in `reported` once a quorum of this member's voters has reported it.
+    fn confirm(&mut self, now: Instant, reported: Standing) {
+        let root_of = |standing: Standing| match standing.stage {
+            Stage::Member { root, .. } => Some(root),
+            _ => None,
+        };
+        let (Some(root), Stage::Initial { confirmed, .. }) =
+            (root_of(reported), &mut self.standing.stage)
+        else {
+            return;
+        };
+        let voters = self.membership.configuration().voters;
+        let reports = |id: &&MemberId| {
+            self.peers.get(id).and_then(|peer| root_of(peer.foreign?)) == Some(root)
+        };
+        if *confirmed == Some(root.id())
+            || voters.iter().filter(reports).count() <= voters.len() / 2
+        {
+            return;
+        }
+        *confirmed = Some(root.id());
+        for outgoing in self.peers.values_mut().flat_map(|peer| peer.outgoing.values_mut()) {
+            if matches!(outgoing.state, Attempt::Waiting(_)) {
+                outgoing.state = Attempt::Waiting(now);
+            }
+        }
+    }
+}
