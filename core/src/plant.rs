@@ -136,6 +136,12 @@ bugs! {
     DiscardedState,
     /// A salvage claims to have the entries behind the damage.
     HopefulSalvage,
+    /// `member retire` skips members that have never started, because they have no name.
+    RetireSkipsUnstarted,
+    /// An empty member bootstraps although it must hear from all members, and some are silent.
+    SilenceMeansNew,
+    /// A rejoining member removes a member of the same name at other peer URLs.
+    RejoinRemovesNamesake,
 }
 
 impl Bug {

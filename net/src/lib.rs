@@ -22,6 +22,7 @@ pub mod json;
 pub mod machine;
 pub mod options;
 pub mod peer;
+pub mod procedures;
 pub mod proto;
 pub mod proxy;
 pub mod statistics;

@@ -20,10 +20,8 @@ const SECRET_BYTES_MAX: usize = 64 << 10;
 /// # Errors
 /// When there is no secret in the file, in words for the operator.
 pub fn read(config: &Config) -> Result<Option<PeerKey>, String> {
-    if let Some(path) = &config.security.peer_secret_file {
-        let text = text(path)
-            .map_err(|reason| format!("--peer-secret-file {}: {reason}", path.display()))?;
-        return Ok(Some(PeerKey::of_text(&text)));
+    if let Some(key) = given(config)? {
+        return Ok(Some(key));
     }
     if let Some(url) = config.listen_peer_urls.iter().find(|url| is_open(url)) {
         log::warn!(
@@ -33,6 +31,14 @@ pub fn read(config: &Config) -> Result<Option<PeerKey>, String> {
         );
     }
     Ok(None)
+}
+
+/// The key that the file's content stands for, without the warning.
+pub(crate) fn given(config: &Config) -> Result<Option<PeerKey>, String> {
+    let Some(path) = &config.security.peer_secret_file else { return Ok(None) };
+    let text =
+        text(path).map_err(|reason| format!("--peer-secret-file {}: {reason}", path.display()))?;
+    Ok(Some(PeerKey::of_text(&text)))
 }
 
 /// The secret without the newline that editors and `echo` put behind it.

@@ -33,7 +33,6 @@ use crate::peer_secret;
 use crate::proxy;
 use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
 use crate::recovery::Loading;
-use crate::replacement::rejoin::Rejoin;
 use crate::signals::Early;
 use crate::tls::watch_expiry;
 use crate::tokens::{AuthToken, Tokens};
@@ -193,7 +192,9 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         report_removal(&data_dir);
     }
     let may_be_learner = !was_removed && replica.member().is_none_or(|own| own.is_learner);
-    let rejoin = if may_be_learner { Rejoin::new(config, &tls)? } else { None };
+    let promotion =
+        may_be_learner.then(|| bootstrap::promotion(config, &tls, status.cluster, status.member));
+    let promotion = promotion.transpose()?.flatten();
     let options = host_options(config, incarnation, descriptor_limit, command_line);
     let connections_max = options.connections_max + PEER_CONNECTIONS_RESERVED;
     // Ids of spans are seen outside: they must not give the replica's seed away.
@@ -229,7 +230,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     operations.start(&mut workers, data_dir.paths())?;
     let exporter = config.tracing.clone().map(Exporter::start).transpose().map_err(system)?;
     let expiry = watch_expiry(tls.sides).map_err(system)?;
-    rejoin.map(Rejoin::promote_later).transpose().map_err(system)?;
+    promotion.map(|start| start()).transpose().map_err(system)?;
     let set_aside =
         crate::recovery::watch_set_aside(data_dir.paths(), waiter.wake()).map_err(system)?;
     let ended = Reactor::new(waiter, clock, host, Some(disk), Some(workers), network)
@@ -307,12 +308,7 @@ fn first_start(
                  {etcds}"
             );
         }
-        if let Some(rejoin) = Rejoin::new(config, tls)?
-            && let Some(first) = rejoin.prepare()?
-        {
-            return Ok(Some(Start::Member(first)));
-        }
-        return bootstrap::checked(config, tls.dialing.as_ref()).map(Some);
+        return bootstrap::first_start(config, tls).map(Some);
     }
     log::info!(
         "found existing data in {0}, so the --initial-* flags are ignored. To bootstrap a new \

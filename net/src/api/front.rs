@@ -16,6 +16,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use quorra_core::peer_key::PeerKey;
 use quorra_core::replica;
 use quorra_core::time::Instant;
 
@@ -36,6 +37,7 @@ pub struct Service {
     /// None allows every host.
     hosts: Option<Vec<String>>,
     discovery: bool,
+    peer_key: Option<PeerKey>,
 }
 
 /// A request that waits, with what the front door adds to its answer.
@@ -57,6 +59,7 @@ impl Service {
             origins: Origins::new(&options.cors),
             hosts: listed(&options.host_whitelist),
             discovery: options.discovery_service,
+            peer_key: None,
         }
     }
 
@@ -93,11 +96,24 @@ impl Service {
         (Outcome::Respond(plain_error(404, text)), None)
     }
 
+    /// From now on it proves its member list with the key of `--peer-secret-file`.
+    pub(crate) fn set_peer_key(&mut self, key: PeerKey) {
+        self.peer_key = Some(key);
+    }
+
     /// Begins a request that came by a peer listener.
     #[must_use]
     pub fn begin_peer(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         let begun = match decoded(&request.path) {
-            Some(path) => plain::begin_peer(request, &path, view),
+            Some(path) => match path.strip_prefix(b"/rejoin/") {
+                Some(rest) => v3::own_membership::begin(request, rest, view),
+                None => match plain::begin_peer(request, &path, view) {
+                    (Outcome::Respond(list), None) if *path == *b"/members" => respond(
+                        super::newcomers::annotated(list, request, self.peer_key.as_ref(), view),
+                    ),
+                    begun => begun,
+                },
+            },
             None => respond(bad_request()),
         };
         Call::waiting(None, begun)

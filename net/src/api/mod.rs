@@ -10,6 +10,7 @@ pub mod front;
 pub mod gateway;
 mod health;
 mod metrics;
+mod newcomers;
 pub(crate) mod origins;
 mod page;
 mod peer_urls;

@@ -15,6 +15,7 @@ impl Host {
     /// all, not even while the cluster is young.
     #[must_use]
     pub fn with_peer_key(mut self, key: PeerKey) -> Self {
+        self.service.set_peer_key(key.clone());
         self.links.give_key(key);
         self
     }

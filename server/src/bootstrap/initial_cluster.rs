@@ -45,6 +45,11 @@ impl InitialCluster {
         Self(BTreeMap::from([(name.to_string(), urls.to_vec())]))
     }
 
+    /// The sorted peer URLs by name.
+    pub(super) fn by_name(&self) -> BTreeMap<String, Vec<String>> {
+        self.0.iter().map(|(name, list)| (name.clone(), urls::strings(list))).collect()
+    }
+
     /// How many members it names.
     pub(super) fn len(&self) -> usize {
         self.0.len()

@@ -1,139 +1,77 @@
-//! What the members of a running cluster tell a newcomer: `GET /members` on their peer port.
+//! Compares a running cluster with `--initial-cluster`. That may need host names resolved.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::membership::Member;
-use serde_json::Value;
+use quorra_net::procedures::{Answer, Running};
 
+use super::PEER_TIMEOUT;
 use super::initial_cluster::same_addresses;
-use crate::client::{self, HttpResponse, Request};
+use crate::client::Request;
+use crate::replacement::ask_peers;
 use crate::tls::ClientTls;
-use crate::urls::Url;
+use crate::urls::{self, Url};
 
-/// What each peer is asked.
-const MEMBERS: Request<'_> =
-    Request { method: "GET", path: "/members", content_type: "", body: b"" };
-
-/// What only etcd's members answer with success: there peers probe each other.
-const PROBE: Request<'_> =
-    Request { method: "GET", path: "/raft/probing", content_type: "", body: b"" };
-
-/// Whether the first of these peers that answers is a member of etcd's, with whom no member of
-/// ours can speak.
-pub(super) fn is_etcds(
-    peers: &[Url],
-    source: Option<IpAddr>,
-    tls: Option<&ClientTls>,
-    timeout: Duration,
-) -> bool {
-    let mut answers = peers
-        .iter()
-        .filter_map(|peer| client::exchange_from(source, tls, peer, &PROBE, timeout).ok());
-    answers.next().is_some_and(|answer| answer.status == 200)
+fn get(path: &str) -> Request<'_> {
+    Request { method: "GET", path, content_type: "", body: b"" }
 }
 
-/// A cluster as one of its members describes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Running {
-    /// Its id.
-    pub(super) cluster: ClusterId,
-    pub(super) members: Vec<Member>,
+/// What these peers say about their data.
+pub(super) fn answers(peers: &[Url], tls: Option<&ClientTls>, timeout: Duration) -> Vec<Answer> {
+    let results = ask_peers(&urls::strings(peers), &get("/members"), None, tls, timeout);
+    results.iter().map(Answer::read).collect()
 }
 
-impl fmt::Display for Running {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{{ClusterID:{} Members:[", self.cluster)?;
-        for (position, member) in self.members.iter().enumerate() {
-            let blank = if position == 0 { "" } else { " " };
-            write!(f, "{blank}{}:{}", member.id, member.peer_urls.join(","))?;
-        }
-        f.write_str("] RemovedMemberIDs:[]}")
-    }
+/// Whether one of these peers runs etcd. Only etcd's members answer its probe with success.
+pub(super) fn is_etcds(peers: &[Url], source: Option<IpAddr>, tls: Option<&ClientTls>) -> bool {
+    let results =
+        ask_peers(&urls::strings(peers), &get("/raft/probing"), source, tls, PEER_TIMEOUT);
+    results.iter().flatten().any(|answer| answer.status == 200)
 }
 
-impl Running {
-    /// Asks the peers in turn; the first good answer counts.
-    pub(super) fn fetch(
-        peers: &[Url],
-        source: Option<IpAddr>,
-        tls: Option<&ClientTls>,
-        timeout: Duration,
-    ) -> Option<Self> {
-        peers.iter().find_map(|peer| {
-            let described = client::exchange_from(source, tls, peer, &MEMBERS, timeout)
-                .map_err(|error| error.to_string())
-                .and_then(|answer| Self::read(&answer).ok_or_else(|| "unreadable".to_string()));
-            if let Err(error) = &described {
-                log::debug!(
-                    peer:% = peer, error = error.as_str();
-                    "cannot get the member list from a peer"
-                );
-            }
-            described.ok()
-        })
+/// Pairs each running member with a listed one by their peer URLs: the running one's id, the
+/// listed one's name.
+pub(super) fn match_members(running: &Running, listed: &[Member]) -> Result<Vec<Member>, String> {
+    let listed = split_unnamed(running, listed);
+    if listed.len() != running.members.len() {
+        return Err("member count is unequal".into());
     }
-
-    fn read(answer: &HttpResponse) -> Option<Self> {
-        if answer.status != 200 {
-            return None;
-        }
-        let cluster = u64::from_str_radix(answer.header("x-etcd-cluster-id")?, 16).ok()?;
-        let Value::Array(listed) = serde_json::from_slice(&answer.body).ok()? else { return None };
-        let members = listed.iter().map(member).collect::<Option<Vec<_>>>()?;
-        Some(Self { cluster: ClusterId(cluster), members })
-    }
-
-    /// Whether that member has told the cluster where clients reach it.
-    pub(super) fn has_published(&self, id: MemberId) -> bool {
-        self.members.iter().any(|member| member.id == id && !member.client_urls.is_empty())
-    }
-
-    /// Pairs each running member with a listed one by their peer URLs: the running one's id, the
-    /// listed one's name.
-    pub(super) fn match_members(&self, listed: &[Member]) -> Result<Vec<Member>, String> {
-        let listed = self.split_unnamed(listed);
-        if listed.len() != self.members.len() {
-            return Err("member count is unequal".into());
-        }
-        let mut unmatched: Vec<&Member> = listed.iter().collect();
-        let mut matched = Vec::new();
-        for member in &self.members {
-            let mut last = String::new();
-            let position = unmatched.iter().position(|candidate| {
-                same_members(candidate, member).map_err(|reason| last = reason).is_ok()
-            });
-            let Some(position) = position else {
-                return Err(format!(
-                    "PeerURLs: no match found for existing member ({}, [{}]), last resolver \
+    let mut unmatched: Vec<&Member> = listed.iter().collect();
+    let mut matched = Vec::new();
+    for member in &running.members {
+        let mut last = String::new();
+        let position = unmatched.iter().position(|candidate| {
+            same_members(candidate, member).map_err(|reason| last = reason).is_ok()
+        });
+        let Some(position) = position else {
+            return Err(format!(
+                "PeerURLs: no match found for existing member ({}, [{}]), last resolver \
                      error ({last})",
-                    member.id,
-                    member.peer_urls.join(" ")
-                ));
-            };
-            let name = unmatched.remove(position).name.clone();
-            matched.push(Member { name, ..member.clone() });
-        }
-        Ok(matched)
+                member.id,
+                member.peer_urls.join(" ")
+            ));
+        };
+        let name = unmatched.remove(position).name.clone();
+        matched.push(Member { name, ..member.clone() });
     }
+    Ok(matched)
+}
 
-    /// All `=URL` entries of a list parse as one member without a name. This separates them into
-    /// the running members that have those URLs; any other URLs stay together.
-    fn split_unnamed(&self, listed: &[Member]) -> Vec<Member> {
-        let mut listed = listed.to_vec();
-        let Some(at) = listed.iter().position(|it| it.name.is_empty()) else { return listed };
-        let mut unnamed = listed.remove(at);
-        for member in &self.members {
-            if member.peer_urls.iter().all(|url| unnamed.peer_urls.contains(url)) {
-                unnamed.peer_urls.retain(|url| !member.peer_urls.contains(url));
-                listed.push(Member { peer_urls: member.peer_urls.clone(), ..unnamed.clone() });
-            }
+/// All `=URL` entries of a list parse as one member without a name. This separates them into
+/// the running members that have those URLs; any other URLs stay together.
+fn split_unnamed(running: &Running, listed: &[Member]) -> Vec<Member> {
+    let mut listed = listed.to_vec();
+    let Some(at) = listed.iter().position(|it| it.name.is_empty()) else { return listed };
+    let mut unnamed = listed.remove(at);
+    for member in &running.members {
+        if member.peer_urls.iter().all(|url| unnamed.peer_urls.contains(url)) {
+            unnamed.peer_urls.retain(|url| !member.peer_urls.contains(url));
+            listed.push(Member { peer_urls: member.peer_urls.clone(), ..unnamed.clone() });
         }
-        listed.extend((!unnamed.peer_urls.is_empty()).then_some(unnamed));
-        listed
     }
+    listed.extend((!unnamed.peer_urls.is_empty()).then_some(unnamed));
+    listed
 }
 
 fn same_members(left: &Member, right: &Member) -> Result<(), String> {
@@ -144,24 +82,11 @@ fn same_members(left: &Member, right: &Member) -> Result<(), String> {
     same_addresses(&urls(left)?, &urls(right)?)
 }
 
-fn member(value: &Value) -> Option<Member> {
-    let texts = |key: &str| -> Option<Vec<String>> {
-        let Some(Value::Array(items)) = value.get(key) else { return Some(Vec::new()) };
-        items.iter().map(|item| item.as_str().map(str::to_string)).collect()
-    };
-    let mut peer_urls = texts("peerURLs")?;
-    peer_urls.sort();
-    Some(Member {
-        id: MemberId(value.get("id")?.as_u64()?),
-        name: value.get("name").and_then(Value::as_str).unwrap_or_default().to_string(),
-        peer_urls,
-        client_urls: texts("clientURLs")?,
-        is_learner: value.get("isLearner").and_then(Value::as_bool).unwrap_or_default(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use quorra_core::identity::MemberId;
+    use quorra_net::procedures::HttpAnswer;
+
     use super::*;
 
     fn running() -> Running {
@@ -169,8 +94,10 @@ mod tests {
             {"id":11,"peerURLs":["http://10.0.0.1:1"],"name":"x","clientURLs":["http://10.0.0.1:2"]},
             {"id":12,"peerURLs":["http://10.0.0.2:1"],"name":"","clientURLs":null}]"#;
         let headers = vec![("x-etcd-cluster-id".to_string(), "2a".to_string())];
-        let answer = HttpResponse { status: 200, headers, body: body.into() };
-        Running::read(&answer).expect("what etcd's peers answer")
+        match Answer::read(&Ok(HttpAnswer { status: 200, headers, body: body.into() })) {
+            Answer::Member(running) => running,
+            other => panic!("what etcd's peers answer is read as {other:?}"),
+        }
     }
 
     fn listed(urls: &[&str]) -> Vec<Member> {
@@ -185,17 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_bootstrapped_once_its_client_urls_are_known() {
-        assert_eq!(running().cluster, ClusterId(42));
-        assert!(running().has_published(MemberId(11)));
-        assert!(!running().has_published(MemberId(12)));
-    }
-
-    #[test]
     fn running_members_keep_their_ids_and_get_the_listed_names() {
-        let matched = running()
-            .match_members(&listed(&["http://10.0.0.2:1", "http://10.0.0.1:1"]))
-            .expect("the same URLs in another order");
+        let matched =
+            match_members(&running(), &listed(&["http://10.0.0.2:1", "http://10.0.0.1:1"]))
+                .expect("the same URLs in another order");
         let pairs: Vec<_> = matched.iter().map(|member| (member.id.0, &*member.name)).collect();
         assert_eq!(pairs, [(11, "n1"), (12, "n0")]);
     }
@@ -203,11 +123,10 @@ mod tests {
     #[test]
     fn lists_that_do_not_match_the_cluster_are_refused() {
         assert_eq!(
-            running().match_members(&listed(&["http://10.0.0.1:1"])),
+            match_members(&running(), &listed(&["http://10.0.0.1:1"])),
             Err("member count is unequal".into())
         );
-        let error = running()
-            .match_members(&listed(&["http://10.0.0.1:1", "http://10.0.0.3:1"]))
+        let error = match_members(&running(), &listed(&["http://10.0.0.1:1", "http://10.0.0.3:1"]))
             .expect_err("10.0.0.2 is not listed");
         assert_eq!(
             error,
@@ -220,7 +139,8 @@ mod tests {
     fn several_unnamed_entries_match_several_members() {
         let matched = |list| {
             let listed = crate::bootstrap::InitialCluster::parse(list)?.members("token")?;
-            running().match_members(&listed).map(|it| it.iter().map(|m| m.id.0).collect::<Vec<_>>())
+            match_members(&running(), &listed)
+                .map(|it| it.iter().map(|m| m.id.0).collect::<Vec<_>>())
         };
         assert_eq!(matched("=http://10.0.0.2:1,=http://10.0.0.1:1"), Ok(vec![11, 12]));
         assert_eq!(

@@ -136,6 +136,8 @@ pub struct Config {
     pub strict_reconfig_check: bool,
     /// `--rejoin-wiped`
     pub rejoin_wiped: bool,
+    /// `--bootstrap-requires-all-members`
+    pub bootstrap_requires_all_members: bool,
     /// `--backup-to` and its family.
     pub backup: Option<crate::backup::Settings>,
     /// `--import-from` and its family.
@@ -273,6 +275,7 @@ impl Config {
             },
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             rejoin_wiped: values.boolean("rejoin-wiped"),
+            bootstrap_requires_all_members: values.boolean("bootstrap-requires-all-members"),
             backup: operations::backup(&values, warnings)?,
             import: operations::import(&values, warnings)?,
             force_new_cluster: values.boolean("force-new-cluster"),

@@ -240,6 +240,23 @@ impl Failover {
         self.repeated(method, request, kind).await
     }
 
+    /// Calls a method at the first endpoint, and repeats nothing.
+    pub(crate) async fn ask_once<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, CallError> {
+        self.answer(0, method, request).await.map_err(|silence| match silence {
+            Silence::Refused(status) => CallError::Refused(status),
+            Silence::Unreached(error) if reason::is_distrust(&error) => {
+                CallError::Distrust(reason::describe(&error))
+            }
+            Silence::Unreached(error) => {
+                CallError::Deadline(format!("{}: {}", self.endpoints[0], reason::describe(&error)))
+            }
+        })
+    }
+
     async fn repeated<A: Message + Default>(
         &self,
         method: &str,

@@ -1,30 +1,45 @@
-//! Answers health probes while a member loads its data, before there is a reactor.
+//! Answers health probes before there is a reactor: while a member loads its data, or has none and waits
+//! for its peers.
 //!
-//! Only metrics listeners without TLS are served, which is what kubeadm and the Helm chart probe. On
-//! the other listeners, connections wait until the member can serve them.
+//! During loading, only metrics listeners without TLS are served, which is what kubeadm and the Helm chart
+//! probe. On the other listeners, connections wait until the member can serve them.
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Read, Write};
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use quorra_net::host::Listener;
+use quorra_net::tls::Filter;
 
 use super::listeners::Listening;
 use super::socket::Socket;
+use crate::tls::ServerTls;
 
 const CALLERS_MAX: usize = 64;
 const HEAD_BYTES_MAX: usize = 8 << 10;
 /// How long a caller may take to send its request.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 22;
 
 pub(crate) struct EarlyProbes<'a> {
     listeners: Vec<&'a mut Listening>,
     callers: Vec<Caller>,
+    /// The whole response to `GET /members` on a peer listener.
+    members: Option<String>,
 }
 
 /// A connection whose request is not complete yet.
 struct Caller {
     socket: Socket,
+    kind: Listener,
+    /// The listener's TLS and whether it takes plain text too, until the first byte has come.
+    offered: Option<(Arc<ServerTls>, bool)>,
+    tls: Option<Filter>,
     head: Vec<u8>,
     since: Instant,
 }
@@ -32,7 +47,32 @@ struct Caller {
 impl<'a> EarlyProbes<'a> {
     pub(crate) fn new(listeners: &'a mut [Listening]) -> Self {
         let serves = |it: &&mut Listening| it.kind() == Listener::Metrics && it.secure().is_none();
-        Self { listeners: listeners.iter_mut().filter(serves).collect(), callers: Vec::new() }
+        Self {
+            listeners: listeners.iter_mut().filter(serves).collect(),
+            callers: Vec::new(),
+            members: None,
+        }
+    }
+
+    /// For a member that waits with an empty data directory. It serves all these listeners.
+    pub(crate) fn without_data(listeners: &'a mut [Listening], members: Option<String>) -> Self {
+        Self { listeners: listeners.iter_mut().collect(), callers: Vec::new(), members }
+    }
+
+    /// Answers on another thread while `work` runs, and no longer.
+    pub(crate) fn during<T>(mut self, work: impl FnOnce() -> T) -> Result<T, String> {
+        thread::scope(|scope| {
+            let (_running, ended) = channel::<()>();
+            let serve = move || {
+                while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    self.answer(&"this member has no data, and waits for the other members");
+                }
+            };
+            let spawned =
+                thread::Builder::new().name("first-start".into()).spawn_scoped(scope, serve);
+            spawned.map_err(|error| format!("cannot start a thread: {error}"))?;
+            Ok(work())
+        })
     }
 
     /// Answers the requests that have arrived, without blocking. Liveness probes succeed, and all
@@ -41,25 +81,77 @@ impl<'a> EarlyProbes<'a> {
         for listener in &mut self.listeners {
             listener.on_event();
             let (accepted, _) = listener.accept(CALLERS_MAX - self.callers.len());
-            let caller = |(socket, _)| Caller { socket, head: Vec::new(), since: Instant::now() };
+            let caller = |(socket, _)| Caller {
+                socket,
+                kind: listener.kind(),
+                offered: listener.secure().map(|it| (Arc::clone(&it.tls), it.takes_plain)),
+                tls: None,
+                head: Vec::new(),
+                since: Instant::now(),
+            };
             self.callers.extend(accepted.into_iter().map(caller));
         }
-        self.callers.retain_mut(|caller| caller.is_waiting(reason));
+        self.callers.retain_mut(|caller| caller.is_waiting(reason, self.members.as_deref()));
     }
 }
 
 impl Caller {
+    /// Adds what has arrived to the head. None if the connection has ended or failed.
+    fn receive(&mut self) -> Option<()> {
+        let mut bytes = Vec::new();
+        let room = HEAD_BYTES_MAX.saturating_sub(self.head.len()) as u64;
+        let read = (&mut self.socket).take(room).read_to_end(&mut bytes);
+        if let Some((tls, takes_plain)) = self.offered.take_if(|_| !bytes.is_empty())
+            && (bytes[0] == HANDSHAKE || !takes_plain)
+        {
+            self.tls = Some(tls.begin().ok()?);
+        }
+        match &mut self.tls {
+            Some(filter) => {
+                let received = filter.receive(&bytes, &mut self.head);
+                self.flush();
+                received.ok()?;
+            }
+            None => self.head.extend(&bytes),
+        }
+        let is_open = read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        (is_open || !bytes.is_empty()).then_some(())
+    }
+
+    fn flush(&mut self) {
+        let Some(filter) = &mut self.tls else { return };
+        while filter.has_output() && filter.write_to(&mut self.socket).is_ok_and(|it| it > 0) {}
+    }
+
+    /// Sends a response, which is small enough for the socket's buffer.
+    fn respond(&mut self, response: &str) {
+        match &mut self.tls {
+            Some(filter) => {
+                filter.send(response.as_bytes());
+                filter.close();
+                self.flush();
+            }
+            None => drop(self.socket.write_all(response.as_bytes())),
+        }
+    }
+
     /// Reads what has arrived, and answers a complete request.
-    fn is_waiting(&mut self, reason: &dyn Display) -> bool {
-        let room = (HEAD_BYTES_MAX - self.head.len()) as u64;
-        let read = (&mut self.socket).take(room).read_to_end(&mut self.head);
-        let head = String::from_utf8_lossy(&self.head);
+    fn is_waiting(&mut self, reason: &dyn Display, members: Option<&str>) -> bool {
+        let is_open = self.receive().is_some();
+        let head = String::from_utf8_lossy(&self.head).into_owned();
         if !head.contains("\r\n\r\n") {
-            let is_open = read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-            return is_open && self.since.elapsed() < REQUEST_TIME_MAX;
+            // Other members dial the peer port with their own protocol, and must not fill the places.
+            let may_be_http =
+                self.kind != Listener::Peer || head.len() < 4 || head.starts_with("GET ");
+            return is_open && may_be_http && self.since.elapsed() < REQUEST_TIME_MAX;
         }
         let target = head.split(' ').nth(1).unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        if let Some(members) = members.filter(|_| self.kind == Listener::Peer && path == "/members")
+        {
+            self.respond(members);
+            return false;
+        }
         let is_local = query.split('&').any(|field| field == "serializable=true");
         let (status, body) = match path {
             "/livez" => ("200 OK", "ok\n".to_owned()),
@@ -72,7 +164,7 @@ impl Caller {
              Connection: close\r\n\r\n{body}",
             body.len()
         );
-        let _gone = self.socket.write_all(response.as_bytes());
+        self.respond(&response);
         false
     }
 }

@@ -22,6 +22,7 @@ mod lease;
 mod listing;
 mod maintenance;
 mod method;
+pub(super) mod own_membership;
 mod parse;
 mod reflection;
 mod rights;

@@ -61,7 +61,7 @@ pub(super) struct Flag {
 
 /// Flags that etcd 3.7 does not have, besides `--experimental-*` and `--proxy*`: those that it has
 /// removed, and Quorra's own.
-const UNKNOWN_TO_ETCD: [&str; 14] = [
+const UNKNOWN_TO_ETCD: [&str; 15] = [
     "debug",
     "discovery",
     "discovery-proxy",
@@ -69,6 +69,7 @@ const UNKNOWN_TO_ETCD: [&str; 14] = [
     "log-output",
     "log-package-levels",
     "auto-promote",
+    "bootstrap-requires-all-members",
     "client-cert-allowed-cn",
     "enable-discovery-service",
     "memory-limit",

@@ -177,13 +177,16 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (CLUSTERING, "auto-promote", "BOOL", Bool, "false",
         "While this member is the leader, promote each learner that has kept up with the log for \
          ten election timeouts."),
+    (CLUSTERING, "bootstrap-requires-all-members", "BOOL", Bool, "false",
+        "If the data directory is empty, bootstrap a new cluster only when every other member in \
+         --initial-cluster has answered that it holds no data. Until then, wait."),
     (CLUSTERING, "rejoin-wiped", "BOOL", Bool, "false",
         "If the data directory is empty and the cluster is running, rejoin it with a new ID: remove \
          this member's old ID, join as a learner, and ask for promotion. A volume that is not \
          mounted looks the same as one that was wiped."),
     (CLUSTERING, "rejoin-password-file", "FILE", Text, "",
         "File with the password of the user root, which --rejoin-wiped needs if authentication is \
-         enabled."),
+         enabled and the members have no peer certificates."),
     (CLUSTERING, "force-new-cluster", "BOOL", Bool, "false",
         "Restart as a one-member cluster with this member's data, removing all other members. Use \
          it for one start only, after quorum is lost for good. Never use it while the other \

@@ -1,13 +1,14 @@
-//! `member replace` and `member retire`: membership changes by name, which can be run again.
+//! `member replace` and `member retire`: membership changes by name or ID, which can be run again.
 
 use std::io::Write;
 
 use clap::Command;
-use quorra::replacement::{Error, Plan, Step, Survey, perform};
+use quorra::replacement::Sockets;
+use quorra_net::procedures::{self, Error, Progress, Retirement, Step};
 use quorra_net::proto::Member;
 use serde_json::json;
 
-use super::client::Client;
+use super::client::{Client, wait};
 use super::member::{checked, start_settings};
 use super::{BAD_ARGUMENTS, BAD_CONNECTION, BAD_FEATURE, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
@@ -16,26 +17,58 @@ use crate::flags::{Flags, boolean, valued, verb};
 /// The verbs.
 pub(super) fn commands() -> [Command; 2] {
     let about = "Replace a member: add a learner, wait until it has started, promote it, and remove \
-                 the old member. If it is interrupted, run it again.";
+                 the old member. If it is interrupted, run it again with --peer-urls.";
     let peer_urls = "Peer URLs of the new member, separated by commas. The default is those of the old \
                      member, which must then be down.";
-    let retire =
-        "Remove members by name, one at a time. A name that is not in the cluster is skipped.";
+    let retire = "Remove members, one at a time. Each is given by its name, its ID, or as NAME=PEER_URL, \
+                  which also finds a member that has never started. One that is not in the cluster is \
+                  skipped.";
+    let keep = "Remove every member except these, given as NAME=PEER_URL and separated by commas.";
+    let if_reachable = "With --keep, exit with 0 and change nothing if no member answers at all.";
     let dry_run = || boolean("dry-run", "List the steps, and change nothing.");
     [
-        verb("member replace", about, "NAME")
+        verb("member replace", about, "NAME|ID")
             .args([valued("peer-urls", peer_urls).value_name("URLS"), dry_run()]),
-        verb("member retire", retire, "NAME...").arg(dry_run()),
+        verb("member retire", retire, "[MEMBER...]").args([
+            valued("keep", keep).value_name("MEMBERS"),
+            boolean("if-reachable", if_reachable),
+            dry_run(),
+        ]),
     ]
 }
 
 /// Prints each step as it begins: as a sentence, or as one line of JSON.
-struct Progress<'a> {
+struct Printer<'a> {
     out: &'a mut dyn Write,
     is_json: bool,
+    /// The first failure to print.
+    printed: Outcome,
 }
 
-impl Progress<'_> {
+impl Printer<'_> {
+    fn report(&mut self, progress: Progress<'_>) {
+        let printed = match progress {
+            Progress::Step(plan, place) => self.step(plan.steps[place], place, plan.steps.len()),
+            Progress::Vacating(name, plan) if !self.is_json => {
+                let urls = plan.peer_urls.join(",");
+                let text = format!(
+                    "If this is interrupted, continue with: quorractl member replace {name} --peer-urls {urls}"
+                );
+                self.print(&text, &json!(null))
+            }
+            Progress::Start { name, new, members } => self.start(name, new, members),
+            Progress::Replaced(name, id) => self.print(
+                &format!("{name} is replaced, and has the ID {id:x}."),
+                &json!({ "step": "done", "id": format!("{id:x}") }),
+            ),
+            Progress::Nothing(text) => self.print(text, &json!({ "step": "nothing" })),
+            _ => Ok(()),
+        };
+        if self.printed.is_ok() {
+            self.printed = printed;
+        }
+    }
+
     fn print(&mut self, text: &str, event: &serde_json::Value) -> Outcome {
         match self.is_json {
             true => writeln!(self.out, "{event}")?,
@@ -58,8 +91,7 @@ impl Progress<'_> {
         let settings = start_settings(name, new, members);
         let lines = settings.iter().map(|(variable, value)| format!("\n  {variable}={value:?}"));
         let text = format!(
-            "Start {name} now, with an empty data directory. Give it --rejoin-wiped, or these \
-             settings:{}",
+            "Start {name} now, with an empty data directory and these settings:{}",
             lines.collect::<String>()
         );
         let settings =
@@ -70,73 +102,51 @@ impl Progress<'_> {
 
 /// Performs `member replace`.
 pub(super) fn replace(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let name = only(flags, "member replace needs the name of one member")?;
+    let name = only(flags, "member replace needs the name or ID of one member")?;
     if name.is_empty() {
         return Err(failed(BAD_ARGUMENTS, "the member's name is empty"));
     }
     let is_json = is_json(flags)?;
     let peer_urls = flags.text("peer-urls").map(checked).transpose()?.unwrap_or_default();
     let client = Client::open(flags, out)?;
-    let survey = Survey::take(&client).map_err(failure)?;
-    let plan = Plan::new(&survey.members, name, peer_urls, |member| survey.is_up(member));
-    let plan = plan.map_err(|reason| failed(ERROR, reason))?;
-    check_is_known(name, &plan, &survey.members)?;
-    let mut progress = Progress { out, is_json };
-    if plan.steps.is_empty() {
-        let text = format!(
-            "{name} is a running voter, so nothing was changed. To replace it, stop it first, or give \
-             the --peer-urls of another host."
-        );
-        return progress.print(&text, &json!({ "step": "nothing" }));
-    }
-    let (mut members, is_dry) = (survey.members, flags.is_set("dry-run"));
-    for (place, step) in plan.steps.iter().copied().enumerate() {
-        progress.step(step, place, plan.steps.len())?;
-        if is_dry {
-            continue;
-        }
-        if let Some(new) = plan.successor(&members).filter(|_| step == Step::Await) {
-            progress.start(name, new, &members)?;
-        }
-        members = perform(&client, &plan, step).map_err(|error| {
-            let urls = plan.peer_urls.join(",");
-            failed(
-                ERROR,
-                format!("{error}. When that is fixed, run it again with --peer-urls {urls}"),
-            )
-        })?;
-    }
-    let Some(new) = plan.successor(&members).filter(|_| !is_dry) else { return Ok(()) };
-    let id = format!("{:x}", new.id);
-    progress.print(
-        &format!("{name} is replaced, and has the ID {id}."),
-        &json!({ "step": "done", "id": id }),
-    )
+    let sockets = Sockets::of_client(&client);
+    let mut printer = Printer { out, is_json, printed: Ok(()) };
+    let (cluster, is_dry) = (&mut sockets.cluster(), flags.is_set("dry-run"));
+    wait(procedures::replace(cluster, name, peer_urls, is_dry, |it| printer.report(it)))
+        .map_err(failure)?;
+    printer.printed
 }
 
 /// Performs `member retire`.
 pub(super) fn retire(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let names = flags.arguments();
-    if names.is_empty() || names.contains(&"") {
-        return Err(failed(BAD_ARGUMENTS, "member retire needs the names of members"));
+    let words = flags.arguments();
+    let kept: Vec<_> =
+        flags.text("keep").iter().flat_map(|it| it.split(',')).map(str::trim).collect();
+    let bad = |text: &str| Err(failed(BAD_ARGUMENTS, text));
+    if let Some(word) = kept.iter().find(|word| !word.contains('=')) {
+        return bad(&format!("--keep has {word:?}, which is not NAME=PEER_URL"));
     }
+    for (_, url) in words.iter().chain(&kept).filter_map(|word| word.split_once('=')) {
+        checked(url)?;
+    }
+    let retirement = match (words.is_empty(), kept.is_empty(), flags.is_set("if-reachable")) {
+        (false, true, false) if !words.contains(&"") => Retirement::Listed(&words),
+        (true, false, false) => Retirement::AllBut(&kept),
+        (true, false, true) => Retirement::AllButIfReachable(&kept),
+        (false, false, _) => return bad("give either the members to retire or --keep, not both"),
+        (_, _, true) => return bad("--if-reachable needs --keep"),
+        _ => return bad("member retire needs the names of members, or --keep"),
+    };
     let is_json = is_json(flags)?;
-    let client = Client::open(flags, out)?;
-    let survey = Survey::take(&client).map_err(failure)?;
-    let plan = Plan::retirement(&survey.members, &names, |member| survey.is_up(member));
-    let plan = plan.map_err(|reason| failed(ERROR, reason))?;
-    let mut progress = Progress { out, is_json };
-    if plan.steps.is_empty() {
-        let text = "No member has one of these names, so nothing was changed.";
-        return progress.print(text, &json!({ "step": "nothing" }));
-    }
-    for (place, step) in plan.steps.iter().copied().enumerate() {
-        progress.step(step, place, plan.steps.len())?;
-        if !flags.is_set("dry-run") {
-            perform(&client, &plan, step).map_err(failure)?;
-        }
-    }
-    Ok(())
+    // A login needs quorum, and --keep may succeed without.
+    let client =
+        if kept.is_empty() { Client::open(flags, out)? } else { Client::prepare(flags, out)? };
+    let sockets = Sockets::of_client(&client);
+    let mut printer = Printer { out, is_json, printed: Ok(()) };
+    let (cluster, is_dry) = (&mut sockets.cluster(), flags.is_set("dry-run"));
+    wait(procedures::retire(cluster, retirement, is_dry, |it| printer.report(it)))
+        .map_err(failure)?;
+    printer.printed
 }
 
 pub(super) fn is_json(flags: &Flags<'_>) -> Result<bool, Failure> {
@@ -145,18 +155,6 @@ pub(super) fn is_json(flags: &Flags<'_>) -> Result<bool, Failure> {
         Some("json") => Ok(true),
         Some(other) => {
             Err(failed(BAD_FEATURE, format!("--write-out must be simple or json, not {other}")))
-        }
-    }
-}
-
-/// A mistyped name must not add a member. An even number of voters shows that one is missing.
-fn check_is_known(name: &str, plan: &Plan, members: &[Member]) -> Outcome {
-    let is_listed = members.iter().any(|it| it.name == name) || plan.successor(members).is_some();
-    let voters = members.iter().filter(|member| !member.is_learner).count();
-    match is_listed || voters.is_multiple_of(2) {
-        true => Ok(()),
-        false => {
-            Err(failed(ERROR, format!("no member is named {name}. To add one, use \"member add\"")))
         }
     }
 }

@@ -6,7 +6,8 @@
 
 use std::fmt;
 
-use quorra_net::proto::Member;
+use super::Retirement;
+use crate::proto::Member;
 
 /// One step of a replacement. The new member is the one with the plan's peer URLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,17 +57,54 @@ impl Plan {
             peer_urls = implied_urls(members, name)?;
         }
         peer_urls.sort();
-        let at_address = members.iter().find(|member| has_urls(member, &peer_urls));
-        if let Some(other) = at_address.filter(|it| !it.name.is_empty() && it.name != name) {
-            return Err(format!("these peer URLs belong to the member {}", other.name));
-        }
         let mut elsewhere =
             members.iter().filter(|member| member.name == name && !has_urls(member, &peer_urls));
         let old = elsewhere.next();
         if elsewhere.next().is_some() {
+            return Err(format!("several members are named {name}. Give the ID of the old one"));
+        }
+        Self::moving(members, name, old, peer_urls, is_up)
+    }
+
+    /// The plan for the member `old`, which was given by its ID. No other member is removed.
+    pub(super) fn for_member(
+        members: &[Member],
+        old: &Member,
+        mut peer_urls: Vec<String>,
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Result<Self, String> {
+        let id = old.id;
+        if old.name.is_empty() {
             return Err(format!(
-                "several members are named {name}. Use \"member remove\" with an ID"
+                "the member {id:x} has never started. Start it, or run \"member remove {id:x}\""
             ));
+        }
+        if members.iter().any(|member| member.name == format!("{id:x}")) {
+            return Err(format!("{id:x} is the ID of {}, and another member's name", old.name));
+        }
+        if peer_urls.is_empty() {
+            peer_urls.clone_from(&old.peer_urls);
+        }
+        peer_urls.sort();
+        let elsewhere = Some(old).filter(|old| !has_urls(old, &peer_urls));
+        let plan = Self::moving(members, &old.name, elsewhere, peer_urls, is_up)?;
+        match plan.steps.iter().find(|it| matches!(it, Step::Remove(other) if *other != id)) {
+            Some(step) => Err(format!("these peer URLs are in use. First {step}")),
+            None => Ok(plan),
+        }
+    }
+
+    /// `old` is the member to replace, if it is at other URLs than the new one.
+    fn moving(
+        members: &[Member],
+        name: &str,
+        old: Option<&Member>,
+        peer_urls: Vec<String>,
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Result<Self, String> {
+        let at_address = members.iter().find(|member| has_urls(member, &peer_urls));
+        if let Some(other) = at_address.filter(|it| !it.name.is_empty() && it.name != name) {
+            return Err(format!("these peer URLs belong to the member {}", other.name));
         }
         let mut steps = match at_address {
             None => vec![Step::Add, Step::Await, Step::Promote],
@@ -87,18 +125,26 @@ impl Plan {
         Ok(Self { peer_urls, steps })
     }
 
-    /// The plan that removes the members with these names and adds none. Those that are down go first,
-    /// so that every step keeps quorum.
+    /// The plan that removes these members, given as for [`Retirement::Listed`], and adds none.
     ///
     /// # Errors
-    /// If the other members would not have quorum.
+    /// If it is not clear which members are meant, or the others would not have quorum.
     pub fn retirement(
         members: &[Member],
         names: &[&str],
         is_up: impl Fn(&Member) -> bool,
     ) -> Result<Self, String> {
+        Self::removal(members, &Retirement::Listed(names).resolve(members)?, is_up)
+    }
+
+    /// Members that are down go first, so that every step keeps quorum.
+    pub(super) fn removal(
+        members: &[Member],
+        ids: &[u64],
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Result<Self, String> {
         let (mut leaving, mut staying): (Vec<_>, Vec<_>) =
-            members.iter().partition(|member| names.contains(&member.name.as_str()));
+            members.iter().partition(|member| ids.contains(&member.id));
         staying.retain(|member| !member.is_learner);
         let (voters, live) = (staying.len(), staying.iter().filter(|it| is_up(it)).count());
         if !leaving.is_empty() && live <= voters / 2 {
@@ -125,18 +171,31 @@ fn has_urls(member: &Member, sorted: &[String]) -> bool {
     own == sorted
 }
 
-/// Those of the member of that name. After an interruption, those of the learner that has no name yet.
+/// The members that have this name, or this hexadecimal ID.
+pub(super) fn find<'a>(members: &'a [Member], word: &str) -> Vec<&'a Member> {
+    let id = u64::from_str_radix(word, 16).ok().filter(|_| looks_like_id(word));
+    let is_meant =
+        |it: &&Member| it.name == word || Some(it.id) == id || format!("{:x}", it.id) == word;
+    members.iter().filter(is_meant).collect()
+}
+
+/// IDs are 64 random bits, printed without leading zeros.
+pub(super) fn looks_like_id(word: &str) -> bool {
+    (12..=16).contains(&word.len()) && word.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+/// Those of the member of that name. A learner without a name may be waiting for another purpose.
 fn implied_urls(members: &[Member], name: &str) -> Result<Vec<String>, String> {
     let named: Vec<&Member> = members.iter().filter(|member| member.name == name).collect();
-    let waiting: Vec<&Member> =
-        members.iter().filter(|member| member.name.is_empty() && member.is_learner).collect();
-    match (&named[..], &waiting[..]) {
-        ([member], _) | ([], [member]) => Ok(member.peer_urls.clone()),
-        ([], _) => Err(format!(
+    match named[..] {
+        [member] => Ok(member.peer_urls.clone()),
+        [] => Err(format!(
             "no member is named {name}. Check \"member list\". To continue a replacement that has \
              already removed it, give --peer-urls"
         )),
-        _ => Err(format!("several members are named {name}. Give the new one's --peer-urls")),
+        _ => Err(format!(
+            "several members are named {name}. Give an ID, or the new one's --peer-urls"
+        )),
     }
 }
 
@@ -169,7 +228,7 @@ mod tests {
         let rows: [(&[&str], _, &[Step]); 5] = [
             (&["1 a u", "3 c w down"], None, &[Remove(3), Add, Await, Promote]),
             (&["1 a u"], Some("w"), &[Add, Await, Promote]),
-            (&["1 a u", "4 - w learner down"], None, &[Await, Promote]),
+            (&["1 a u", "4 - w learner down"], Some("w"), &[Await, Promote]),
             (&["1 a u", "4 c w learner"], None, &[Promote]),
             (&["1 a u", "4 c w"], None, &[]),
         ];
@@ -210,6 +269,7 @@ mod tests {
     fn an_unclear_request_is_refused() {
         let error = |list, url| steps(list, "c", url).expect_err("it is unclear");
         assert!(error(&["1 a u"], None).starts_with("no member is named c"));
+        assert!(error(&["1 a u", "4 - w learner"], None).starts_with("no member is named c"));
         assert_eq!(error(&["1 a u", "3 c w"], Some("u")), "these peer URLs belong to the member a");
         assert!(error(&["2 c v", "3 c w"], None).starts_with("several members"));
         assert!(error(&["2 c v", "3 c w"], Some("x")).starts_with("several members"));

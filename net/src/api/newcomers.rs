@@ -1,0 +1,31 @@
+//! What `GET /members` on the peer port tells a member without data, besides etcd's list.
+
+use quorra_core::peer_key::PeerKey;
+use quorra_core::replica::Bootstrap;
+
+use super::View;
+use crate::http::{Body, Request, Response};
+use crate::procedures::{APPLIED, CLUSTER, PROOF, STARTED, members_proof};
+
+/// Adds the fields that `procedures::Answer` reads. `key` is that of `--peer-secret-file`.
+pub(super) fn annotated(
+    mut response: Response,
+    request: &Request,
+    key: Option<&PeerKey>,
+    view: View<'_>,
+) -> Response {
+    let (replica, raft) = (view.replica, view.replica.raft());
+    if response.status != 200 {
+        response.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(CLUSTER));
+        return response.with(CLUSTER, replica.status().cluster.to_string());
+    }
+    // A leader's entries have later terms than the initial ones, and a restored state is a base.
+    if raft.last().term > Bootstrap::FOUNDED_BEHIND.term || raft.base().index.0 > 0 {
+        response = response.with(STARTED, "true");
+    }
+    if let (Some(key), Some(query), Body::Full(list)) = (key, &request.query, &response.body) {
+        let proof = members_proof(key, replica.id(), query, list);
+        response = response.with(PROOF, proof);
+    }
+    response.with(APPLIED, replica.status().applied_index.0.to_string())
+}

@@ -1,0 +1,76 @@
+//! A rejoining member's changes to its own membership, authorized by its peer certificate.
+//!
+//! This is the way on a cluster whose `root` has no password. The other side is
+//! `api::v3::own_membership`.
+
+use std::time::Duration;
+
+use super::cluster::Change;
+use super::error::Cause;
+use super::peers::CODE;
+use super::{CallError, Cluster, Environment};
+use crate::grpc::Status;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct PeerRoute {
+    /// The peer URLs with TLS at which members of the cluster have answered.
+    pub(super) peers: Vec<String>,
+    /// Allows adding a learner at the URLs of the member that was removed.
+    ticket: Option<String>,
+}
+
+impl PeerRoute {
+    /// Requests a change as a client, and from a peer if that is not authorized.
+    pub(super) async fn request<E: Environment>(
+        &mut self,
+        cluster: &Cluster<'_, E>,
+        change: Change<'_>,
+    ) -> Result<(), CallError> {
+        let refusal = match cluster.request(change).await {
+            Err(error) if error.is_unauthorized() && !self.peers.is_empty() => error,
+            result => return result,
+        };
+        let environment = cluster.environment;
+        let target = match (change, &self.ticket) {
+            (Change::Remove(id), _) => {
+                let ticket = self.post(environment, &format!("ticket/{id:x}"), &refusal).await?;
+                self.ticket = Some(ticket);
+                format!("remove/{id:x}")
+            }
+            (Change::AddLearner(urls), Some(ticket)) => format!("add/{ticket}?{}", urls.join(",")),
+            (Change::AddLearner(_), None) => return Err(refusal),
+            (Change::Promote(id), _) => format!("promote/{id:x}"),
+        };
+        self.post(environment, &target, &refusal).await.map(drop)
+    }
+
+    /// Asks the peers in turn. Versions before 0.3.0 have no such route, so `refusal` stands.
+    async fn post(
+        &self,
+        environment: &impl Environment,
+        target: &str,
+        refusal: &CallError,
+    ) -> Result<String, CallError> {
+        let (target, mut error) = (format!("/rejoin/{target}"), refusal.clone());
+        for peer in self.peers.chunks(1) {
+            match environment.ask_peers(peer, "POST", &target, TIMEOUT).await.pop() {
+                Some(Ok(answer)) if answer.status == 200 => {
+                    return Ok(String::from_utf8_lossy(&answer.body).into_owned());
+                }
+                Some(Ok(answer)) => {
+                    let status = |code: &str| Status::read(code.as_bytes(), &answer.body).err();
+                    let Some(status) = answer.header(CODE).and_then(status) else { continue };
+                    error = CallError::Refused(status);
+                    if error.cause() != Cause::Unavailable {
+                        break;
+                    }
+                }
+                Some(Err(reason)) => error = CallError::Unreachable(reason),
+                None => {}
+            }
+        }
+        Err(error)
+    }
+}
