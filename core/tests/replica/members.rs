@@ -315,6 +315,19 @@ fn a_lost_cluster_that_comes_back_too_late_ends() {
     assert!(others.iter().all(|id| cluster.nodes[id].stopped == Some(StopReason::Removed)));
 }
 
+/// The commit index on disk lags, and a forced start dropped the acknowledged writes after it.
+#[test]
+fn a_forced_start_keeps_the_last_acknowledged_write() {
+    let mut cluster = Cluster::started(3);
+    let last = cluster.leader().expect("it was started");
+    let revision = put_revision(&cluster.call(last, put("a", b"1")));
+    (1..=3).for_each(|id| cluster.kill(MemberId(id)));
+    cluster.alone = true;
+    cluster.start(last);
+    pass(&mut cluster, Duration::from_secs(3));
+    assert_eq!(put_revision(&cluster.call(last, put("b", b"2"))), revision + 1);
+}
+
 /// The entries that removed the others had no time in them, and with it the cluster's was lost: its
 /// wall clock counted, and if that was behind, no lock ended before it had caught up.
 #[test]

@@ -1,7 +1,7 @@
 //! `--force-new-cluster`: a member that has lost the others for good begins again alone.
 //!
-//! What is committed stays, and so do the ids of the member and of its cluster. What is not
-//! committed goes, and the others are removed by entries that count as committed from the start:
+//! The whole log stays, because the commit index on disk lags behind the acknowledged writes. So do
+//! the ids of the member and of its cluster. The others are removed by entries that count as committed from the start:
 //! the member alone decides. Those that come back are told that they were removed, and end, however many they are:
 //! what they have written in the meantime goes with them. From format level 3 on, the last entry begins a
 //! new [history](crate::history).
@@ -19,6 +19,13 @@ use crate::store::State;
 use crate::store::command::{self, Body, Command, Identity};
 use crate::store::membership::Change;
 use crate::store::v3::auth::Caller;
+
+/// Whether an entry after the commit index is kept. The log ends before the member's own removal.
+pub(super) fn keeps(entry: &Entry, member: MemberId) -> bool {
+    let removal = Body::Membership(Change::Remove(member));
+    entry.kind != EntryKind::Configuration
+        || Command::decode(entry.payload.clone()).is_ok_and(|command| command.body != removal)
+}
 
 /// What takes the place of everything behind the last applied entry. The cluster's time goes on from
 /// where it was: nodes that are to end would else wait for a wall clock.

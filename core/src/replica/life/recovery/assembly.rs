@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::replayed::Replayed;
+use super::replayed::{Replayed, apply_fully};
 use super::{Recovery, RecoveryError, RecoveryStep, alone};
 use crate::disk::File;
 use crate::history::Foundation;
@@ -81,7 +81,11 @@ impl Recovery {
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
         if first.is_none() && self.alone {
             let term = hard_state.term.next();
-            uncommitted.clear();
+            for entry in uncommitted.drain(..).take_while(|it| alone::keeps(it, identity.member)) {
+                apply_fully(&mut state, &entry)?;
+                applied = Position { term: entry.term, index: entry.index };
+                recent.push(entry);
+            }
             let batch =
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });

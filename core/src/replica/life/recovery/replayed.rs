@@ -77,7 +77,7 @@ impl Replica {
     }
 }
 
-fn apply_fully(state: &mut State, entry: &Entry) -> Result<(), RecoveryError> {
+pub(super) fn apply_fully(state: &mut State, entry: &Entry) -> Result<(), RecoveryError> {
     state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
     state.finish_work();
     Ok(())
