@@ -36,6 +36,7 @@ impl<'a> Operations<'a> {
     }
 
     pub(crate) fn enable(&self, replica: &mut Replica) -> Result<(), String> {
+        replica.finalize_upgrade_after(self.config.upgrade_finalize_after);
         if let Some(backup) = &self.config.backup {
             replica.enable_backups(backup.policy.clone());
         }

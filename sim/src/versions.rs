@@ -1,10 +1,12 @@
-//! Which version each member runs, and the operator who upgrades them.
+//! Which version each member runs, and the operator who upgrades them, rolls them back and finalizes.
 //!
-//! An old version is this code limited to format level 1. Two rules are checked: no member of the
-//! cluster applies a level, and none is sent a message, that its version does not support.
+//! An old version is this code limited to format level 1 or 2. Three rules are checked: no member of
+//! the cluster applies a level, and none is sent a message, that its version does not support; and an
+//! upgrade is not finalized unless a request or a deadline asks for it.
 
 use quorra_core::format::Level;
 use quorra_core::replica::{Message, Replica};
+use quorra_core::time::Duration;
 
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict};
@@ -12,52 +14,121 @@ use crate::check::{Rule, Verdict};
 /// The binary on each machine.
 #[derive(Debug)]
 pub(crate) struct Versions {
+    /// Of the binary that was started last.
     supported: Vec<Level>,
+    /// Of the binary for the next start.
+    installed: Vec<Level>,
     /// The highest level that any member has applied.
     in_use: Level,
+    /// `--upgrade-finalize-after`
+    finalize_after: Option<Duration>,
+    is_requested: bool,
+    has_rolled_back: bool,
+    chance: Chance,
+}
+
+/// What the operator does next.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operation {
+    /// Restarts the member, on whose machine a newer version is now installed.
+    Upgrade(usize),
+    /// The same with the previous version.
+    RollBack(usize),
+    /// Asks a member to finalize the upgrade, if [`Versions::request_finalization`] agrees.
+    Finalize,
 }
 
 impl Versions {
     /// Old and new versions at random if `mixed`, else only the current one.
     pub(crate) fn draw(seats: usize, mixed: bool, mut chance: Chance) -> Self {
-        let draw = |_| if mixed && chance.per_mille(700) { Level::One } else { Level::CURRENT };
-        Self { supported: (0..seats).map(draw).collect(), in_use: Level::One }
+        let oldest = if mixed { chance.pick(&[Level::One, Level::Two]) } else { Level::CURRENT };
+        let draw = |_| match chance.per_mille(700) {
+            true => oldest,
+            false => chance.pick(&[Level::Two, Level::CURRENT]).max(oldest),
+        };
+        let installed: Vec<_> = (0..seats).map(draw).collect();
+        let wait = chance.time(Duration::ZERO, Duration::from_secs(2));
+        Self {
+            supported: installed.clone(),
+            installed,
+            in_use: Level::One,
+            finalize_after: (mixed && chance.per_mille(300)).then_some(wait),
+            is_requested: false,
+            has_rolled_back: false,
+            chance,
+        }
     }
 
     /// Gives a starting member the version of its machine. A member that joins a cluster gets one
     /// that the cluster accepts.
     pub(crate) fn start(&mut self, seat: usize, replica: &mut Replica) {
         if replica.raft().last().index.0 == 0 {
-            self.supported[seat] = self.supported[seat].max(self.in_use);
+            self.installed[seat] = self.installed[seat].max(self.in_use);
         }
+        self.supported[seat] = self.installed[seat];
         replica.limit_level(self.supported[seat]);
+        replica.finalize_upgrade_after(self.finalize_after);
     }
 
-    /// Installs the current version on one of these machines that has an old one, for its next start.
-    pub(crate) fn upgrade_one(&mut self, seats: &[usize]) -> Option<usize> {
-        let seat = seats.iter().copied().find(|seat| self.supported[*seat] < Level::CURRENT)?;
-        self.supported[seat] = Level::CURRENT;
-        Some(seat)
+    /// Chooses the operator's next step among these machines, and installs the version for it.
+    pub(crate) fn operate(&mut self, seats: &[usize]) -> Operation {
+        let is_current = |seat: &usize| self.installed[*seat] == Level::CURRENT;
+        let (new, old): (Vec<usize>, Vec<usize>) = seats.iter().copied().partition(is_current);
+        if self.is_held() && !new.is_empty() && self.chance.per_mille(300) {
+            let seat = self.chance.pick(&new);
+            (self.installed[seat], self.has_rolled_back) = (Level::AUTOMATIC, true);
+            return Operation::RollBack(seat);
+        }
+        if old.is_empty() || self.chance.per_mille(50) {
+            return Operation::Finalize;
+        }
+        let seat = self.chance.pick(&old);
+        let stops_at_two = self.installed[seat] == Level::One && self.chance.per_mille(300);
+        self.installed[seat] = if stops_at_two { Level::Two } else { Level::CURRENT };
+        Operation::Upgrade(seat)
+    }
+
+    /// Whether the cluster must stay at its level. A new one skips that level.
+    fn is_held(&self) -> bool {
+        self.in_use == Level::AUTOMATIC && !self.is_requested && self.finalize_after.is_none()
+    }
+
+    fn are_all_current(&self) -> bool {
+        self.supported.iter().chain(&self.installed).all(|level| *level == Level::CURRENT)
+    }
+
+    /// Whether a client may ask to finalize now, which it must then do. An operator does not ask in
+    /// the middle of a rollback, because peers learn of a member's restart only after a delay.
+    pub(crate) fn request_finalization(&mut self) -> bool {
+        let may_ask = !self.has_rolled_back || self.are_all_current();
+        self.is_requested |= may_ask;
+        may_ask
     }
 
     /// Checks what a member has applied. One that was removed no longer counts for the level.
     pub(crate) fn observe(&mut self, seat: usize, replica: &Replica) -> Verdict {
         let (level, supported) = (replica.state().level(), replica.levels().supported());
+        Rule::FormatLevel.require(level <= Level::AUTOMATIC || !self.is_held(), || {
+            format!("m{seat} has applied format level {level}, and nobody asked to finalize")
+        })?;
         self.in_use = self.in_use.max(level);
         Rule::FormatLevel.require(level <= supported || replica.member().is_none(), || {
             format!("m{seat} supports format level {supported}, and has applied level {level}")
         })
     }
 
-    /// Whether every machine has the current version, and the cluster does not use its level yet.
+    /// Whether every machine has the current version, and the level should still rise by itself.
     pub(crate) fn is_raise_due(&self, leader: &Replica) -> bool {
-        self.supported.iter().all(|level| *level == Level::CURRENT)
-            && leader.state().level() < Level::AUTOMATIC
+        let goal = if self.finalize_after.is_some() { Level::CURRENT } else { Level::AUTOMATIC };
+        self.are_all_current() && leader.state().level() < goal
     }
 
-    /// Checks a message before it is sent.
+    /// Checks a message before it is sent. The sender may not know of a rollback yet, but from level 2
+    /// on a member skips a report that it does not know.
     pub(crate) fn check_message(&self, from: usize, to: usize, message: &Message) -> Verdict {
-        Rule::FormatLevel.require(message.level() <= self.supported[to], || {
+        let is_skipped = self.has_rolled_back && matches!(message, Message::Readiness(_));
+        let needed = if is_skipped { Level::Two } else { message.level() };
+        Rule::FormatLevel.require(needed <= self.supported[to], || {
             format!("m{from} sends m{to} a message of a format level that it does not support")
         })
     }

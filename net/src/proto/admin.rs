@@ -31,6 +31,38 @@ messages! {
         9 failures: u64,
     }
 
+    UpgradeRequest {
+        /// Finalize the upgrade. The response follows once this member uses the new format level.
+        1 finalize: bool,
+    }
+
+    UpgradeResponse {
+        1 member: String,
+        /// The format level that the cluster uses.
+        2 level: u64,
+        /// The highest format level that this member supports.
+        3 supported_level: u64,
+        /// This member's time.
+        4 now: i64,
+        /// When the upgrade is finalized automatically. Zero if that is not planned.
+        5 deadline: i64,
+        6 members: Vec<UpgradeMember>,
+        /// The protections that wait for the upgrade to be finalized.
+        7 waiting: Vec<String>,
+    }
+
+    /// The durations are in milliseconds, and are set only while an upgrade is pending.
+    UpgradeMember {
+        1 id: String,
+        2 name: String,
+        /// The highest format level that both it and the responding member support. Zero if it is unreachable.
+        3 supported_level: u64,
+        /// For how long it has run the new version.
+        4 running_time: i64,
+        /// Its --upgrade-finalize-after. -1 is never.
+        5 finalize_after: i64,
+    }
+
     ImportRequest {
         /// "status" (the default), "finish" or "abort". The response does not wait for the action.
         1 action: String,

@@ -138,6 +138,8 @@ pub struct Config {
     pub rejoin_wiped: bool,
     /// `--bootstrap-requires-all-members`
     pub bootstrap_requires_all_members: bool,
+    /// `--upgrade-finalize-after`; none is never.
+    pub upgrade_finalize_after: Option<Duration>,
     /// `--backup-to` and its family.
     pub backup: Option<crate::backup::Settings>,
     /// `--import-from` and its family.
@@ -276,6 +278,7 @@ impl Config {
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             rejoin_wiped: values.boolean("rejoin-wiped"),
             bootstrap_requires_all_members: values.boolean("bootstrap-requires-all-members"),
+            upgrade_finalize_after: operations::finalize_after(&values)?,
             backup: operations::backup(&values, warnings)?,
             import: operations::import(&values, warnings)?,
             force_new_cluster: values.boolean("force-new-cluster"),

@@ -27,6 +27,21 @@ fn warn_of_unused(values: &Values<'_>, family: &str, main: &str, warnings: &mut 
     warnings.extend(given.map(|(name, _)| format!("--{name} has no effect without --{main}.")));
 }
 
+/// `--upgrade-finalize-after`. A negative duration is refused: it would mean "at once", and be meant
+/// as "never".
+pub(super) fn finalize_after(values: &Values<'_>) -> Result<Option<Duration>, String> {
+    let text = values.text("upgrade-finalize-after");
+    match (text.as_str(), syntax::duration(&text)) {
+        ("", _) => Ok(Some(quorra_core::replica::FINALIZE_AFTER_DEFAULT)),
+        ("never", _) => Ok(None),
+        (_, Some(wait)) if !text.starts_with('-') && wait <= INTERVAL_MAX => Ok(Some(wait)),
+        _ => Err(format!(
+            "--upgrade-finalize-after={text} is invalid: expected never, or a duration of at most a \
+             year, such as 72h"
+        )),
+    }
+}
+
 pub(super) fn backup(
     values: &Values<'_>,
     warnings: &mut Vec<String>,

@@ -1,4 +1,4 @@
-//! Data directories that released versions wrote open whole.
+//! Data directories and backups that released versions wrote open whole.
 //!
 //! `conformance/record_released_data` makes the files in `released_data/`. Each archive has the
 //! directory, and the responses that the release gave to reads of everything in it.
@@ -10,7 +10,7 @@ use std::process::Command;
 use quorra::client::{self, Request};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT};
+use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use crate::snapshots::quorractl;
 
 /// A stopped member on a fixture's directory.
@@ -51,14 +51,19 @@ fn assert_serves_recorded(member: &Member, reads: &[Value]) {
     }
 }
 
+fn recorded_reads(cluster: &Cluster) -> Vec<Value> {
+    let reads = fs::read(cluster.path().join("reads.json")).expect("it was unpacked");
+    serde_json::from_slice(&reads).expect("JSON")
+}
+
 fn opens_whole(fixture: &str) {
     let mut cluster = unpack(&format!("released-{fixture}"), fixture);
-    let reads = fs::read(cluster.path().join("reads.json")).expect("it was unpacked");
-    let reads: Vec<Value> = serde_json::from_slice(&reads).expect("JSON");
+    let reads = recorded_reads(&cluster);
     let member = &mut cluster.members[0];
     let data_dir = member.data_dir.display().to_string();
+    let is_flat = member.data_dir.join("wal").exists();
     quorractl(&["doctor", "--data-dir", &data_dir]).expect("it is intact");
-    assert!(member.data_dir.join("wal").exists(), "reading it does not migrate it");
+    assert_eq!(member.data_dir.join("wal").exists(), is_flat, "reading it does not migrate it");
     for _ in 0..2 {
         member.start();
         member.wait_until_healthy();
@@ -82,6 +87,69 @@ fn a_directory_of_8a8526f_opens_whole() {
 #[test]
 fn a_directory_that_8a8526f_took_over_opens_whole() {
     opens_whole("8a8526f-takeover");
+}
+
+#[test]
+fn a_directory_of_104d61e_opens_whole() {
+    opens_whole("104d61e");
+}
+
+fn upgrade(member: &Member, subcommand: &str) -> Value {
+    let endpoints = format!("--endpoints={}", member.client);
+    let report =
+        quorractl(&[&endpoints, "upgrade", subcommand, "-w", "json"]).expect("it responds");
+    serde_json::from_str(&report).expect("JSON")
+}
+
+#[test]
+fn backups_of_104d61e_restore_whole_and_stay_at_its_level_until_finalized() {
+    for fixture in ["104d61e", "104d61e-encrypted"] {
+        let mut cluster = unpack(&format!("released-backup-{fixture}"), fixture);
+        let (reads, key) = (recorded_reads(&cluster), cluster.path().join("key"));
+        let source = format!("file://{}", cluster.path().join("backup").display());
+        let member = &mut cluster.members[0];
+        fs::remove_dir_all(&member.data_dir).expect("it was unpacked");
+        let mut restore = vec![
+            "restore".to_owned(),
+            source,
+            "--keep-revisions".to_owned(),
+            format!("--name={}", member.name),
+            format!("--data-dir={}", member.data_dir.display()),
+            format!("--initial-advertise-peer-urls={}", member.peer),
+        ];
+        restore.extend(key.exists().then(|| format!("--backup-key-file={}", key.display())));
+        quorractl(&Vec::from_iter(restore.iter().map(String::as_str))).expect("it is intact");
+        member.start();
+        member.wait_until_healthy();
+        // A restored cluster has other IDs.
+        assert_serves_recorded(member, &Vec::from_iter(reads.into_iter().map(without_ids)));
+        assert_eq!(upgrade(member, "status")["level"], 2);
+        assert_eq!(upgrade(member, "finalize")["level"], 3);
+    }
+}
+
+fn without_ids(mut read: Value) -> Value {
+    if let Some(response) = read["response"].as_object_mut() {
+        response.remove("member");
+        if let Some(Value::Object(header)) = response.get_mut("header") {
+            header.retain(|name, _| name == "revision");
+        }
+    }
+    read
+}
+
+#[test]
+fn an_upgrade_from_104d61e_is_finalized_at_its_deadline() {
+    let mut cluster = unpack("released-deadline", "104d61e");
+    let member = &mut cluster.members[0];
+    member.start_with(&["--upgrade-finalize-after=never".to_owned()]);
+    member.wait_until_healthy();
+    let status = upgrade(member, "status");
+    assert_eq!((&status["level"], &status["deadline"]), (&2.into(), &Value::Null));
+    member.kill();
+    member.start_with(&["--upgrade-finalize-after=1s".to_owned()]);
+    member.wait_until_healthy();
+    wait_for("level 3", || (upgrade(member, "status")["level"] == 3).then_some(()));
 }
 
 /// Starts on a directory that etcd used again after the takeover, and follows the nth command of the

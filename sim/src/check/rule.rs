@@ -79,7 +79,9 @@ impl Rule {
             Self::Checkpoint => {
                 "A state that is loaded from a snapshot equals the one that was saved."
             }
-            Self::FormatLevel => "No member is given a format level that it does not support.",
+            Self::FormatLevel => {
+                "No member is given a format level that it does not support, and no upgrade is finalized unasked."
+            }
             Self::Linearizable => {
                 "A linearizable call sees every write that completed before it began."
             }

@@ -35,6 +35,15 @@ impl World for CoreWorld {
         self.end_process(seat, how);
     }
 
+    fn finalize_upgrade(&mut self, seat: usize) -> bool {
+        let asks = self.versions.request_finalization();
+        if asks {
+            self.note_fault(seat, || format!("m{seat} is asked to finalize the upgrade"));
+            self.ask(seat, Request::FinalizeUpgrade, Waiting::Nemesis);
+        }
+        asks
+    }
+
     fn signal(&mut self, seat: usize, signal: Signal) {
         let incarnation = self.members[seat].incarnation;
         let input = match signal {

@@ -93,7 +93,11 @@ impl HostWorld {
             "fixed members" => !self.swarm.draws(Fault::Membership),
             _ => true,
         };
-        let (_, script) = self.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
+        let (condition, script) =
+            self.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
+        if condition == "finalizes" && !self.versions.request_finalization() {
+            return self.rest(guest, self.swarm.think_max * 4);
+        }
         let [seat, other] = [(); 2].map(|()| self.chance.index(self.members.len()));
         let seat = self.leader().filter(|_| self.chance.per_mille(400)).unwrap_or(seat);
         let newest = self.members.iter().map(|member| member.told.0).max().unwrap_or(0);

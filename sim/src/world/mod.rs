@@ -194,6 +194,11 @@ pub(crate) trait World {
     /// The member's directory was lost or replaced: the world drops what it remembers of it.
     fn forget(&mut self, seat: usize);
 
+    /// Asks a member to finalize the upgrade, unless the world's own clients do. Returns whether it has.
+    fn finalize_upgrade(&mut self, _seat: usize) -> bool {
+        false
+    }
+
     /// Whether a staged scene controls the network. Faults wait meanwhile.
     fn is_staging(&self) -> bool {
         false

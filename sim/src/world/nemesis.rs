@@ -12,6 +12,7 @@ use crate::disk::{Condition, Crash, Disk};
 use crate::faults::Fault;
 use crate::network::PARTITIONS;
 use crate::rollback::{self, Rollback};
+use crate::versions::Operation;
 
 /// How often operators change the members while another fault strikes once.
 const MEMBERSHIP_STRIKES: u64 = 4;
@@ -107,9 +108,13 @@ fn strike(world: &mut impl World, fault: Fault, victim: usize, running: &[usize]
             world.note_fault(victim, || format!("m{victim} is at its memory limit until {end}"));
         }
         Fault::Upgrade => {
-            let Some(seat) = world.stage().versions.upgrade_one(running) else { return false };
+            let (seat, purpose) = match world.stage().versions.operate(running) {
+                Operation::Upgrade(seat) => (seat, "an upgrade"),
+                Operation::RollBack(seat) => (seat, "a rollback"),
+                Operation::Finalize => return world.finalize_upgrade(victim),
+            };
             processes::ask_to_stop(world, seat);
-            world.note_fault(seat, || format!("m{seat} is stopped for an upgrade"));
+            world.note_fault(seat, || format!("m{seat} is stopped for {purpose}"));
         }
         Fault::BadMoment => {
             let stage = world.stage();

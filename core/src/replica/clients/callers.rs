@@ -60,6 +60,11 @@ impl Replica {
                     self.hash_and_write(id, unhashed, password, effects);
                 }
             }
+            Request::FinalizeUpgrade => {
+                if self.is_administrator(id, &claim, effects) {
+                    self.finalize_upgrade(id, effects);
+                }
+            }
             Request::Read(read) => self.read(id, read, Principal::V2(claim), effects),
             // v2's users have no say in anything else.
             other => self.admit(id, other, None, effects),

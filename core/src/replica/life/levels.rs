@@ -124,6 +124,13 @@ impl Levels {
         Some(longest_wait.saturating_sub(all.iter().map(|it| it.running_time).min()?))
     }
 
+    /// Whether the cluster was upgraded or restored, and the upgrade is not finalized.
+    #[must_use]
+    pub fn awaits_finalization(&self, state: &State) -> bool {
+        let is_new = state.level() == Level::One && self.tenure.provenance < Provenance::Upgraded;
+        self.is_pending(state) && !is_new
+    }
+
     fn readiness_of_all(&self, state: &State, now: Instant) -> Option<Vec<Readiness>> {
         state.membership().members.keys().map(|id| self.readiness_of(*id, now)).collect()
     }

@@ -8,7 +8,7 @@
 mod auth;
 mod errors;
 mod form;
-mod json;
+pub(super) mod json;
 mod keys;
 mod listing;
 mod media;

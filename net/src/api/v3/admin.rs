@@ -15,6 +15,7 @@ use crate::proto::admin::{BackupRequest, BackupResponse, ImportRequest, ImportRe
 pub(super) const METHODS: &[Method] = &[
     changes("Backup", &Unary(backup)).at(&["/quorra/backup"]),
     changes("Import", &Unary(import)).at(&["/quorra/import"]),
+    changes("Upgrade", &Unary(super::upgrade::upgrade)).at(&["/quorra/upgrade"]),
 ];
 
 fn backup(request: Unread<'_, BackupRequest>, call: Context<'_>) -> Next<BackupResponse> {

@@ -31,6 +31,7 @@ mod snapshot;
 mod stream;
 mod traced;
 mod unary;
+mod upgrade;
 mod watch;
 
 pub(super) use format::Format;

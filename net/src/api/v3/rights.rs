@@ -7,8 +7,8 @@
 //! | --- | --- | --- | --- |
 //! | v3's keys, leases and watches; members, status, alarms | anybody | anybody | v3's rights |
 //! | to change v3's users and roles | anybody | v2's role `root` | v3's role `root` |
-//! | to add, remove, change or promote a member through v3 | anybody | v2's role `root` | v3's role `root` |
-//! | the same through v2 | anybody | v2's role `root` | nobody |
+//! | to add, remove, change or promote a member through v3; to finalize an upgrade | anybody | v2's role `root` | v3's role `root` |
+//! | to change members through v2 | anybody | v2's role `root` | nobody |
 //! | to change v2's users and roles | anybody | v2's role `root` | the same; nobody, if v2's do not count |
 //! | v2's keys | anybody | v2's rights | v2's rights, if they count |
 //! | v2's keys and users in a snapshot; its keys in `Top` | anybody | v2's role `root` | v3's role `root` |
@@ -100,8 +100,10 @@ pub(super) fn check(
     headers: &Headers,
     view: View<'_>,
 ) -> Result<Next, Status> {
-    let is_shared =
-        matches!(question, Question::Write(Body::Membership(_)) | Question::V3Auth { .. });
+    let is_shared = matches!(
+        question,
+        Question::Write(Body::Membership(_)) | Question::V3Auth { .. } | Question::FinalizeUpgrade
+    );
     let is_login = matches!(question, Question::V3LogIn { .. });
     let is_open = are_open(view) && (!is_shared || v2::is_open(view));
     if is_login || (is_open && !is_signed(credential, &question)) {

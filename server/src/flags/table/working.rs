@@ -180,6 +180,9 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (CLUSTERING, "bootstrap-requires-all-members", "BOOL", Bool, "false",
         "If the data directory is empty, bootstrap a new cluster only when every other member in \
          --initial-cluster has answered that it holds no data. Until then, wait."),
+    (CLUSTERING, "upgrade-finalize-after", "DURATION", Text, "72h",
+        "Finalize an upgrade once all members have run the new version for this long, or 'never'. \
+         Until then they can return to the previous version. The longest value of any member counts."),
     (CLUSTERING, "rejoin-wiped", "BOOL", Bool, "false",
         "If the data directory is empty and the cluster is running, rejoin it with a new ID: remove \
          this member's old ID, join as a learner, and ask for promotion. A volume that is not \

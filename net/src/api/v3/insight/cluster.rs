@@ -98,7 +98,7 @@ pub(super) fn alarm_name(kind: Kind) -> &'static str {
 }
 
 /// A length of time by its largest unit.
-pub(super) fn span(nanos: i64) -> String {
+pub(in crate::api::v3) fn span(nanos: i64) -> String {
     let seconds = nanos.max(0) / 1_000_000_000;
     let told = |count: i64, unit: &str| match count {
         1 => format!("1 {unit}"),

@@ -4,6 +4,7 @@
 mod access;
 mod operations;
 mod repair;
+mod upgrade;
 
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::Duration;
@@ -77,6 +78,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));
     found.extend([operations::backup_old(view), operations::import(view)].into_iter().flatten());
+    found.extend(upgrade::pending(view));
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {

@@ -24,6 +24,7 @@ use bytes::BytesMut;
 use quorra_core::replica::{Failure, Need, Reply};
 use quorra_core::time::{Duration, Instant, WallTime};
 
+pub(super) use self::cluster::span;
 use self::guard::{Guard, Right};
 use super::errors;
 use super::method::Flow::{self, ServerStream, Unary};

@@ -35,6 +35,7 @@ mod role;
 mod session;
 mod snapshot;
 mod txn;
+mod upgrade;
 mod user;
 mod version;
 mod watch;
@@ -99,6 +100,7 @@ const VERBS: &[Verb] = &[
     (role::command, role::run),
     (snapshot::command, snapshot::run),
     (txn::command, txn::run),
+    (upgrade::command, upgrade::run),
     (user::command, user::run),
     (version::command, version::run),
     (watch::command, watch::run),
