@@ -8,6 +8,7 @@ its own network and mount namespaces.
 import base64
 import contextlib
 import http.client
+import ipaddress
 import itertools
 import json
 import re
@@ -22,19 +23,23 @@ from pathlib import Path
 from harness import FAILURES, Json, wait_for
 
 API, TOKEN = "https://127.0.0.1:6443", "conformance"
-NETWORK = "10.77.0"
+NETWORK = ipaddress.ip_network("10.77.0.0/16")
+GROUPS = {"statefulsets": "apis/apps/v1", "jobs": "apis/batch/v1", "poddisruptionbudgets": "apis/policy/v1"}
 
 
 class Api:
-    """The core resources of the namespace `default`."""
+    """The resources of the namespace `default`."""
 
     def __init__(self, certificate: Path) -> None:
         self.context = ssl.create_default_context(cafile=certificate)
 
     def call(self, path: str, method: str = "GET", body: object = None) -> Json:
         media = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        if "fieldManager=" in path:
+            media = "application/apply-patch+yaml"
+        group = GROUPS.get(path.split("/")[0], "api/v1")
         request = urllib.request.Request(
-            f"{API}/api/v1/namespaces/default/{path}", None if body is None else json.dumps(body).encode(),
+            f"{API}/{group}/namespaces/default/{path}", None if body is None else json.dumps(body).encode(),
             {"Authorization": f"Bearer {TOKEN}", "Content-Type": media}, method=method)
         with urllib.request.urlopen(request, timeout=30, context=self.context) as response:
             return json.load(response)
@@ -54,7 +59,7 @@ class Pod:
     def __init__(self, api: Api, description: Json, number: int, home: Path) -> None:
         self.api, self.spec, self.name = api, description["spec"], description["metadata"]["name"]
         (self.container,) = self.spec["containers"]
-        self.address, self.home = f"{NETWORK}.{number}", home
+        self.address, self.home = str(NETWORK[number]), home
         self.process: subprocess.Popen[bytes] | None = None
         self.started, self.status = 0.0, {}
         self.sandbox = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
@@ -63,7 +68,7 @@ class Pod:
         self.enter = ["nsenter", f"--net={its}"]
         ip(f"link add name pod{number} type veth peer name eth0 netns {self.sandbox.pid}")
         ip(f"link set pod{number} master pods up")
-        for arguments in "link set lo up", f"address add {self.address}/24 dev eth0", "link set eth0 up":
+        for arguments in "link set lo up", f"address add {self.address}/16 dev eth0", "link set eth0 up":
             ip(arguments, *self.enter)
 
     def volume(self, name: str) -> Path:
@@ -120,8 +125,10 @@ class Pod:
                 self.process, self.started = subprocess.Popen(command, stdout=log, stderr=log), time.monotonic()
         kinds = [kind for kind in ("startup", "liveness", "readiness") if f"{kind}Probe" in self.container]
         is_ready = code is None and all(map(self.passes, kinds))
-        conditions = [{"type": "Ready", "status": str(is_ready)}]
-        status = {"phase": "Succeeded" if is_done else "Running", "conditions": conditions}
+        self.report("Succeeded" if is_done else "Running", is_ready=is_ready)
+
+    def report(self, phase: str, *, is_ready: bool) -> None:
+        status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(is_ready)}]}
         if status != self.status:
             self.api.call(f"pods/{self.name}/status", "PATCH", {"status": status})
             self.status = status
@@ -140,9 +147,11 @@ class Kubelet(threading.Thread):
         super().__init__(daemon=True)
         self.api, self.programs, self.home = api, programs, home
         self.pods: dict[str, Pod] = {}
+        # The names of pods that do not run, as if their node were down or none had room for them.
+        self.held: set[str] = set()
         self.numbers = itertools.count(2)
         ip("link add name pods type bridge")
-        ip(f"address add {NETWORK}.1/24 dev pods")
+        ip(f"address add {NETWORK[1]}/16 dev pods")
         ip("link set pods up")
         for name in "hosts", "resolv.conf":
             (home / name).touch()
@@ -161,9 +170,14 @@ class Kubelet(threading.Thread):
 
     def run(self) -> None:
         while True:
-            wanted = {it["metadata"]["uid"]: it for it in self.api.call("pods")["items"]}
+            listed = {it["metadata"]["uid"]: it for it in self.api.call("pods")["items"]}
+            wanted = {uid: it for uid, it in listed.items() if it["metadata"]["name"] not in self.held}
             for uid in self.pods.keys() - wanted.keys():
-                self.pods.pop(uid).stop()
+                self.pods[uid].stop()
+                if uid in listed:
+                    with contextlib.suppress(urllib.error.HTTPError):
+                        self.pods[uid].report("Running", is_ready=False)
+                del self.pods[uid]
             for uid in wanted.keys() - self.pods.keys():
                 self.pods[uid] = Pod(self.api, wanted[uid], next(self.numbers), self.home)
             self.publish_names()

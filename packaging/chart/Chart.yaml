@@ -4,5 +4,5 @@ description: A replicated key-value store that is a drop-in replacement for etcd
 type: application
 version: 0.3.0
 appVersion: 0.3.0
-# The StatefulSet deletes the volumes of removed members, which is enabled by default from 1.27.
+# The StatefulSet's volume retention policy is enabled by default from 1.27.
 kubeVersion: ">=1.27.0-0"

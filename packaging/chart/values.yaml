@@ -1,4 +1,4 @@
-# Number of members: 1, 3 or 5. Change it with helm upgrade, never with kubectl scale.
+# Number of members: 1, 3 or 5. Change it here, never with kubectl scale.
 replicas: 3
 
 image:
@@ -39,8 +39,10 @@ backup:
   # The point to restore, such as "2026-03-01T12:30:00Z". Empty means the end of the backup.
   restoreAtTime: ""
 
-# "new" lets members without data form a cluster, and "existing" only lets them join one. Empty means "new" in a
-# helm install that finds no volumes, and "existing" otherwise.
+# What a pod with an empty volume does if it finds no running cluster.
+#   ""          It bootstraps a cluster only when all pods have answered that they are empty too.
+#   "new"       A majority of empty pods bootstraps a cluster, as in etcd, even if another pod holds data.
+#   "existing"  It never bootstraps a cluster.
 clusterState: ""
 
 # Further settings of the members, as environment variables. For example, ETCD_AUTO_COMPACTION_RETENTION: 1h.

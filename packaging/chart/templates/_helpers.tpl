@@ -21,6 +21,26 @@ app.kubernetes.io/component: member
 {{ include "quorra.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* NAME=PEER_URL of one member. Takes a list of the chart and the pod's ordinal. */}}
+{{- define "quorra.peer" -}}
+{{- $chart := first . }}
+{{- $pod := printf "%s-%d" (include "quorra.name" $chart) (last .) }}
+{{- printf "%s=%s://%s.%s:2380" $pod (include "quorra.scheme" $chart) $pod (include "quorra.domain" $chart) }}
+{{- end }}
+
+{{/* The same for all members, separated by commas. */}}
+{{- define "quorra.peers" -}}
+{{- range until (int .Values.replicas) }}{{ if . }},{{ end }}{{ include "quorra.peer" (list $ .) }}{{ end }}
+{{- end }}
+
+{{/* The StatefulSet before this change, as JSON. replicas is 0 if there is none, and under helm template. */}}
+{{- define "quorra.live" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorra.name" .) }}
+{{- $replicas := dig "spec" "replicas" 0 $set | int }}
+{{- $ready := dig "status" "readyReplicas" 0 $set | int }}
+{{- dict "replicas" $replicas "isDown" (and (not (empty $set)) (eq $ready 0)) "isReady" (eq $ready $replicas) | toJson }}
+{{- end }}
+
 {{/* What the pods of members and of jobs have in common. It ends in the list of volumes. */}}
 {{- define "quorra.pod" -}}
 automountServiceAccountToken: false
@@ -78,7 +98,8 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
-{{/* A hook that runs one quorractl command. Takes a dict of chart, name, hooks, weight and arguments. */}}
+{{/* A hook that runs one quorractl command. Takes a dict of chart, name, hooks, weight and arguments. With asksAllPods,
+the pods beyond replicas are endpoints too: during a scale-down, they may be the only ones that run. */}}
 {{- define "quorra.job" -}}
 {{- $chart := .chart }}
 {{- $name := include "quorra.name" $chart }}
@@ -86,6 +107,11 @@ volumeMounts:
 {{- range until (int $chart.Values.replicas) }}
 {{- $url := printf "%s://%s-%d.%s:2379" (include "quorra.scheme" $chart) $name . (include "quorra.domain" $chart) }}
 {{- $endpoints = append $endpoints $url }}
+{{- end }}
+{{- if .asksAllPods }}
+{{- range untilStep (int $chart.Values.replicas) 5 1 }}
+{{- $endpoints = append $endpoints (printf "%s-%d.%s:2379" $name . (include "quorra.domain" $chart)) }}
+{{- end }}
 {{- end }}
 apiVersion: batch/v1
 kind: Job

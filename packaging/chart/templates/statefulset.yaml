@@ -8,8 +8,8 @@ spec:
   replicas: {{ .Values.replicas }}
   # No member is ready until a quorum runs, so they must start together.
   podManagementPolicy: Parallel
-  # The data of a removed member can never be used again.
-  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Retain}
+  # Kubernetes does not know whether a member was removed. A hook deletes its volume when that is certain.
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   selector:
     matchLabels: {{- include "quorra.selector" . | nindent 6 }}
   template:
