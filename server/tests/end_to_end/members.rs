@@ -461,3 +461,24 @@ fn a_member_becomes_healthy_under_a_leader_that_joined_late() {
         });
     }
 }
+
+#[test]
+fn wiped_members_that_must_hear_from_all_wait_for_the_last_copy() {
+    let flags = ["--bootstrap-requires-all-members", "--rejoin-wiped"];
+    let mut cluster = Cluster::new("requires-all", 3).with(&flags);
+    cluster.members.iter_mut().for_each(Member::start);
+    cluster.members.iter().for_each(Member::wait_until_healthy);
+    for name in ["infra0", "infra1", "infra2"] {
+        id_of(&cluster.members[2], name);
+    }
+    cluster.members.iter_mut().for_each(Member::kill);
+    for wiped in &mut cluster.members[..2] {
+        fs::remove_dir_all(&wiped.data_dir).expect("the member is dead");
+        wiped.start();
+    }
+    cluster.members[2].start();
+    for wiped in &cluster.members[..2] {
+        wiped.wait_for_line(&["is waiting", "no endpoint has quorum"]);
+        assert!(wiped.is_running() && has_no_log(wiped));
+    }
+}
