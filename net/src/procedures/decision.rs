@@ -104,15 +104,15 @@ impl Newcomer {
         self.own(running).map(|own| own.id).ok_or_else(missing)
     }
 
-    fn others(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
+    pub(super) fn others(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
         self.initial_cluster.iter().filter(|(name, _)| **name != self.name)
     }
 
-    fn own<'a>(&self, running: &'a Running) -> Option<&'a Member> {
+    pub(super) fn own<'a>(&self, running: &'a Running) -> Option<&'a Member> {
         running.members.iter().find(|member| member.peer_urls == self.peer_urls)
     }
 
-    fn is_restored(&self, running: &Running) -> bool {
+    pub(super) fn is_restored(&self, running: &Running) -> bool {
         restored_id(running.cluster, &self.token) == running.cluster
     }
 

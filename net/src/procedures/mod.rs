@@ -1,5 +1,5 @@
 //! The procedures that decide about a member's data and about membership: [`first_start`],
-//! [`promote`], [`replace`] and [`retire`].
+//! [`may_restore`], [`promote`], [`replace`] and [`retire`].
 //!
 //! Each is sequential `async` code over an [`Environment`], which makes the calls and keeps the time.
 //! `quorra` and `quorractl` implement it with sockets, and the simulator with its own network and
@@ -14,6 +14,7 @@ mod peers;
 mod plan;
 mod rejoin;
 mod replace;
+mod restore;
 mod retire;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ pub use self::peers::{Answer, HttpAnswer, Running, empty_answer};
 pub use self::plan::{Plan, Step};
 pub use self::rejoin::{first_start, promote};
 pub use self::replace::{Progress, replace};
+pub use self::restore::may_restore;
 pub use self::retire::{Retirement, retire};
 pub use self::trust::Trust;
 

@@ -21,21 +21,25 @@ use crate::proto::Member;
 
 /// How long peers may take to answer before a bootstrap with plain flags (etcd), and otherwise.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other members may take to notice that the old process has gone.
 const NOTICE_TIME: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(500);
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
 /// How often the same reason to wait is logged, and the longest pause before a promotion is retried.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the peers have said in one round.
-struct Heard {
-    answers: BTreeMap<String, Answer>,
+pub(super) struct Heard {
+    pub(super) answers: BTreeMap<String, Answer>,
     /// The client URLs of members that have proved who they are.
     proved: Vec<String>,
 }
 
-async fn ask(environment: &impl Environment, newcomer: &Newcomer, timeout: Duration) -> Heard {
+pub(super) async fn ask(
+    environment: &impl Environment,
+    newcomer: &Newcomer,
+    timeout: Duration,
+) -> Heard {
     let (peers, trust) = (newcomer.peers(), &newcomer.trust);
     let target = trust.query().map_or_else(|| "/members".into(), |it| format!("/members?{it}"));
     let results = environment.ask_peers(&peers, "GET", &target, timeout).await;
@@ -63,7 +67,7 @@ pub async fn first_start(
     let is_plain =
         !(newcomer.is_existing || newcomer.rejoin_wiped || newcomer.requires_all_members);
     let timeout = if is_plain { BOOTSTRAP_TIMEOUT } else { TIMEOUT };
-    let mut logged: Option<(String, Duration)> = None;
+    let mut log = WaitLog::default();
     let (mut is_announced, mut route) = (false, PeerRoute::default());
     loop {
         let heard = ask(environment, newcomer, timeout).await;
@@ -89,13 +93,23 @@ pub async fn first_start(
                 }
             }
         };
+        log.report(environment, reason);
+        environment.sleep(PAUSE).await;
+    }
+}
+
+/// Logs why a member without data waits: when the reason changes, and otherwise at intervals.
+#[derive(Default)]
+pub(super) struct WaitLog(Option<(String, Duration)>);
+
+impl WaitLog {
+    pub(super) fn report(&mut self, environment: &impl Environment, reason: String) {
         let now = environment.now();
-        if logged.as_ref().is_none_or(|(last, at)| *last != reason || now >= *at + LOG_INTERVAL) {
+        if self.0.as_ref().is_none_or(|(last, at)| *last != reason || now >= *at + LOG_INTERVAL) {
             let text = format!("this member has no data, and is waiting: {reason}");
             environment.log(Level::Warning, &text);
-            logged = Some((reason, now));
+            self.0 = Some((reason, now));
         }
-        environment.sleep(PAUSE).await;
     }
 }
 

@@ -58,6 +58,27 @@ fn decided(newcomer: &Newcomer, a: Answer, b: Answer) -> &'static str {
 }
 
 #[test]
+fn a_backup_is_restored_only_if_no_member_may_hold_newer_data() {
+    let silent = || Answer::Unknown("connection refused".into());
+    let restored = |started| {
+        let Answer::Member(running) = holding("abc", started, "salted") else { unreachable!() };
+        Answer::Member(Running::new(restored_id(running.cluster, "token"), running.members))
+    };
+    let rows = [
+        (empty("a"), empty("b"), Ok(true)),
+        (restored("a"), empty("b"), Ok(true)),
+        (empty("a"), silent(), Err("b".to_owned())),
+        (restored(""), silent(), Err("b".to_owned())),
+        (restored("abc"), silent(), Ok(false)),
+        (empty("a"), holding("abc", "abc", "token"), Ok(false)),
+    ];
+    for (a, b, expected) in rows {
+        let answers = BTreeMap::from([(peer("a"), a), (peer("b"), b)]);
+        assert_eq!(restore::decide(&newcomer("all"), &answers), expected, "{answers:?}");
+    }
+}
+
+#[test]
 fn the_first_start_follows_from_all_answers() {
     let silent = || Answer::Unknown("connection refused".into());
     let own = |started| holding("abc", started, "token");

@@ -48,6 +48,20 @@ pub(crate) fn first_start(config: &Config, tls: &MemberTls) -> Result<Start, Str
     begin(config, tls.dialing.as_ref(), Some(tls))
 }
 
+/// Whether `restore --if-new` may fill this member's empty data directory. With
+/// `--bootstrap-requires-all-members` it waits for the other members' answers.
+///
+/// # Errors
+/// If the flags are wrong, or the member's ports are in use.
+pub fn may_restore(config: &Config) -> Result<bool, String> {
+    if !config.bootstrap_requires_all_members {
+        return Ok(true);
+    }
+    check_lists_members(config)?;
+    let tls = MemberTls::read(config, &config.data_dir)?;
+    Procedures::new(config, tls.dialing.as_ref(), None)?.may_restore(config, &tls)
+}
+
 fn begin(
     config: &Config,
     tls: Option<&ClientTls>,

@@ -94,14 +94,7 @@ impl Procedures {
             first.map_err(|error| error.to_string())
         };
         let first = match own.filter(|_| newcomer.rejoin_wiped || newcomer.requires_all_members) {
-            Some(own) => {
-                // Client ports stay closed, so that clients fail over at once.
-                let mut listeners = own.listen(config, Listener::Peer)?;
-                listeners.extend(own.listen(config, Listener::Metrics)?);
-                let Bootstrap { cluster, member, .. } = newcomer.intended();
-                let empty = (!newcomer.is_existing).then(|| empty_answer(cluster, member));
-                EarlyProbes::without_data(&mut listeners, empty).during(decide)??
-            }
+            Some(own) => answering(config, own, newcomer, decide)?,
             None => decide()?,
         };
         let others = cluster.others(&config.name);
@@ -114,6 +107,13 @@ impl Procedures {
         Ok(first)
     }
 
+    /// Runs [`procedures::may_restore`].
+    pub(super) fn may_restore(mut self, config: &Config, own: &MemberTls) -> Result<bool, String> {
+        self.newcomer.peer_urls = urls::strings(self.cluster.urls_of(&config.name)?);
+        let decide = || run(procedures::may_restore(&self.sockets, &self.newcomer));
+        answering(config, own, &self.newcomer, decide)
+    }
+
     /// Asks for this member's promotion in the background, until it votes.
     pub(super) fn promote_later(self, cluster: ClusterId, id: MemberId) -> std::io::Result<()> {
         let promote = move || {
@@ -124,6 +124,21 @@ impl Procedures {
         };
         std::thread::Builder::new().name("rejoin".into()).spawn(promote).map(drop)
     }
+}
+
+/// Tells peers that this member is empty, and answers liveness probes, while `decide` runs.
+fn answering<T>(
+    config: &Config,
+    own: &MemberTls,
+    newcomer: &Newcomer,
+    decide: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
+    // Client ports stay closed, so that clients fail over at once.
+    let mut listeners = own.listen(config, Listener::Peer)?;
+    listeners.extend(own.listen(config, Listener::Metrics)?);
+    let Bootstrap { cluster, member, .. } = newcomer.intended();
+    let empty = (!newcomer.is_existing).then(|| empty_answer(cluster, member));
+    EarlyProbes::without_data(&mut listeners, empty).during(decide)?
 }
 
 /// Runs a procedure on a runtime of its own, whose descriptors are closed afterwards.

@@ -119,6 +119,10 @@ impl Member {
     }
 
     /// The same for a member that has its place already.
+    pub(crate) fn flags(&self) -> &[String] {
+        &self.flags
+    }
+
     pub(crate) fn add_flags(&mut self, flags: &[String]) {
         self.flags.extend_from_slice(flags);
     }

@@ -114,3 +114,36 @@ fn a_forced_cluster_has_a_new_history_that_names_its_parent() {
     assert!(child.ends_with(&format!(", which left history {parent} at revision 2")), "{child}");
     assert!(!child.starts_with(&parent), "{child}");
 }
+
+#[test]
+fn restore_if_new_fills_a_new_cluster_but_not_a_lost_volume() {
+    let source = Cluster::start("if-new-source", 1);
+    put(&source.members[0], "saved");
+    let file = source.path().join("saved.db").display().to_string();
+    quorractl(&["--endpoints", &source.endpoints(), "snapshot", "save", &file])
+        .expect("it is saved");
+    let mut cluster = Cluster::new("if-new", 3).with(&["--bootstrap-requires-all-members"]);
+    let restore = |member: &Member| {
+        let command = ["restore", &file, "--if-new", "--"].into_iter();
+        quorractl(&Vec::from_iter(command.chain(member.flags().iter().map(String::as_str))))
+    };
+    std::thread::scope(|scope| {
+        for member in &mut cluster.members {
+            scope.spawn(|| {
+                restore(member).expect("it is restored");
+                member.start();
+            });
+        }
+    });
+    cluster.members.iter().for_each(Member::wait_until_healthy);
+    assert_eq!(local_value(&cluster.members[2]), "saved");
+    put(&cluster.members[2], "newer");
+    put(&cluster.members[0], "newer");
+
+    for member in &mut cluster.members[1..] {
+        member.kill();
+        fs::remove_dir_all(&member.data_dir).expect("it is there");
+    }
+    let said = restore(&cluster.members[2]).expect("it succeeds");
+    assert!(said.contains("nothing was restored"), "{said}");
+}

@@ -51,7 +51,8 @@ pub(super) fn command() -> Command {
     let keep = "Keep the revisions and their history. Clients of the old cluster may then see the revision \
                 go back, so use this only for a copy.";
     let if_new = "Succeed without a change if the member has data, or if its --initial-cluster-state is \
-                  existing. This is for a command that runs before each start, such as an init container.";
+                  existing. With its --bootstrap-requires-all-members, wait for the other members, and restore nothing \
+                  if they hold a cluster that has run. This is for a command that runs before each start, such as an init container.";
     verb("restore", about, "SOURCE [-- MEMBER-FLAGS]")
         .arg(valued("at-time", time).value_name("TIME"))
         .arg(number("at-revision", "Restore the state at this v3 revision.").value_name("REVISION"))
@@ -75,7 +76,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     let (is_json, is_dry) = (is_json(flags)?, flags.is_set("dry-run"));
     let (mut wanted, config) =
         (restore_point::wanted(source, goal, flags)?, config(flags, member_flags)?);
-    if flags.is_set("if-new") && !Member::is_new(&config) {
+    if flags.is_set("if-new") && !is_new(&config)? {
         let text = "The member is not new, so nothing was restored.".to_owned();
         return Ok(writeln!(
             out,
@@ -138,4 +139,15 @@ fn config(flags: &Flags<'_>, member_flags: &[&str]) -> Result<Box<Config>, Failu
             format!("the member's flags are invalid: {}", usage.message.trim_end()),
         )),
     }
+}
+
+/// Whether the member is empty, and has no running cluster to join. The member's log says whom it waits for.
+fn is_new(config: &Config) -> Result<bool, Failure> {
+    if !Member::is_new(config) {
+        return Ok(false);
+    }
+    if config.bootstrap_requires_all_members {
+        quorra::logging::start(&config.logging).map_err(|reason| failed(ERROR, reason))?;
+    }
+    quorra::bootstrap::may_restore(config).map_err(|reason| failed(ERROR, reason))
 }
