@@ -139,6 +139,12 @@ pub const DISCOVERY_REGISTRY_BYTES_MAX: u64 = 64 << 20;
 pub const BACKUP_PIECE_BYTES: usize = 4 << 20;
 /// A step of a live import is closed, at the end of a revision, when it holds this much.
 pub const IMPORT_STEP_BYTES: usize = 512 << 10;
+/// How long imported leases do not expire while the source of a finished import is silent.
+pub const IMPORT_GRACE_SECONDS: u64 = 600;
+/// How many leases are read in one check of the source of a finished import.
+pub const IMPORT_LEASES_PER_CHECK: usize = 2_048;
+/// How many keys of slipped writes, and how many renewed leases, the status of an import lists.
+pub const IMPORT_LISTED_MAX: usize = 100;
 /// The default of `--quota-backend-bytes` (etcd: 2 GiB).
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 

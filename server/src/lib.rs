@@ -15,6 +15,7 @@ pub mod bootstrap;
 pub mod client;
 pub mod clock;
 mod conversion;
+mod courier;
 pub mod data_dir;
 pub mod descriptors;
 pub mod disk;

@@ -54,6 +54,10 @@ impl<'a> Operations<'a> {
                 "the import is not finished, and cannot advance while this member leads. Restart it \
                  with its --import-* flags"
             ),
+            None if state.watches_source() => log::warn!(
+                "the source of the import cannot be watched while this member leads. Restart it with \
+                 its --import-* flags, or stop the source and run: quorractl import end-watch"
+            ),
             None => {}
         }
         Ok(())

@@ -18,6 +18,7 @@ use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::time::WallTime;
 
 use crate::backup;
+use crate::courier::Courier;
 use crate::entropy::Entropy;
 use crate::live_import::Importer;
 use crate::tokens::Tokens;
@@ -42,21 +43,6 @@ pub struct Workers {
     pub(crate) importer: Option<Importer>,
 }
 
-/// Brings the result of a job to the event loop.
-#[derive(Clone)]
-pub(crate) struct Courier {
-    sender: Sender<(JobId, JobResult)>,
-    wake: Arc<dyn Fn() + Send + Sync>,
-}
-
-impl Courier {
-    pub(crate) fn deliver(&self, id: JobId, result: JobResult) {
-        // Fails only when the event loop has ended.
-        let _gone = self.sender.send((id, result));
-        (self.wake)();
-    }
-}
-
 impl Workers {
     /// Threads that hash at this cost (`--bcrypt-cost`), and sign tokens if there is something to do it
     /// with. They call `wake` with each result.
@@ -69,7 +55,7 @@ impl Workers {
         let (jobs, queue) = channel();
         let (sender, results) = channel();
         let queue = Arc::new(Mutex::new(queue));
-        let courier = Courier { sender, wake: Arc::new(wake) };
+        let courier = Courier::new(sender, wake);
         for _ in 0..PASSWORD_JOBS_MAX {
             let (queue, courier) = (Arc::clone(&queue), courier.clone());
             let work = move || {

@@ -54,7 +54,7 @@ pub use door::{
     Bearer, Effect, Effects, Input, Job, JobId, JobResult, Message, Password, ReadId, RequestId,
     StopReason,
 };
-pub use importer::{ImportNext, ImportReport};
+pub use importer::{ImportInspection, ImportNext, ImportReport};
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
 pub use life::levels::{FINALIZE_AFTER_DEFAULT, Levels, Readiness};
@@ -74,7 +74,7 @@ use clients::reads::{EarlyReads, Purpose, Reads};
 use clients::sessions::Sessions;
 use clients::watches::Watches;
 use clients::writes::Writes;
-use importer::Importer;
+use importer::{Importer, SourceReads};
 use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
 use life::duties::Duties;
@@ -130,6 +130,7 @@ pub struct Replica {
     reports: Reports,
     backups: Option<Box<Backups>>,
     importer: Option<Importer>,
+    source_reads: SourceReads,
     leader_changed_at: Option<Instant>,
     /// Who waits until somebody else leads, and for how long.
     handovers: Vec<(RequestId, MemberId, Instant)>,
@@ -193,6 +194,7 @@ impl Replica {
             reports: Reports::default(),
             backups: None,
             importer: None,
+            source_reads: SourceReads::default(),
             leader_changed_at: None,
             handovers: Vec::new(),
             alarming: Vec::new(),
@@ -267,6 +269,7 @@ impl Replica {
             self.repair.as_ref().and_then(Repair::deadline),
             self.backups.as_ref().and_then(|backups| backups.deadline()),
             self.importer.as_ref().and_then(Importer::deadline),
+            self.source_reads.deadline(),
             duty,
             handover,
             farewell,
@@ -509,6 +512,11 @@ impl Replica {
                 self.submit(effects);
                 self.drain_raft(effects);
             }
+        }
+        if self.source_reads.len() > 0 {
+            self.advance_source_reads(effects);
+            self.submit(effects);
+            self.drain_raft(effects);
         }
         self.deliver_watches(effects);
         let (now, applied) = (self.now.monotonic, self.machine.applied());

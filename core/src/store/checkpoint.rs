@@ -23,7 +23,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 
 pub use self::loading::{Loader, Remains, Summary, Verifier, summary};
-use super::live_import::Progress;
+use super::live_import::{Progress, SourceWatch};
 use super::state::{Particulars, State};
 use super::v3;
 use crate::codec::Write;
@@ -78,6 +78,7 @@ pub struct Writer {
     authors: Rc<v3::Authors>,
     live_import: Option<Progress>,
     lineage: Option<Lineage>,
+    source_watch: Option<Rc<SourceWatch>>,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
     hashes: (u64, Option<u64>),
@@ -150,6 +151,7 @@ impl Writer {
             authors,
             live_import: particulars.live_import.clone(),
             lineage: particulars.lineage,
+            source_watch: particulars.source_watch.clone(),
             v3,
             hashes,
             chunk,
@@ -202,6 +204,9 @@ impl Writer {
         if let Some(import) = self.live_import.take() {
             open_chunk(&mut self.chunk, kind::IMPORT);
             import.write(&mut self.chunk);
+            if let Some(watch) = self.source_watch.take() {
+                watch.write(&mut self.chunk);
+            }
             out.extend_from_slice(&self.close_chunk());
         }
         if let Some(lineage) = self.lineage.take() {

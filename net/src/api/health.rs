@@ -66,12 +66,19 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
         let text = format!(r#"{{"health":"false","reason":"ALARM {name}"}}"#);
         return respond(plain_error(503, &text));
     }
+    // For a load balancer in front of etcd and an importing cluster. etcd ignores the parameter.
+    if view.replica.is_importing() && values(request, "writable").any(|value| value == b"true") {
+        return respond(unhealthy("IMPORT NOT FINISHED", reasons, view));
+    }
     // Whoever restarts members asks this: all of them would go when there is no majority.
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(reasons, view));
     }
     if view.replica.raft().leader().is_none() {
         return respond(unhealthy("RAFT NO LEADER", reasons, view));
+    }
+    if let Some(obstacle) = view.replica.import_obstacle() {
+        return respond(unhealthy(&format!("RANGE ERROR:{obstacle}"), reasons, view));
     }
     let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT, reasons };
     (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(exchange)))
@@ -221,7 +228,8 @@ struct Probe {
 impl Exchange for Probe {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         let failure = reply.outcome.err().map(v3::text_of);
-        let fault = || leader_link_fault(view).map(String::from);
+        let fault =
+            || leader_link_fault(view).or_else(|| view.replica.import_obstacle()).map(String::from);
         Outcome::Respond(self.answer(failure.or_else(fault), view))
     }
 }

@@ -9,6 +9,7 @@
 mod cluster;
 mod decision;
 mod error;
+pub mod import;
 mod peer_route;
 mod peers;
 mod plan;

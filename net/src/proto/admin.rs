@@ -1,5 +1,7 @@
 //! The messages of `quorra.Admin`. `docs/quorra.proto` is made from them, comments included.
 
+use bytes::Bytes;
+
 use super::declare::messages;
 
 messages! {
@@ -64,7 +66,7 @@ messages! {
     }
 
     ImportRequest {
-        /// "status" (the default), "finish" or "abort". The response does not wait for the action.
+        /// "status" (the default), "finish", "abort" or "end-watch". The response does not wait for the action.
         1 action: String,
     }
 
@@ -90,5 +92,23 @@ messages! {
         10 pause: u64,
         /// The last attempt has failed because the copy was outdated, so a new snapshot is loaded.
         11 outdated: bool,
+        /// The import's random ID. Zero if it has none, as one that version 0.2.0 began.
+        12 id: u64,
+        /// The import is finished or aborted, and the leader still checks the source.
+        13 watching: bool,
+        /// Why it is not known that the source is fenced after "finish", or not fenced after "abort".
+        14 unverified: String,
+        /// How many revisions the source has made since the switch. This cluster lacks them.
+        15 slipped_revisions: i64,
+        /// The first 100 keys that they changed, cut to 256 bytes.
+        16 slipped_keys: Vec<Bytes>,
+        /// The first 100 leases that clients have renewed at the source and that live there, in hexadecimal.
+        17 renewed_leases: Vec<String>,
+        /// The number of watchers at the source, or -1 if it is not known.
+        18 source_watchers: i64,
+        /// The source is silent and may be renewing leases, so imported leases do not expire.
+        19 leases_suspended: bool,
+        /// The source also has a CORRUPT alarm that is not this import's.
+        20 other_fence: bool,
     }
 }

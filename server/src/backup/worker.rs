@@ -10,9 +10,9 @@ use quorra_core::limits::CHECKPOINT_CHUNK_BYTES;
 use quorra_core::replica::{JobId, JobResult};
 
 use super::{Location, Settings, Target};
+use crate::courier::Courier;
 use crate::data_dir::Paths;
 use crate::disk::open_pinned;
-use crate::workers::Courier;
 
 /// These threads yield the CPU to the event loop.
 const NICENESS: i32 = 10;

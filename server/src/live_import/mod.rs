@@ -1,30 +1,21 @@
-//! The driver's part in a live import: a thread that reads from the source, and fences it.
-//!
-//! The phases and their guarantees are in [`quorra_core::store::live_import`]. The thread works only
-//! while its member leads, and keeps nothing that a new leader would need.
+//! Runs [the driver of a live import](quorra_net::procedures::import) on a thread, with real sockets.
 
-mod changes;
-mod link;
+mod events;
 mod preflight;
-mod session;
 mod source;
 
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use quorra_core::replica::{ImportReport, JobId};
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use quorra_core::replica::{ImportNext, ImportReport, JobId, JobResult};
+use quorra_net::procedures::import;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use self::link::Link;
 pub(crate) use self::preflight::{Room, preflight};
 pub(crate) use self::source::Client;
+use crate::courier::Courier;
 use crate::grpc::{Endpoint, wait};
 use crate::tls::ClientTlsOptions;
-use crate::workers::Courier;
-
-/// The limit for one request to the source.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The `--import-*` flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +38,9 @@ impl Importer {
     pub(crate) fn start(client: Client, download: PathBuf, courier: Courier) -> io::Result<Self> {
         let _absent = std::fs::remove_file(&download);
         let (sender, reports) = unbounded_channel();
-        let work = move || wait(session::run(&client, &download, Link::new(reports, courier)));
+        let work = move || {
+            wait(import::run(&client.downloading_to(download), Member { reports, courier }));
+        };
         std::thread::Builder::new().name("import".into()).spawn(work).map(|_| Self(sender))
     }
 
@@ -56,19 +49,18 @@ impl Importer {
     }
 }
 
-/// Why a session with the source ends.
-#[derive(Debug)]
-enum Stop {
-    /// The leader or the phase has changed.
-    Interrupted,
-    /// The source cannot be used at the moment.
-    Failed(String),
-    /// The copy has to be loaded again.
-    Outdated(String),
+/// The thread's connection to the event loop.
+struct Member {
+    reports: UnboundedReceiver<(JobId, Box<ImportReport>)>,
+    courier: Courier,
 }
 
-impl From<String> for Stop {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
+impl import::Member for Member {
+    async fn next_job(&mut self) -> Option<(JobId, Box<ImportReport>)> {
+        self.reports.recv().await
+    }
+
+    fn answer(&mut self, job: JobId, next: ImportNext) {
+        self.courier.deliver(job, JobResult::Import(next));
     }
 }

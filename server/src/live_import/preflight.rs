@@ -1,10 +1,9 @@
 //! Checks whether the source's data will fit, and says what is not imported.
 
 use quorra_core::store::import::Release;
+use quorra_net::procedures::import::{Connection, Source};
 
-use super::TIMEOUT;
-use super::source::{Client, Source};
-use crate::client::{self, Request};
+use super::source::Client;
 use crate::grpc::wait;
 
 /// This member's limits, in bytes.
@@ -16,7 +15,7 @@ pub(crate) struct Room {
 /// Runs before a new member writes anything.
 pub(crate) fn preflight(client: &Client, room: &Room) -> Result<(), String> {
     let refused = |reason| format!("the preflight check of --import-from has failed: {reason}");
-    let source = wait(client.connect()).map_err(refused)?;
+    let source = wait(Source::connect(client, None)).map_err(refused)?;
     let status = wait(source.status()).map_err(refused)?;
     if Release::parse(status.version.as_bytes()) < Release::parse(b"3.4") {
         return Err(refused(format!(
@@ -27,7 +26,7 @@ pub(crate) fn preflight(client: &Client, room: &Room) -> Result<(), String> {
     let bytes = status.db_size_in_use.unsigned_abs();
     check_room(bytes, room).map_err(refused)?;
     log::info!(version = status.version.as_str(), bytes; "the source of the import fits this member's limits");
-    let warning = left_behind(&source);
+    let warning = source.connection().left_behind();
     if !warning.is_empty() {
         log::warn!("{warning}");
     }
@@ -47,20 +46,6 @@ fn check_room(bytes: u64, room: &Room) -> Result<(), String> {
         )),
         None => Ok(()),
     }
-}
-
-/// What the source has that is not imported; empty if nothing.
-pub(super) fn left_behind(source: &Source) -> String {
-    let request = Request { method: "GET", path: "/v2/keys/", content_type: "", body: b"" };
-    let has = match client::exchange_by(source.tls(), &source.endpoint().url, &request, TIMEOUT) {
-        Ok(response) if response.status == 200 && response.text().contains("\"nodes\"") => "has",
-        Ok(response) if matches!(response.status, 401 | 403) => "may have",
-        _ => return String::new(),
-    };
-    format!(
-        "the source {has} v2 keys. A live import does not copy them, and does not stop writes to \
-         them. To keep them, start Quorra on etcd's data directory instead"
-    )
 }
 
 #[cfg(test)]

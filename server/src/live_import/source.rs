@@ -1,51 +1,39 @@
-//! The requests that an import sends to the source.
+//! The calls, downloads and clock that the driver of an import uses.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
 use prost::Message;
-use quorra_core::store::v3::LeaseId;
+use quorra_core::store::bolt::Bolt;
+use quorra_core::store::live_import::Users;
+use quorra_core::time::Instant;
+use quorra_net::procedures::import::{CallError, Connection, Environment, TIMEOUT};
 use quorra_net::proto::*;
-use tokio::task::JoinSet;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{Settings, TIMEOUT};
+use super::Settings;
+use super::events::{Events, Task};
+use crate::client::{self, Request};
 use crate::etcd::Snapshot;
-use crate::grpc::{self, Call, CallError, Dialer, Endpoint, Failover, Kind};
+use crate::grpc::{self, Call, Dialer, Endpoint, Failover, Kind};
 use crate::password_file;
 use crate::tls::ClientTls;
 
-/// The limit for hashing the source, and for each message of its snapshot.
-const LONG_TIMEOUT: Duration = Duration::from_secs(300);
-/// Requests for the TTLs of leases that are in flight at once.
-const TTL_REQUESTS: usize = 64;
-const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
-/// Parts of an error's text, and what to do about it.
-const ADVICE: [(&[&str], &str); 5] = [
-    (
-        CallError::UNAUTHORIZED,
-        "Give the password of a user with the role root in --import-password-file",
-    ),
-    (&["unknown authority"], "Give the source's CA in --import-cacert"),
-    (
-        &["CertificateRequired", "BadCertificate", "UnknownCA"],
-        "Give a certificate that the source trusts in --import-cert and --import-key",
-    ),
-    (
-        &["broken pipe", "reset by peer"],
-        "Check that --import-from has the source's client URLs, with the right scheme. If it requires \
-         client certificates, give --import-cert and --import-key",
-    ),
-    (&["no leader", "deadline exceeded", "timed out"], "Check that the source has quorum"),
-];
+/// The limit for each message of a snapshot.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
+const WATCHERS_METRIC: &str = "etcd_debugging_mvcc_watcher_total ";
 
 /// The source's endpoints, and how to log in there.
-pub(crate) struct Client(Failover);
+pub(crate) struct Client {
+    failover: Failover,
+    /// Where a snapshot is stored while it is downloaded.
+    download: PathBuf,
+    started: std::time::Instant,
+}
 
 impl Client {
     /// Reads the certificates and the password.
@@ -66,206 +54,112 @@ impl Client {
         let user = password.transpose()?.map(|password| (settings.user.clone(), password));
         let (command_timeout, request_bytes_max, debug) = (TIMEOUT, 1 << 20, false);
         let client = grpc::Settings { dialer, command_timeout, request_bytes_max, user, debug };
-        Ok(Self(Failover::new(settings.endpoints.clone(), client, None)))
+        let failover = Failover::new(settings.endpoints.clone(), client, None);
+        Ok(Self { failover, download: PathBuf::new(), started: std::time::Instant::now() })
     }
 
-    /// Separated by commas.
-    pub(super) fn endpoints(&self) -> String {
-        Vec::from_iter(self.0.endpoints.iter().map(Endpoint::full)).join(",")
+    pub(super) fn downloading_to(self, download: PathBuf) -> Self {
+        Self { download, ..self }
     }
 
-    /// Logs in at the first member that serves linearizable reads.
-    pub(super) async fn connect(&self) -> Result<Source, String> {
-        let mut failure = String::new();
-        for endpoint in self.0.endpoints.iter() {
-            let source = Source(self.0.at(endpoint));
-            let logged_in =
-                source.0.connect().await.map_err(|error| source.describe("log in", &error));
-            let answered = match logged_in {
-                Ok(()) => source.header().await,
-                Err(reason) => Err(reason),
-            };
-            match answered {
-                Ok(_) => return Ok(source),
-                Err(reason) => failure = reason,
-            }
-        }
-        Err(failure)
+    fn member(&self, endpoint: &Endpoint) -> SourceMember {
+        SourceMember { failover: self.failover.at(endpoint), download: self.download.clone() }
     }
 }
 
-/// One member of the source. Using only one makes its answers follow each other in time.
-#[derive(Clone)]
-pub(super) struct Source(Failover);
+impl Environment for Client {
+    type Connection = SourceMember;
 
-impl Source {
-    pub(super) fn endpoint(&self) -> &Endpoint {
-        &self.0.endpoints[0]
+    fn now(&self) -> Instant {
+        Instant(0) + self.started.elapsed()
     }
 
-    pub(super) fn tls(&self) -> Option<&ClientTls> {
-        self.0.settings().dialer.tls.as_ref()
+    async fn sleep(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn describe(&self, doing: &str, error: &CallError) -> String {
-        let reason = match error {
-            CallError::Deadline(reason) if !reason.is_empty() => reason.clone(),
-            _ => format!("{}: {error}", self.endpoint()),
+    fn log(&self, is_warning: bool, message: &str) {
+        log::log!(if is_warning { log::Level::Warn } else { log::Level::Info }, "{message}");
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        self.failover.endpoints.iter().map(Endpoint::full).collect()
+    }
+
+    async fn connect(&self, index: usize) -> Result<SourceMember, CallError> {
+        let member = self.member(&self.failover.endpoints[index]);
+        Box::pin(member.failover.connect()).await.map_err(|error| member.failed(&error))?;
+        Ok(member)
+    }
+
+    async fn watchers(&self, limit: Duration) -> Option<u64> {
+        let members = Vec::from_iter(self.failover.endpoints.iter().map(|it| self.member(it)));
+        let count = move |member: &SourceMember| {
+            let (_, metrics) = member.get("/metrics", limit)?;
+            let value = metrics.lines().find_map(|line| line.strip_prefix(WATCHERS_METRIC))?;
+            value.parse::<u64>().ok()
         };
-        match ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| reason.contains(sign))) {
-            Some((_, advice)) => format!("cannot {doing}: {reason}. {advice}"),
-            None => format!("cannot {doing}: {reason}"),
+        let counting = spawn_blocking(move || members.iter().map(count).sum::<Option<u64>>());
+        timeout(limit, counting).await.ok()?.ok()?
+    }
+}
+
+/// One endpoint of the source.
+#[derive(Clone)]
+pub(crate) struct SourceMember {
+    failover: Failover,
+    download: PathBuf,
+}
+
+/// Deletes a file when it is dropped, also if the download is canceled.
+struct Temporary<'a>(&'a Path);
+
+impl Drop for Temporary<'_> {
+    fn drop(&mut self) {
+        let _absent = std::fs::remove_file(self.0);
+    }
+}
+
+fn local_error(text: String) -> CallError {
+    CallError { code: None, text }
+}
+
+impl SourceMember {
+    fn failed(&self, error: &grpc::CallError) -> CallError {
+        let text = format!("{}: {error}", self.endpoint());
+        match error {
+            grpc::CallError::Deadline(reason) if !reason.is_empty() => local_error(reason.clone()),
+            grpc::CallError::Refused(status) => CallError { code: Some(status.code), text },
+            _ => local_error(text),
         }
     }
 
-    async fn ask<A: Message + Default>(
-        &self,
-        method: &str,
-        request: &impl Message,
-        limit: Duration,
-    ) -> Result<A, CallError> {
-        self.0
-            .within(limit, self.0.ask(&format!("etcdserverpb.{method}"), request, Kind::Read))
-            .await
-    }
-
-    async fn call<A: Message + Default>(
-        &self,
-        doing: &str,
-        method: &str,
-        request: &impl Message,
-    ) -> Result<A, String> {
-        self.ask(method, request, TIMEOUT).await.map_err(|error| self.describe(doing, &error))
+    /// The status and the body of an HTTP response. It blocks.
+    fn get(&self, path: &str, limit: Duration) -> Option<(u16, String)> {
+        let (tls, url) =
+            (self.failover.settings().dialer.tls.as_ref(), &self.failover.endpoints[0].url);
+        let request = Request { method: "GET", path, content_type: "", body: b"" };
+        let response = client::exchange_by(tls, url, &request, limit).ok()?;
+        Some((response.status, response.text()))
     }
 
     async fn stream(
         &self,
-        doing: &str,
         method: &str,
         request: &impl Message,
         is_last: bool,
-    ) -> Result<Call, String> {
-        let (method, metadata) =
-            (format!("etcdserverpb.{method}"), [("hasleader", "true".to_owned())]);
-        let call = self.0.within(TIMEOUT, self.0.stream(&method, &metadata)).await;
-        let mut call = call.map_err(|error| self.describe(doing, &error))?;
+    ) -> Result<Call, CallError> {
+        let metadata = [("hasleader", "true".to_owned())];
+        let call =
+            self.failover.within(TIMEOUT, Box::pin(self.failover.stream(method, &metadata))).await;
+        let mut call = call.map_err(|error| self.failed(&error))?;
         // The response repeats an error.
         let _over = call.send(request, is_last);
         Ok(call)
     }
 
-    /// The cluster ID and the revision, from a linearizable read.
-    pub(super) async fn header(&self) -> Result<ResponseHeader, String> {
-        let request = RangeRequest { key: LOWEST_KEY, count_only: true, ..RangeRequest::default() };
-        let response: RangeResponse = self.call("read the source", "KV/Range", &request).await?;
-        Ok(response.header.unwrap_or_default())
-    }
-
-    pub(super) async fn status(&self) -> Result<StatusResponse, String> {
-        self.call("read the source's status", "Maintenance/Status", &StatusRequest {}).await
-    }
-
-    /// None for etcd 3.4, which does not report it.
-    pub(super) async fn auth_revision(&self) -> Option<u64> {
-        let response = self.ask("Auth/AuthStatus", &AuthStatusRequest {}, TIMEOUT).await;
-        response.ok().map(|response: AuthStatusResponse| response.auth_revision)
-    }
-
-    pub(super) async fn hash(self) -> Result<HashKvResponse, String> {
-        let response =
-            self.ask("Maintenance/HashKV", &HashKvRequest { revision: 0 }, LONG_TIMEOUT).await;
-        response.map_err(|error| self.describe("hash the source", &error))
-    }
-
-    /// Raises or disarms the CORRUPT alarm of this member ID. While any is raised, every member
-    /// rejects v3 writes and keeps its leases.
-    pub(super) async fn fence(&self, member_id: u64, is_raised: bool) -> Result<(), String> {
-        let (action, doing) = match is_raised {
-            true => (AlarmAction::ACTIVATE, "fence the source"),
-            false => (AlarmAction::DEACTIVATE, "release the source"),
-        };
-        let request = AlarmRequest { action, member_id, alarm: AlarmType::CORRUPT };
-        self.call::<AlarmResponse>(doing, "Maintenance/Alarm", &request).await.map(drop)
-    }
-
-    /// Whether a CORRUPT alarm with another member ID is raised.
-    pub(super) async fn has_other_fence(&self, own: u64) -> Result<bool, String> {
-        let request = AlarmRequest::default();
-        let listed: AlarmResponse =
-            self.call("list the source's alarms", "Maintenance/Alarm", &request).await?;
-        Ok(listed.alarms.iter().any(|it| it.alarm == AlarmType::CORRUPT && it.member_id != own))
-    }
-
-    /// Watches these keys from a revision on.
-    pub(super) async fn watch(
-        &self,
-        range_end: Bytes,
-        start_revision: i64,
-    ) -> Result<Call, String> {
-        let create =
-            WatchCreateRequest { key: LOWEST_KEY, range_end, start_revision, ..Default::default() };
-        let request = WatchRequest { request: Some(WatchRequestKind::Create(create)) };
-        self.stream("watch the source", "Watch/Watch", &request, false).await
-    }
-
-    /// The compacted revision, if it is above this one. Only a canceled watch reports it cheaply.
-    pub(super) async fn compaction_after(&self, known: i64) -> Result<Option<i64>, String> {
-        let (revision, doing) = (known.max(1), "read the source's compacted revision");
-        let request =
-            RangeRequest { key: LOWEST_KEY, revision, serializable: true, ..Default::default() };
-        match self.ask::<RangeResponse>("KV/Range", &request, TIMEOUT).await {
-            Ok(_) => return Ok(None),
-            Err(error) if error.says("etcdserver: mvcc: required revision has been compacted") => {}
-            Err(error) => return Err(self.describe(doing, &error)),
-        }
-        let mut call = self.watch(Bytes::new(), revision).await?;
-        while let Ok(Ok(Some(response))) = timeout(TIMEOUT, call.next::<WatchResponse>()).await {
-            if response.compact_revision > 0 {
-                return Ok(Some(response.compact_revision));
-            }
-        }
-        Err(format!("cannot {doing}: a watch was not canceled"))
-    }
-
-    /// All leases with their granted TTLs. Those in `known` are not asked for again.
-    pub(super) async fn leases(
-        &self,
-        known: &BTreeMap<LeaseId, u64>,
-    ) -> Result<BTreeMap<LeaseId, u64>, String> {
-        let doing = "read the source's leases";
-        let listed: LeaseLeasesResponse =
-            self.call(doing, "Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
-        let ids = listed.leases.iter().map(|lease| LeaseId(lease.id));
-        let mut ttls =
-            BTreeMap::from_iter(ids.clone().filter_map(|id| Some((id, *known.get(&id)?))));
-        for batch in Vec::from_iter(ids.filter(|id| !known.contains_key(id))).chunks(TTL_REQUESTS) {
-            let requests = JoinSet::from_iter(batch.iter().map(|&LeaseId(id)| {
-                let (source, request) = (self.clone(), LeaseTimeToLiveRequest { id, keys: false });
-                async move { source.call(doing, "Lease/LeaseTimeToLive", &request).await }
-            }));
-            for response in requests.join_all().await {
-                let LeaseTimeToLiveResponse { id, granted_ttl, .. } = response?;
-                ttls.extend((granted_ttl > 0).then_some((LeaseId(id), granted_ttl.unsigned_abs())));
-            }
-        }
-        Ok(ttls)
-    }
-
-    /// Downloads and checks a snapshot. Its file is deleted, and stays readable until it is dropped.
-    pub(super) async fn snapshot(&self, path: &Path) -> Result<Snapshot, String> {
-        let opened = self
-            .download(path)
-            .await
-            .and_then(|()| Snapshot::open(path).map_err(|error| error.to_string()));
-        let _absent = std::fs::remove_file(path);
-        let snapshot = opened?;
-        snapshot.check().map_err(|reason| format!("the source's snapshot is damaged: {reason}"))?;
-        Ok(snapshot)
-    }
-
-    async fn download(&self, path: &Path) -> Result<(), String> {
-        let doing = "download the source's snapshot";
-        let unwritten = |error| format!("cannot write {}: {error}", path.display());
+    async fn download(&self, path: &Path) -> Result<(), CallError> {
+        let unwritten = |error| local_error(format!("cannot write {}: {error}", path.display()));
         let mut file = File::options()
             .write(true)
             .create(true)
@@ -273,19 +167,77 @@ impl Source {
             .mode(0o600)
             .open(path)
             .map_err(unwritten)?;
-        let mut call =
-            self.stream(doing, "Maintenance/Snapshot", &SnapshotRequest {}, true).await?;
+        let method = "etcdserverpb.Maintenance/Snapshot";
+        let mut call = self.stream(method, &SnapshotRequest {}, true).await?;
         loop {
-            let next = async { call.next::<SnapshotResponse>().await.map_err(CallError::Refused) };
+            let next =
+                async { call.next::<SnapshotResponse>().await.map_err(grpc::CallError::Refused) };
             match self
-                .0
-                .within(LONG_TIMEOUT, next)
+                .failover
+                .within(SNAPSHOT_TIMEOUT, next)
                 .await
-                .map_err(|error| self.describe(doing, &error))?
+                .map_err(|it| self.failed(&it))?
             {
                 Some(part) => file.write_all(&part.blob).map_err(unwritten)?,
                 None => return Ok(()),
             }
         }
+    }
+}
+
+impl Connection for SourceMember {
+    type Events = Events;
+    type Snapshot = Snapshot;
+
+    fn endpoint(&self) -> String {
+        self.failover.endpoints[0].to_string()
+    }
+
+    async fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        limit: Duration,
+    ) -> Result<A, CallError> {
+        // The future is large, and would be part of that of every caller.
+        let answer =
+            self.failover.within(limit, Box::pin(self.failover.ask(method, request, Kind::Read)));
+        answer.await.map_err(|error| self.failed(&error))
+    }
+
+    async fn watch(&self, request: WatchCreateRequest) -> Result<Events, CallError> {
+        let request = WatchRequest { request: Some(WatchRequestKind::Create(request)) };
+        self.stream("etcdserverpb.Watch/Watch", &request, false).await.map(Events::read)
+    }
+
+    /// The file is deleted at once, and stays readable until the snapshot is dropped.
+    async fn snapshot(&self) -> Result<Snapshot, CallError> {
+        let file = Temporary(&self.download);
+        self.download(file.0).await?;
+        let snapshot = Snapshot::open(file.0).map_err(|error| local_error(error.to_string()))?;
+        snapshot.check().map_err(|reason| local_error(format!("it is damaged: {reason}")))?;
+        Ok(snapshot)
+    }
+
+    fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static {
+        let member = self.clone();
+        let mut task = Task(tokio::spawn(async move {
+            let snapshot = member.snapshot().await?;
+            let users = Bolt::open(&snapshot).and_then(|bolt| Users::of_snapshot(&bolt));
+            users.map_err(|error| local_error(error.to_string()))
+        }));
+        async move { (&mut task.0).await.map_err(|error| local_error(error.to_string()))? }
+    }
+
+    fn left_behind(&self) -> String {
+        let has = match self.get("/v2/keys/", TIMEOUT) {
+            Some((200, listing)) if listing.contains("\"nodes\"") => "has",
+            Some((401 | 403, _)) => "may have",
+            _ => return String::new(),
+        };
+        format!(
+            "the source {has} v2 keys. A live import does not copy them, and does not stop writes to \
+             them. To keep them, start Quorra on etcd's data directory instead"
+        )
     }
 }

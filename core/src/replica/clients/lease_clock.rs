@@ -52,6 +52,8 @@ pub(crate) struct LeaseClock {
     is_complete: bool,
     /// No revocation is proposed before.
     retry_at: Instant,
+    /// The last result of [`Self::next_expired`], if it had been returned before.
+    repeated: Option<LeaseId>,
 }
 
 impl LeaseClock {
@@ -69,6 +71,7 @@ impl LeaseClock {
             last: None,
             is_complete: false,
             retry_at: Instant(0),
+            repeated: None,
         }
     }
 
@@ -132,6 +135,19 @@ impl LeaseClock {
         self.set(id, self.time + Duration::from_secs(ttl));
     }
 
+    /// Gives a lease at least these seconds, unless its time is up.
+    pub(crate) fn prolong(&mut self, id: LeaseId, seconds: u64) {
+        let wanted = self.time + Duration::from_secs(seconds);
+        if self.ends.get(id).is_some_and(|end| self.time < *end && *end < wanted) {
+            self.set(id, wanted);
+        }
+    }
+
+    /// Whether the revocation of this lease may be in the log.
+    pub(crate) fn is_repeated(&self, id: LeaseId) -> bool {
+        self.repeated == Some(id)
+    }
+
     /// A lease is no more.
     pub(crate) fn forget(&mut self, id: LeaseId) {
         if let Some(end) = self.ends.remove(id) {
@@ -177,9 +193,10 @@ impl LeaseClock {
         }
         let again = self.time + RETRY_IN_VAIN;
         if let Some((id, at)) = self.revoking.iter_mut().find(|(_, at)| **at <= self.time) {
-            *at = again;
+            (*at, self.repeated) = (again, Some(*id));
             return Some(*id);
         }
+        self.repeated = None;
         if self.revoking.len() >= LEASES_REVOKED_AT_ONCE {
             return None;
         }

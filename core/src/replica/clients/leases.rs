@@ -66,6 +66,11 @@ impl Leases {
         }
     }
 
+    /// Gives a lease at least these seconds, because the source of an import has promised them.
+    pub(crate) fn prolong(&mut self, id: LeaseId, seconds: u64) {
+        self.clock.iter_mut().for_each(|clock| clock.prolong(id, seconds));
+    }
+
     /// When there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let clock = self.clock.as_ref().and_then(LeaseClock::deadline);
@@ -311,6 +316,10 @@ impl Replica {
         }
         clock.begin(store, self.options.slice_keys);
         while let Some(lease) = clock.next_expired() {
+            if !clock.is_repeated(lease) && self.holds_imported_lease(lease) {
+                clock.granted(lease, 1);
+                continue;
+            }
             let expired = self.machine.state().v3().lease(lease).map(|lease| lease.granted_at);
             assert!(expired.is_some(), "a leader watches only leases that exist");
             let (proposals, mut way) = self.way(effects);

@@ -22,7 +22,8 @@ use crate::time::WallTime;
 
 impl Replica {
     pub(crate) fn on_request(&mut self, id: RequestId, request: Request, effects: &mut Effects) {
-        let reads = self.reads.len() + self.early.len() + self.leases.waiting();
+        let reads =
+            self.reads.len() + self.early.len() + self.leases.waiting() + self.source_reads.len();
         let works = self.machine.works() + self.jobs.len() + self.alarming.len();
         let waiting = self.proposals.writes.len() + reads + works + self.levels.waiting();
         self.count_v2(&request);
@@ -258,6 +259,13 @@ impl Replica {
 
     /// Goes on with a read whose round is over, and that the state is new enough for.
     pub(crate) fn answer_read(&mut self, pending: Pending, effects: &mut Effects) {
+        if let Some(pending) = self.await_source(pending) {
+            self.answer_current_read(pending, effects);
+        }
+    }
+
+    /// The same, for a read that need not wait for the source of an import.
+    pub(crate) fn answer_current_read(&mut self, pending: Pending, effects: &mut Effects) {
         use AskedBy::Client;
         match pending {
             Pending { purpose: Purpose::LeaseTime { lease, renews }, .. } => {

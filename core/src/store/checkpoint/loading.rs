@@ -11,7 +11,7 @@ use crate::format::Level;
 use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::raft::{Index, Position, Term};
-use crate::store::live_import::Progress;
+use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::state::{Particulars, State};
 use crate::store::{v2, v3};
 use crate::time::WallTime;
@@ -261,8 +261,10 @@ impl Loader {
 
     fn load_import(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let import = Progress::read(reader)?;
+        let watch = (reader.remaining() > 0).then(|| SourceWatch::read(reader)).transpose()?;
         if let Some(head) = &mut self.head {
             head.particulars.live_import = Some(import);
+            head.particulars.source_watch = watch.map(Rc::new);
         }
         reader.end()
     }

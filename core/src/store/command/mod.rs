@@ -322,7 +322,7 @@ impl Body {
             | Self::Membership(_) => Level::One,
             Self::Fork { .. } => Level::Three,
             Self::FormatLevel(level) => Level::Two.max(*level),
-            Self::Import(_) => Level::Two,
+            Self::Import(command) => command.level(),
         }
     }
 
@@ -354,7 +354,9 @@ impl Body {
             Self::Membership(_) => Guard::Members,
             Self::Alarm(_) | Self::Downgrade(_) => Guard::Root,
             Self::Import(command) => match **command {
-                live_import::Command::Finish | live_import::Command::Abort => Guard::Root,
+                live_import::Command::Finish
+                | live_import::Command::Abort
+                | live_import::Command::EndWatch => Guard::Root,
                 _ => Guard::Open,
             },
             Self::LeaseGrant { .. } => Guard::Name,

@@ -208,6 +208,8 @@ fn the_bytes_of_version_1_stay() {
         (Body::Downgrade(downgrade::Change::Cancel), "2000"),
         (Body::FormatLevel(Level::Two), "2202"),
         (Body::Import(live_import::Command::Finish.into()), "2302"),
+        (Body::Import(live_import::Command::Begin(9).into()), "23060900000000000000"),
+        (Body::Import(live_import::Command::EndWatch.into()), "230b"),
         (Body::ClusterKey(key), &format!("0d{}", "ab".repeat(32))),
         (Body::LeaseGrant { lease: LeaseId(7), ttl: 300 }, "110700000000000000ac02"),
         (Body::LeaseRevoke { lease: LeaseId(-7), expired: None }, "12f9ffffffffffffff00"),

@@ -8,9 +8,14 @@ use bytes::Bytes;
 
 use super::role::StoredRole;
 use super::{Message, each};
-use crate::store::bolt::{Damage, File, Items};
+use crate::store::bolt::{Bolt, Damage, File, Items};
 use crate::store::v2::auth::PasswordHash;
 use crate::store::v3::auth::{Auth, ROOT, User};
+
+/// The users and roles of a snapshot.
+pub(in crate::store) fn snapshot_auth<F: File>(bolt: &Bolt<'_, F>) -> Result<Auth, F::Error> {
+    read_auth(&mut bolt.buckets()?.into_iter().collect())
+}
 
 /// Takes the buckets that are about them.
 pub(super) fn read_auth<F: File>(

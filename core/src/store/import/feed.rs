@@ -10,11 +10,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::record::read_revision;
-use super::{Message, auth, each, particulars};
+use super::{Message, each, particulars};
 use crate::limits::IMPORT_STEP_BYTES;
 use crate::store::bolt::{Bolt, Damage, File, Items};
-use crate::store::live_import::Step;
-use crate::store::v3::{self, Pair};
+use crate::store::live_import::{Step, Users};
+use crate::store::v3::Pair;
 
 /// The steps that load a snapshot, between `Reset` and `Loaded`.
 pub struct Feed<'a, F> {
@@ -39,12 +39,7 @@ pub struct Feed<'a, F> {
 /// # Errors
 /// If the file is damaged or cannot be read.
 pub fn auth_step<F: File>(bolt: &Bolt<'_, F>) -> Result<Step, F::Error> {
-    let mut bytes = Vec::new();
-    v3::auth::record::put_all(
-        &mut bytes,
-        &auth::read_auth(&mut bolt.buckets()?.into_iter().collect())?,
-    );
-    Ok(Step::Auth(bytes.into()))
+    Users::of_snapshot(bolt).map(|users| users.step())
 }
 
 fn keys<'a, F: File>(bolt: &'a Bolt<'a, F>) -> Result<Items<'a, F>, F::Error> {

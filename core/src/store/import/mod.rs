@@ -20,11 +20,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub(in crate::store) use auth::snapshot_auth;
 pub use feed::{Feed, auth_step};
 pub use record::Message;
 use record::read_revision;
 pub use replay::{Replay, ReplayError, Request};
 pub use role::StoredPermission;
+pub(in crate::store) use role::effective_permissions;
 pub use survey::{Survey, survey};
 
 use super::State;

@@ -54,6 +54,14 @@ impl StoredPermission {
     }
 }
 
+/// What the permissions of an etcd role amount to.
+pub(in crate::store) fn effective_permissions(
+    mut stored: Vec<StoredPermission>,
+) -> Vec<Permission> {
+    stored.sort_by(|one, other| one.key.cmp(&other.key));
+    StoredRole(stored).permissions()
+}
+
 /// The permissions of an `authpb.Role`, sorted by key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoredRole(Vec<StoredPermission>);

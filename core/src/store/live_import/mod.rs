@@ -13,20 +13,30 @@
 //! **There are never two writable stores.** Clients cannot write here before `Finished`. The source
 //! is fenced only in `Finishing`, and `Finished` is only reached from there. It is released only in
 //! `Releasing`. Each attempt has a fence of its own, so a late release cannot undo a later fence.
+//! Anybody can disarm the fence, and a fence can arrive late. So the leader goes on checking the source
+//! in `Finished` and `Aborted`: see [`SourceWatch`].
 
 mod codec;
+mod sample;
 #[cfg(test)]
 mod tests;
+mod users;
+mod watch;
 
+use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::sample::{Lineage, Witness};
+pub use self::users::{Listing, Users};
+pub use self::watch::{Contact, Fences, Observation, SourceWatch};
 use super::v3::{self, LeaseId, Pair};
 use super::{State, WorkId, hash};
 use crate::codec::Reader;
+use crate::format::Level;
 
 /// How far an import is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -100,7 +110,7 @@ pub struct Progress {
 /// What a log entry asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Closes an unused cluster for writes, and begins an import.
+    /// Begins an import without an ID. Only version 0.2.0 proposes it.
     Open,
     /// The operator's `import finish`.
     Finish,
@@ -110,6 +120,19 @@ pub enum Command {
     Problem(String),
     /// A step, and how many came before it.
     Step(u64, Step),
+    /// Closes an unused cluster for writes, and begins an import with this random ID. An import without
+    /// an ID takes it, unless it may have a fence.
+    Begin(u64),
+    /// A linearizable read waits until the import has caught up: see [`SourceWatch::reads_wanted`].
+    WantReads(u64),
+    /// The import has caught up since the request with this number was applied.
+    ServeReads(u64),
+    /// Records the result of a check of the source.
+    Observed(Box<Observation>),
+    /// Records whether the source answers.
+    Contact(Contact),
+    /// The operator's `import end-watch`.
+    EndWatch,
 }
 
 /// What the leader has read from the source, or done to it.
@@ -148,9 +171,26 @@ pub enum Step {
     },
     /// The source is not fenced.
     Released,
+    /// Leases that the next keys are attached to, with their TTLs in seconds.
+    Grant(Vec<(LeaseId, u64)>),
 }
 
 impl Command {
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Step(_, Step::Grant(_))
+            | Self::Begin(_)
+            | Self::WantReads(_)
+            | Self::ServeReads(_)
+            | Self::Observed(_)
+            | Self::Contact(_)
+            | Self::EndWatch => Level::Three,
+            Self::Open | Self::Finish | Self::Abort | Self::Problem(_) | Self::Step(..) => {
+                Level::Two
+            }
+        }
+    }
+
     /// Whether it changes the past of the v3 store, and so has to wait until nothing reads that.
     pub(super) fn changes_past(&self) -> bool {
         matches!(self, Self::Step(_, Step::Reset { .. } | Step::Base(_)))
@@ -158,7 +198,8 @@ impl Command {
 }
 
 impl Progress {
-    /// The member ID of the CORRUPT alarm that fences the source in the current attempt.
+    /// The member ID of the CORRUPT alarm that fences the source in the current attempt, if the import
+    /// has no random ID. [`Fences`] covers both kinds.
     #[must_use]
     pub fn fence(&self, own_cluster: u64) -> u64 {
         hash::of_pair(own_cluster, self.attempts)
@@ -186,20 +227,44 @@ impl State {
         self.live_import().is_some_and(|import| import.phase != Phase::Finished)
     }
 
-    /// Whether an import may begin: no client has ever written anything that it would replace.
+    /// Whether an import may begin: the cluster has no data of either API.
     #[must_use]
     pub fn is_unused(&self) -> bool {
+        self.is_v3_unused() && self.v2().is_empty()
+    }
+
+    fn is_v3_unused(&self) -> bool {
         let is_empty = self.revision() == 1 && self.v3().leases_len() == 0;
         is_empty && self.v3_auth().is_new() && self.live_import().is_none()
     }
 
     /// A command that does not fit the phase changes nothing.
     pub(super) fn advance_import(&mut self, command: Command) {
-        if command == Command::Open && self.is_unused() {
+        let begins = match command {
+            Command::Open => self.is_v3_unused(),
+            Command::Begin(_) => self.is_unused(),
+            _ => false,
+        };
+        if begins {
             self.particulars_mut().live_import = Some(Progress::default());
         }
         let Some(mut import) = self.particulars_mut().live_import.take() else { return };
         match (command, import.phase) {
+            (Command::Begin(id), Phase::Loading | Phase::Following) => {
+                let new = || Rc::new(SourceWatch { id, ..SourceWatch::default() });
+                self.particulars_mut().source_watch.get_or_insert_with(new);
+            }
+            (Command::WantReads(number), _) => {
+                self.change_watch(|watch| watch.reads_wanted = watch.reads_wanted.max(number));
+            }
+            (Command::ServeReads(number), _) => {
+                self.change_watch(|watch| watch.reads_served = watch.reads_served.max(number));
+            }
+            (Command::Observed(seen), _) => self.change_watch(|watch| watch.observed = *seen),
+            (Command::Contact(contact), _) => self.change_watch(|watch| watch.contact = contact),
+            (Command::EndWatch, Phase::Aborted | Phase::Finished) => {
+                self.change_watch(|watch| watch.is_ended = true);
+            }
             (_, Phase::Aborted | Phase::Finished) => {}
             (Command::Finish, Phase::Following) => {
                 (import.phase, import.attempts) = (Phase::Finishing, import.attempts + 1);
@@ -208,6 +273,8 @@ impl State {
             (Command::Abort, Phase::Loading | Phase::Following) => {
                 import.phase = Phase::Aborted;
                 import.problem.clear();
+                let unverified = "the source has not been checked since the abort".into();
+                self.change_watch(|watch| watch.observed.unverified = unverified);
             }
             (Command::Abort, Phase::Finishing | Phase::Releasing) => import.release(Phase::Aborted),
             (Command::Problem(text), _) => import.problem = text,
@@ -225,6 +292,12 @@ impl State {
             _ => {}
         }
         self.particulars_mut().live_import = Some(import);
+    }
+
+    fn change_watch(&mut self, change: impl FnOnce(&mut SourceWatch)) {
+        if let Some(watch) = &mut self.particulars_mut().source_watch {
+            change(Rc::make_mut(watch));
+        }
     }
 
     /// Whether the step fits the phase. After an error the keys have to be loaded again.
@@ -256,7 +329,10 @@ impl State {
                 self.v3_mut().apply(compact, WorkId(u64::MAX));
             }
             (Step::Leases(ttls), _) => self.v3_mut().adopt_leases(&ttls),
+            (Step::Grant(ttls), _) => self.v3_mut().adopt_grants(&ttls),
             (Step::Switch { pause_millis }, Finishing) => {
+                let at_switch = (self.revision(), self.import_sample());
+                self.change_watch(|watch| (watch.switch_revision, watch.sample) = at_switch);
                 (import.phase, import.pause_millis) = (Phase::Finished, pause_millis);
             }
             (Step::Fail { reason, reloads }, Finishing) => {

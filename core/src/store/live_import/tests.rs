@@ -40,6 +40,7 @@ fn order(state: &mut State, command: Command) -> Phase {
     }
     let (_, loaded) = loader.finish().expect("it was just written");
     assert_eq!(state.live_import(), loaded.live_import());
+    assert_eq!(state.source_watch(), loaded.source_watch());
     *state = loaded;
     state.live_import().expect("it is open").phase
 }
@@ -54,6 +55,21 @@ fn opened() -> State {
     apply(&mut state, Body::FormatLevel(Level::Two));
     order(&mut state, Command::Open);
     state
+}
+
+fn begun(id: u64) -> State {
+    let mut state = State::new(3);
+    apply(&mut state, Body::FormatLevel(Level::Three));
+    order(&mut state, Command::Begin(id));
+    state
+}
+
+fn fences(state: &State) -> Fences {
+    Fences::new(state.live_import().expect("it is open"), state.source_watch(), 1)
+}
+
+fn pair(key: &'static str, create_revision: i64, mod_revision: i64) -> Pair {
+    Pair { key: key.into(), create_revision, mod_revision, version: 1, ..Pair::default() }
 }
 
 fn put(key: u8, lease: Option<LeaseId>) -> v3::Put {
@@ -173,4 +189,129 @@ fn a_used_cluster_cannot_begin_an_import() {
     apply(&mut state, Body::V3(v3::Write::Put(put(1, None))));
     apply(&mut state, Body::Import(Box::new(Command::Open)));
     assert_eq!(state.live_import(), None);
+}
+
+#[test]
+fn a_cluster_with_only_v2_keys_cannot_begin_an_import() {
+    let mut state = State::new(3);
+    let (path, value) = (crate::store::v2::Path::clean(b"/k"), "v".into());
+    apply(
+        &mut state,
+        Body::V2(crate::store::v2::Write::Set {
+            path,
+            value,
+            directory: false,
+            ttl: None,
+            refresh: false,
+        }),
+    );
+    assert!(!state.is_unused());
+    apply(&mut state, Body::Import(Box::new(Command::Begin(1))));
+    assert_eq!(state.live_import(), None);
+}
+
+#[test]
+fn imports_with_the_same_flags_do_not_share_a_fence() {
+    let [first, second] = [7, 8].map(|id| {
+        let mut state = begun(id);
+        step(&mut state, Step::Loaded);
+        order(&mut state, Command::Finish);
+        fences(&state)
+    });
+    assert!(first.contains(first.current()) && !first.contains(second.current()));
+}
+
+#[test]
+fn an_old_import_gets_an_id_only_while_it_has_no_fence() {
+    let mut state = opened();
+    step(&mut state, Step::Loaded);
+    order(&mut state, Command::Finish);
+    apply(&mut state, Body::FormatLevel(Level::Three));
+    order(&mut state, Command::Begin(7));
+    assert_eq!(Some(fences(&state).current()), state.live_import().map(|import| import.fence(1)));
+    step(&mut state, Step::Fail { reason: "no answer".into(), reloads: false });
+    step(&mut state, Step::Released);
+    order(&mut state, Command::Begin(7));
+    order(&mut state, Command::Begin(8));
+    assert_eq!(state.source_watch().map(|watch| watch.id), Some(7));
+}
+
+#[test]
+fn the_source_is_watched_from_the_switch_until_the_operator_ends_that() {
+    let mut state = begun(7);
+    step(&mut state, Step::Loaded);
+    step(&mut state, Step::Changes(vec![pair("k", 2, 2)], 2));
+    order(&mut state, Command::EndWatch);
+    order(&mut state, Command::Finish);
+    assert!(!state.watches_source());
+    step(&mut state, Step::Switch { pause_millis: 1 });
+    assert!(state.watches_source() && state.shares_leases_with_source());
+    let watch = state.source_watch().expect("it has an ID");
+    assert_eq!(watch.switch_revision, 2);
+    assert_eq!(watch.sample, [Witness::new("k".into(), Some(&pair("k", 2, 2)))]);
+    let seen = Observation {
+        slipped_revisions: 1,
+        slipped_keys: vec!["k".into()],
+        renewed_leases: vec![LeaseId(5)],
+        watchers: Some(3),
+        ..Observation::default()
+    };
+    order(&mut state, Command::Observed(Box::new(seen)));
+    order(&mut state, Command::Contact(Contact::Silent));
+    assert!(state.shares_leases_with_source());
+    order(&mut state, Command::Contact(Contact::Lost));
+    assert!(state.watches_source() && !state.shares_leases_with_source());
+    order(&mut state, Command::EndWatch);
+    assert!(!state.watches_source());
+}
+
+#[test]
+fn a_compacted_source_is_recognized_only_by_a_key_that_it_still_has() {
+    let witness = |found: Option<Pair>| [Witness::new("k".into(), found.as_ref())];
+    let ours = witness(Some(pair("k", 2, 4)));
+    let lineage = |theirs| Lineage::at_later_revision(5, &ours, &witness(theirs));
+    assert_eq!(lineage(Some(pair("k", 2, 4))), Lineage::Same);
+    assert_eq!(lineage(Some(pair("k", 2, 9))), Lineage::Same);
+    assert_eq!(lineage(Some(pair("k", 2, 3))), Lineage::Different);
+    assert_eq!(lineage(Some(pair("k", 3, 9))), Lineage::Different);
+    assert_eq!(
+        lineage(Some(Pair { value: "other".into(), ..pair("k", 2, 4) })),
+        Lineage::Different
+    );
+    assert_eq!(lineage(Some(pair("k", 6, 6))), Lineage::Unknown);
+    assert_eq!(lineage(None), Lineage::Unknown);
+}
+
+#[test]
+fn listed_users_keep_their_passwords_and_new_ones_have_none_that_works() {
+    use crate::store::v2::auth::PasswordHash;
+    let user = |hash: &str| v3::auth::User { hash: Some(PasswordHash(hash.into())), roles: vec![] };
+    let mut auth = v3::auth::Auth::kept(false, 9);
+    auth.put_user("root".into(), Some(user("secret")));
+    auth.put_user("leaver".into(), Some(user("old")));
+    let users = [("root".into(), vec!["root".into()]), ("new".into(), vec!["deleted".into()])];
+    let listing = Listing { is_enabled: true, users: users.into(), ..Listing::default() };
+    let followed = Users::of(&auth).following(&listing).expect("it has a root");
+    assert!(followed.are_from_revision(9));
+    let mut state = begun(7);
+    step(&mut state, followed.step());
+    let auth = state.v3_auth();
+    assert!(auth.is_enabled());
+    assert_eq!((auth.user("leaver"), auth.user("new")), (None, Some(&user(""))));
+    assert_eq!(auth.user("root").map(|root| &root.hash), Some(&user("secret").hash));
+}
+
+#[test]
+fn the_hash_without_a_revision_is_that_of_the_current_state() {
+    let hashes = [false, true].map(|remembers| {
+        let mut state = State::new(3);
+        if remembers {
+            state.v3_mut().remember_hashes();
+        }
+        apply(&mut state, Body::V3(v3::Write::Put(put(1, None))));
+        apply(&mut state, Body::V3(v3::Write::Put(put(1, None))));
+        apply(&mut state, Body::V3(v3::Write::Compact { revision: 3, physical: false }));
+        hash(&mut state)
+    });
+    assert_eq!(hashes[0], hashes[1]);
 }

@@ -25,6 +25,7 @@ impl State {
             level,
             is_v2_closed,
             live_import,
+            source_watch,
         } = particulars;
         let theirs = &other.particulars;
         first_difference([
@@ -41,6 +42,7 @@ impl State {
             ("format level", *level == theirs.level),
             ("v2 switch", *is_v2_closed == theirs.is_v2_closed),
             ("live import", *live_import == theirs.live_import),
+            ("watch on the source", *source_watch == theirs.source_watch),
         ])
         .or_else(|| v2.difference(&other.v2))
         .or_else(|| v3.difference(&other.v3))

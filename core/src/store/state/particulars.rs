@@ -15,7 +15,7 @@ use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
 use crate::store::alarm::Alarms;
 use crate::store::downgrade::Downgrade;
-use crate::store::live_import::Progress;
+use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::membership::Membership;
 use crate::store::v3::Authors;
 use crate::store::v3::auth::Auth;
@@ -46,6 +46,8 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) is_v2_closed: bool,
     /// Stored in a checkpoint chunk of its own.
     pub(in crate::store) live_import: Option<Progress>,
+    /// Only with `live_import`. A restored cluster has none, so it never fences anything.
+    pub(in crate::store) source_watch: Option<Rc<SourceWatch>>,
 }
 
 impl State {
@@ -140,7 +142,8 @@ impl Particulars {
             self.alarms.hash(),
             self.auth.hash(),
             self.downgrade.hash(),
-            self.live_import.as_ref().map_or(0, Progress::hash),
+            self.live_import.as_ref().map_or(0, Progress::hash)
+                ^ self.source_watch.as_deref().map_or(0, SourceWatch::hash),
             // Zero at level 1, where members of 0.1.0 compare this hash with theirs.
             u64::from(self.level.number() - 1),
         ];
@@ -216,6 +219,7 @@ impl Particulars {
             level: Level::One,
             is_v2_closed: false,
             live_import: None,
+            source_watch: None,
         })
     }
 }

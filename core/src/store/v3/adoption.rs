@@ -170,7 +170,7 @@ impl Store {
         Ok(())
     }
 
-    fn live(&self, key: &[u8]) -> Option<Record> {
+    pub(in crate::store) fn live(&self, key: &[u8]) -> Option<Record> {
         self.content.find(key, Revision::end_of(self.revision())).cloned()
     }
 
@@ -217,8 +217,13 @@ impl Store {
         for id in Vec::from_iter(leases.iter().map(|(id, _)| id).filter(is_unused)) {
             leases.end(id);
         }
+        self.adopt_grants(ttls);
+    }
+
+    /// Adds these leases, or changes their TTLs.
+    pub(in crate::store) fn adopt_grants(&mut self, ttls: &[(LeaseId, u64)]) {
         for (id, ttl) in ttls {
-            leases.set(*id, adopted_lease(UNKNOWN_TTL.min(*ttl)));
+            self.content.leases.set(*id, adopted_lease(UNKNOWN_TTL.min(*ttl)));
         }
         self.visit(ttls.len());
     }

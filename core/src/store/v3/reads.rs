@@ -41,10 +41,11 @@ impl Store {
     /// answer it is long, and [`Self::work`] will answer it under this id.
     pub fn hash_history(&mut self, revision: i64, work: WorkId) -> Option<Finished> {
         let (present, content) = (self.revision(), &self.content);
-        let revision = if revision == 0 { present } else { revision };
+        // Only an explicit revision gets the hash from before a compaction (etcd).
         if let Some(hashed) = content.remembered.of(revision) {
             return Some(Ok(Answer::Hash { revision: present, hashed }));
         }
+        let revision = if revision == 0 { present } else { revision };
         // Before the first revision there was nothing, whatever was compacted (etcd).
         let checked = match revision {
             ..0 => Ok(()),

@@ -2,7 +2,7 @@
 
 use quorra_core::replica::Request as Question;
 use quorra_core::store::command::Body;
-use quorra_core::store::live_import::{Command, Phase};
+use quorra_core::store::live_import::{Command, Contact, Phase};
 use quorra_core::time::WallTime;
 
 use super::call::Unary;
@@ -51,14 +51,20 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
         "" | "status" => None,
         "finish" => Some(Command::Finish),
         "abort" => Some(Command::Abort),
+        "end-watch" => Some(Command::EndWatch),
         _ => {
             return Err(Status::new(
                 Code::InvalidArgument,
-                "action must be status, finish or abort",
+                "action must be status, finish, abort or end-watch",
             ));
         }
     };
-    let Some(command) = command.filter(|_| call.view.replica.state().is_importing()) else {
+    let state = call.view.replica.state();
+    let applies = |command: &Command| match command {
+        Command::EndWatch => state.watches_source(),
+        _ => state.is_importing(),
+    };
+    let Some(command) = command.filter(applies) else {
         return call.answer(import_status(call.view));
     };
     ask(Question::Write(Body::Import(Box::new(command))), |reply, call| {
@@ -66,21 +72,54 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
     })
 }
 
-fn import_status(view: View<'_>) -> ImportResponse {
+/// Why the fence of an import that is over is not known to be as it should. Empty if it is.
+fn unverified(view: View<'_>) -> String {
+    let state = view.replica.state();
+    let is_open =
+        |phase, attempts| phase == Phase::Finished || phase == Phase::Aborted && attempts > 0;
+    if !state.live_import().is_some_and(|import| is_open(import.phase, import.attempts)) {
+        return String::new();
+    }
+    match state.source_watch() {
+        None => "this cluster does not watch the source, because it was restored, or its import ended below format level 3",
+        Some(watch) if watch.is_ended => "the watch on the source was ended",
+        Some(watch) if !watch.observed.unverified.is_empty() => &watch.observed.unverified,
+        Some(watch) if watch.contact != Contact::Answering => "the source does not answer",
+        Some(_) if view.replica.raft().leader().is_none() => "this member has no leader",
+        Some(_) => "",
+    }
+    .into()
+}
+
+pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     let (replica, state) = (view.replica, view.replica.state());
     let import = state.live_import().cloned().unwrap_or_default();
     let phase = match state.live_import() {
         None if !replica.is_importing() => "none",
         found => found.map_or(Phase::Loading, |import| import.phase).name(),
     };
+    let watch = state.source_watch().cloned().unwrap_or_default();
+    let (seen, unverified) = (watch.observed, unverified(view));
+    // What the source was last seen to do says nothing about the present.
+    let is_current = import.phase == Phase::Finished && unverified.is_empty();
+    let renewed = seen.renewed_leases.iter().filter(|_| is_current);
     ImportResponse {
+        id: watch.id,
+        watching: state.watches_source(),
+        unverified,
+        slipped_revisions: seen.slipped_revisions,
+        slipped_keys: seen.slipped_keys,
+        renewed_leases: renewed.map(|id| format!("{:016x}", id.0)).collect(),
+        source_watchers: seen.watchers.filter(|_| is_current).map_or(-1, u64::cast_signed),
+        leases_suspended: state.shares_leases_with_source() && !is_current,
+        other_fence: seen.has_other_fence && is_current,
         member: replica.id().to_string(),
         phase: phase.into(),
         source: import.origin.endpoints,
         revision: state.revision(),
         source_revision: import.source_revision,
         warning: import.origin.warning,
-        problem: import.problem,
+        problem: replica.import_waits_for().unwrap_or(import.problem),
         attempts: import.attempts,
         outdated: !import.failure.is_empty() && import.after_release == Phase::Loading,
         failure: import.failure,

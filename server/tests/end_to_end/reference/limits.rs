@@ -451,6 +451,16 @@ fn operations() -> Vec<Row> {
             "The backup gets a gap, and continues with a full backup.",
         ),
         row(
+            "Time for which a silent source suspends the expiry of imported leases",
+            format!("{} minutes", IMPORT_GRACE_SECONDS / 60),
+            "They get one more TTL, and then expire unless they are renewed in this cluster.",
+        ),
+        row(
+            "Slipped keys, and renewed leases, that `import status` lists",
+            format!("{IMPORT_LISTED_MAX} each"),
+            "Further ones are not listed.",
+        ),
+        row(
             "Rows in one response of the diagnostics API",
             count(integer("net/src/api/v3/insight/mod.rs", "ROWS_MAX")),
             "A larger limit in the request is reduced to this number.",

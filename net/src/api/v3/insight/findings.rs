@@ -79,6 +79,8 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(self_repair(&standing, view));
     found.extend([operations::backup_old(view), operations::import(view)].into_iter().flatten());
     found.extend(upgrade::pending(view));
+    found.extend(operations::import_watch(view));
+    found.extend(operations::import_second_writer(view));
     advice(&standing, view, &mut found);
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {

@@ -1,4 +1,4 @@
-//! `import status`, `import finish` and `import abort`. The cluster does the work, so an interrupted
+//! `import status`, `finish`, `abort` and `end-watch`. The cluster does the work, so an interrupted
 //! command changes nothing about it, and can be run again.
 
 use std::io::Write;
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Command;
 use quorra::shell;
+use quorra_core::limits::{IMPORT_GRACE_SECONDS, IMPORT_LISTED_MAX};
 use quorra_net::grpc::Code;
 use quorra_net::proto::admin::{ImportRequest, ImportResponse};
 use serde_json::json;
@@ -21,12 +22,15 @@ use crate::restore_point::show;
 const POLL: Duration = Duration::from_millis(20);
 /// How long the cluster may be unreachable, or the import stuck, before a command gives up.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long `abort` waits for the first check of the source.
+const FENCE_CHECK: Duration = Duration::from_secs(5);
 /// How often `finish` tries, if it finds the copy outdated each time.
 const ATTEMPTS_MAX: u64 = 3;
 
 pub(super) fn command() -> Command {
     let finish = "Fence the source, compare both stores, and open this cluster for writes.";
     let abort = "End the import for good, and leave the source writable.";
+    let end_watch = "Stop checking the source after finish or abort. Run it when the source is stopped for good.";
     let dry_run = || boolean("dry-run", "Print what would be done, and change nothing.");
     Command::new("import")
         .about("Show, finish or abort a live import from etcd (--import-from).")
@@ -38,6 +42,7 @@ pub(super) fn command() -> Command {
             ),
             verb("import finish", finish, "").arg(dry_run()),
             verb("import abort", abort, "").arg(dry_run()),
+            verb("import end-watch", end_watch, "").arg(dry_run()),
         ])
 }
 
@@ -51,31 +56,29 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         let problem = go::visible(&status.problem);
         return Err(failed(ERROR, format!("the import cannot finish: {problem}")));
     }
-    if path[1] != "status" && !is_dry {
+    if path[1] == "end-watch" && !is_dry {
+        status = ask(&client, "end-watch").map_err(Failure::of_admin_call)?;
+    } else if path[1] != "status" && !is_dry {
         let outcome = drive(&client, path[1], &mut status);
         show("");
         outcome.map_err(|reason| failed(ERROR, format!("{reason}{}", state_of_source(&status))))?;
     }
-    if is_json {
-        let ImportResponse {
-            phase,
-            source,
-            revision,
-            source_revision,
-            warning,
-            problem,
-            failure,
-            pause,
-            ..
-        } = status;
-        let report = json!({
-            "phase": phase, "source": source, "revision": revision, "source_revision": source_revision,
-            "warning": warning, "problem": problem, "failure": failure, "pause_ms": pause, "dry_run": is_dry,
-        });
-        return Ok(writeln!(out, "{report}")?);
+    match is_json {
+        true => writeln!(out, "{}", report(&status, is_dry))?,
+        false => print(&status, out)?,
     }
-    print(&status, out)?;
+    if path[1] == "status" && status.watching && status.slipped_revisions > 0 {
+        let reason = "the source has accepted writes since the switch, and this cluster lacks them. Repeat \
+                      the ones that are needed here. Then stop the source, and run: quorractl import end-watch";
+        return Err(failed(ERROR, reason));
+    }
+    if is_json {
+        return Ok(());
+    }
     match (is_dry, path[1], status.phase.as_str()) {
+        (true, "end-watch", _) if status.watching => {
+            writeln!(out, "Dry run: this would stop checking the source's fence and leases.")?;
+        }
         (false, ..) | (_, _, "finished" | "aborted") => {}
         (_, "finish", _) => writeln!(
             out,
@@ -87,6 +90,32 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         )?,
     }
     Ok(())
+}
+
+fn report(status: &ImportResponse, is_dry: bool) -> serde_json::Value {
+    let ImportResponse {
+        phase,
+        source,
+        revision,
+        source_revision,
+        warning,
+        problem,
+        failure,
+        pause,
+        ..
+    } = status;
+    json!({
+        "phase": phase, "source": source, "revision": revision, "source_revision": source_revision,
+        "warning": warning, "problem": problem, "failure": failure, "pause_ms": pause, "dry_run": is_dry,
+        "id": format!("{:016x}", status.id), "watching": status.watching, "unverified": status.unverified,
+        "slipped_revisions": status.slipped_revisions, "slipped_keys": slipped_keys(status),
+        "renewed_leases": status.renewed_leases, "source_watchers": u64::try_from(status.source_watchers).ok(),
+        "leases_suspended": status.leases_suspended, "other_fence": status.other_fence,
+    })
+}
+
+fn slipped_keys(status: &ImportResponse) -> Vec<String> {
+    status.slipped_keys.iter().map(|key| key.escape_ascii().to_string()).collect()
 }
 
 /// Whether the cluster rejects writes because of an import.
@@ -109,6 +138,9 @@ fn check(action: &str, status: &ImportResponse) -> Outcome {
             "the import is finished, and cannot be aborted. The source stays fenced, \
                                   because this cluster may have newer writes"
         }
+        ("end-watch", "loading" | "following" | "finishing" | "releasing") => {
+            "the import is not over. Run \"quorractl import finish\" or \"quorractl import abort\" first"
+        }
         _ => return Ok(()),
     };
     Err(failed(ERROR, reason))
@@ -118,7 +150,7 @@ fn check(action: &str, status: &ImportResponse) -> Outcome {
 fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(), String> {
     let attempts_before = status.attempts - u64::from(status.phase == "finishing");
     let (mut advanced, mut has_asked) = (Instant::now(), false);
-    let mut last_notice = String::new();
+    let (mut last_notice, mut aborted_at) = (String::new(), None);
     loop {
         check(action, status).map_err(|Failure { message, .. }| {
             message.trim_start_matches("Error: ").trim_end().to_owned()
@@ -128,6 +160,14 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
         let retries =
             has_failed && status.outdated && status.attempts - attempts_before < ATTEMPTS_MAX;
         let next = match (action, status.phase.as_str()) {
+            // The leader looks for a fence that has arrived late.
+            (_, "aborted")
+                if status.watching
+                    && !status.unverified.is_empty()
+                    && aborted_at.get_or_insert_with(Instant::now).elapsed() < FENCE_CHECK =>
+            {
+                "status"
+            }
             (_, "finished" | "aborted") => return Ok(()),
             (_, "following" | "loading") if has_failed && !retries => {
                 return Err(format!("finish has failed: {}", status.failure));
@@ -220,9 +260,24 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
             writeln!(out, "The import is finishing. {source} may be fenced. {}", way_back(status))
         }
         "releasing" => writeln!(out, "The import is removing its fence from {source}."),
+        "aborted" if !status.unverified.is_empty() => writeln!(
+            out,
+            "The import is aborted. Fence unverified: {}.\nIf the source rejects writes, run: etcdctl \
+             --endpoints {} alarm disarm",
+            go::visible(&status.unverified),
+            shell::quote(&source)
+        ),
         "aborted" => writeln!(
             out,
-            "The import is aborted, and does not fence the source. Stop this cluster, and delete its data."
+            "The import is aborted, and does not fence the source. Check that the source has its data. \
+             Then stop this cluster, and delete its data."
+        ),
+        _ if !status.unverified.is_empty() => writeln!(
+            out,
+            "The import is finished. Writes were paused for {} ms.\nThis cluster accepts writes. The state \
+             of {source} is: fence unverified, because {}.",
+            status.pause,
+            go::visible(&status.unverified)
         ),
         _ => writeln!(
             out,
@@ -231,6 +286,9 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
             status.pause
         ),
     }?;
+    if status.phase == "finished" {
+        print_watch(status, out)?;
+    }
     let notes = [
         ("Warning", &status.warning),
         ("It does not advance", &status.problem),
@@ -240,4 +298,42 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
         writeln!(out, "{label}: {}.", go::visible(text))?;
     }
     Ok(())
+}
+
+/// What the source of a finished import still does.
+fn print_watch(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
+    let list = |items: &[String]| {
+        let more = if items.len() >= IMPORT_LISTED_MAX { ", and perhaps more" } else { "" };
+        if items.is_empty() { "none seen".into() } else { items.join(", ") + more }
+    };
+    if status.slipped_revisions > 0 {
+        let (count, keys) = (status.slipped_revisions, list(&slipped_keys(status)));
+        writeln!(out, "Writes have slipped through the fence. Revisions: {count}. Keys: {keys}.")?;
+    }
+    if status.other_fence {
+        writeln!(
+            out,
+            "The source has another CORRUPT alarm. Check that no other cluster has imported it."
+        )?;
+    }
+    if !status.watching {
+        return Ok(());
+    }
+    if status.leases_suspended {
+        let minutes = IMPORT_GRACE_SECONDS / 60;
+        writeln!(
+            out,
+            "Imported leases do not expire until the source answers, or has been silent for {minutes} minutes."
+        )?;
+    }
+    if status.unverified.is_empty() {
+        let watchers = u64::try_from(status.source_watchers)
+            .map_or_else(|_| "unknown".into(), |it| it.to_string());
+        let leases = go::visible(&list(&status.renewed_leases));
+        writeln!(
+            out,
+            "Watchers at the source: {watchers}. Leases that are renewed there: {leases}."
+        )?;
+    }
+    Ok(writeln!(out, "When the source is stopped for good, run: quorractl import end-watch")?)
 }

@@ -1,10 +1,12 @@
-//! The findings `backup-old` and `import`. Only the leader knows how the backup is doing.
+//! The findings about backups and a live import. Only the leader knows how the backup is doing.
 
+use quorra_core::limits::IMPORT_GRACE_SECONDS;
 use quorra_core::store::live_import::Phase;
 use quorra_core::time::{Duration, WallTime};
 
 use super::{Finding, Level, span};
 use crate::api::View;
+use crate::api::v3::admin::import_status;
 
 /// How much later than two of its intervals a backup may be.
 const SLACK: Duration = Duration::from_secs(600);
@@ -44,11 +46,16 @@ pub(super) fn backup_old(view: View<'_>) -> Option<Finding> {
 }
 
 pub(super) fn import(view: View<'_>) -> Option<Finding> {
-    let import = view.replica.state().live_import().filter(|it| it.phase != Phase::Finished)?;
+    if !view.replica.is_importing() {
+        return None;
+    }
+    let mut import = view.replica.state().live_import().cloned().unwrap_or_default();
+    import.problem = view.replica.import_waits_for().unwrap_or(import.problem);
     let (follows, mend) = match import.phase {
-        Phase::Aborted => {
-            ("This cluster will never accept writes. Stop it, and delete its data.", "")
-        }
+        Phase::Aborted => (
+            "This cluster will never accept writes. If the source has the data, stop this cluster and delete its data.",
+            "",
+        ),
         Phase::Following => {
             ("Writes and watches are rejected until it is finished.", "quorractl import finish")
         }
@@ -67,5 +74,80 @@ pub(super) fn import(view: View<'_>) -> Option<Finding> {
         evidence: format!("Its phase is {}.{problem}", import.phase.name()),
         follows: follows.into(),
         mend: mend.into(),
+    })
+}
+
+pub(super) fn import_watch(view: View<'_>) -> Option<Finding> {
+    let status = view.replica.state().watches_source().then(|| import_status(view))?;
+    let (level, what, evidence) = match status.unverified.as_str() {
+        "" if status.phase == Phase::Aborted.name() => return None,
+        "" => (
+            Level::Advice,
+            "The source of the import is still running",
+            format!(
+                "It is fenced. Leases that are renewed there: {}.",
+                status.renewed_leases.len()
+            ),
+        ),
+        reason => {
+            (Level::Warn, "The fence of the import is unverified", format!("The reason: {reason}."))
+        }
+    };
+    let leases = match status.leases_suspended {
+        true => format!(
+            "The expiry of imported leases is suspended until the source answers, the watch is ended, or \
+             it has been silent for {} minutes. ",
+            IMPORT_GRACE_SECONDS / 60
+        ),
+        false => String::new(),
+    };
+    let follows = match status.phase == Phase::Aborted.name() {
+        true => "A delayed fence may keep the source from accepting writes.".into(),
+        false => {
+            format!("{leases}Move the source's clients, stop it for good, and then end the watch.")
+        }
+    };
+    let mend = "quorractl import status".into();
+    Some(Finding {
+        id: "import-watch",
+        level,
+        about: None,
+        what: what.into(),
+        evidence,
+        follows,
+        mend,
+    })
+}
+
+pub(super) fn import_second_writer(view: View<'_>) -> Option<Finding> {
+    /// `import status` lists more.
+    const KEYS: usize = 10;
+    let status = view.replica.state().watches_source().then(|| import_status(view))?;
+    let keys =
+        status.slipped_keys.iter().take(KEYS).map(|key| format!("\"{}\"", key.escape_ascii()));
+    let (what, evidence) = match status.slipped_revisions {
+        0 if !status.other_fence => return None,
+        0 => (
+            "Another cluster may have imported the same source",
+            "The source has a CORRUPT alarm that is not this import's.".into(),
+        ),
+        count => (
+            "The source of the import has accepted writes since the switch",
+            format!(
+                "Revisions made there: {count}. Their keys include: {}.",
+                Vec::from_iter(keys).join(", ")
+            ),
+        ),
+    };
+    Some(Finding {
+        id: "import-second-writer",
+        level: Level::Bad,
+        about: None,
+        what: what.into(),
+        evidence,
+        follows: "This cluster lacks those writes. Repeat the ones that are needed here, before you stop \
+                  the source and end the watch."
+            .into(),
+        mend: "quorractl import status".into(),
     })
 }

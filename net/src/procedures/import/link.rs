@@ -1,41 +1,41 @@
-//! The import thread's connection to its member: each answer is followed by a new report.
+//! The driver's connection to its member: each answer is followed by a new report.
 
-use std::time::Duration;
+use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
+use quorra_core::store::live_import::{Observation, Phase, Step};
+use quorra_core::time::Duration;
 
-use quorra_core::replica::{ImportNext, ImportReport, JobId, JobResult};
-use quorra_core::store::live_import::{Phase, Step};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::timeout;
-
-use super::Stop;
-use crate::workers::Courier;
+use super::concurrency::within;
+use super::{Environment, Member, Stop};
 
 /// A member that has lost its leadership sends no report. A step may also wait long, for a checkpoint.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-pub(super) struct Link {
-    reports: UnboundedReceiver<(JobId, Box<ImportReport>)>,
-    courier: Courier,
+pub(super) struct Link<'a, E, M> {
+    env: &'a E,
+    member: M,
     /// The job that has not been answered yet.
     job: Option<JobId>,
     report: Option<Box<ImportReport>>,
 }
 
-impl Link {
-    pub(super) fn new(
-        reports: UnboundedReceiver<(JobId, Box<ImportReport>)>,
-        courier: Courier,
-    ) -> Self {
-        Self { reports, courier, job: None, report: None }
+impl<'a, E: Environment, M: Member> Link<'a, E, M> {
+    pub(super) fn new(env: &'a E, member: M) -> Self {
+        Self { env, member, job: None, report: None }
     }
 
     /// Waits until the member wants an answer. False if the member has stopped.
     pub(super) async fn await_job(&mut self) -> bool {
-        while self.job.is_none() || !self.reports.is_empty() {
-            let Some((job, report)) = self.reports.recv().await else { return false };
-            (self.job, self.report) = (Some(job), Some(report));
+        loop {
+            let next = match self.job {
+                Some(_) => within(self.env, Duration::ZERO, self.member.next_job()).await,
+                None => Some(self.member.next_job().await),
+            };
+            match next {
+                Some(Some((job, report))) => (self.job, self.report) = (Some(job), Some(report)),
+                Some(None) => return false,
+                None => return true,
+            }
         }
-        true
     }
 
     /// The newest report.
@@ -50,11 +50,16 @@ impl Link {
     /// Answers, and waits for the next report of the same term.
     pub(super) async fn exchange(&mut self, next: ImportNext) -> Result<(), Stop> {
         let (term, job) = (self.report().term, self.job.take().ok_or(Stop::Interrupted)?);
-        self.courier.deliver(job, JobResult::Import(next));
-        match timeout(PATIENCE, self.await_job()).await {
-            Ok(true) if self.report().term == term => Ok(()),
+        self.member.answer(job, next);
+        match within(self.env, PATIENCE, self.await_job()).await {
+            Some(true) if self.report().term == term => Ok(()),
             _ => Err(Stop::Interrupted),
         }
+    }
+
+    pub(super) async fn inspect(&mut self) -> Result<ImportInspection, Stop> {
+        self.exchange(ImportNext::Inspect).await?;
+        self.report().inspection.clone().ok_or(Stop::Interrupted)
     }
 
     /// Has a step applied.
@@ -79,5 +84,13 @@ impl Link {
         let is_known = self.report().progress.problem == text;
         self.exchange(if is_known { ImportNext::Report } else { ImportNext::Problem(text.into()) })
             .await
+    }
+
+    /// Has the result of a check recorded, unless the import has no replicated state for it.
+    pub(super) async fn observed(&mut self, seen: &Observation) -> Result<(), Stop> {
+        while self.report().watch.as_ref().is_some_and(|watch| watch.observed != *seen) {
+            self.exchange(ImportNext::Observed(Box::new(seen.clone()))).await?;
+        }
+        Ok(())
     }
 }

@@ -1,0 +1,400 @@
+//! The leader's part in a [live import](crate::store::live_import), and what clients may do meanwhile.
+//!
+//! Leader and driver take turns. The leader reports the applied state in a job, the driver reads from
+//! the source and returns the next step, and the leader reports again once that is applied.
+
+mod leases;
+mod reads;
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha1::{Digest, Sha1};
+
+use self::leases::SourceLeases;
+pub(super) use self::reads::SourceReads;
+use super::{Effect, Effects, Failure, Job, JobId, Read, Replica, RequestId, Response};
+use crate::format::Level;
+use crate::identity::ClusterId;
+use crate::raft::{Index, Term};
+use crate::store::State;
+use crate::store::command::Body;
+use crate::store::live_import::{
+    Command, Fences, Observation, Phase, Progress, SourceWatch, Step, Users, Witness,
+};
+use crate::store::v3::{Answer, Hashed, LeaseId};
+use crate::time::{Duration, Instant};
+
+/// Names the leader's own request for the hash. Drivers count theirs up from zero.
+pub(super) const HASH_REQUEST: RequestId = RequestId(u64::MAX);
+/// How long the leader waits when it cannot propose.
+const PAUSE: Duration = Duration::from_millis(100);
+const NO_ROOM: &str = "a member has reached its memory limit, or the leader's disk is full. Raise \
+                       --memory-limit or free disk space, and the import continues";
+const NO_FLAGS: &str =
+    "the leader was started without --import-from. Restart it with its --import-* flags";
+
+/// What the driver is told before each step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportReport {
+    /// The leader's term.
+    pub term: Term,
+    /// This cluster.
+    pub cluster: ClusterId,
+    /// The replicated state of the import.
+    pub progress: Progress,
+    /// The v3 store's revision.
+    pub revision: i64,
+    /// Its compacted revision, or -1.
+    pub compact_revision: i64,
+    /// The revision of its users and roles.
+    pub auth_revision: u64,
+    /// Its HashKV, if the driver has asked for it.
+    pub hash: Option<Hashed>,
+    /// The rest of the replicated state, unless the import has no ID.
+    pub watch: Option<SourceWatch>,
+    /// Present if the driver has asked for it.
+    pub inspection: Option<ImportInspection>,
+    /// After the switch, the leases whose remaining time should be read from the source.
+    pub leases: Vec<LeaseId>,
+}
+
+impl ImportReport {
+    /// The fences of the attempts so far.
+    #[must_use]
+    pub fn fences(&self) -> Fences {
+        Fences::new(&self.progress, self.watch.as_ref(), self.cluster.0)
+    }
+}
+
+/// What is too costly to be in every report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ImportInspection {
+    /// Some keys at the report's revision.
+    pub sample: Vec<Witness>,
+    /// The users and roles.
+    pub users: Users,
+}
+
+/// What the driver wants next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImportNext {
+    /// To have this step applied.
+    Step(Step),
+    /// To have it recorded why the import does not advance; empty if it does again.
+    Problem(String),
+    /// A report with the hash.
+    Hash,
+    /// A new report.
+    Report,
+    /// A report with an inspection.
+    Inspect,
+    /// To have the reads answered that wait for this number: see [`SourceWatch::reads_wanted`].
+    ServeReads(u64),
+    /// To have the result of a check of the source recorded.
+    Observed(Box<Observation>),
+    /// The source has answered. With the whole seconds that leases have left there; negative if expired.
+    Answered(Vec<(LeaseId, i64)>),
+}
+
+/// Exists on members that were started with `--import-from`, and on those that lead an import or its watch.
+#[derive(Default)]
+pub(super) struct Importer {
+    /// Without a driver, the leader can only record why the import does not advance.
+    has_driver: bool,
+    term: Term,
+    stage: Stage,
+    leases: SourceLeases,
+    /// The last entry that records whether the source answers.
+    contact_entry: Index,
+    /// When that has to be looked at again.
+    contact_due: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Stage {
+    #[default]
+    Ready,
+    Pausing(Instant),
+    /// With the number of steps that the driver was told.
+    Reported(JobId, u64),
+    Inspecting,
+    Hashing,
+    Hashed(Hashed),
+    Proposed(Index),
+}
+
+impl Importer {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.stage {
+            Stage::Pausing(until) => Some(until.or_earlier(&[self.contact_due])),
+            _ => self.contact_due,
+        }
+    }
+
+    pub(super) fn on_hash(&mut self, outcome: Result<Response, Failure>) {
+        self.stage = match (self.stage, outcome) {
+            (Stage::Hashing, Ok(Response::V3(Ok(Answer::Hash { hashed, .. })))) => {
+                Stage::Hashed(hashed)
+            }
+            (Stage::Hashing, _) => Stage::Ready,
+            (stage, _) => stage,
+        };
+    }
+
+    /// Whether the state lacks, or is about to lack, its clients' permission to write.
+    fn closes(importer: Option<&Self>, state: &State) -> bool {
+        state.is_importing() || importer.is_some() && state.is_unused()
+    }
+}
+
+fn reads_keys(read: &Read) -> bool {
+    matches!(read, Read::V3Range { .. } | Read::V3ReadTxn { .. } | Read::LeaseKeys(_))
+}
+
+impl Replica {
+    /// Makes an unused cluster import, and this member continue an import when it leads. The driver
+    /// must perform [`Job::Import`]. Call it before the first step.
+    pub fn enable_import(&mut self) {
+        self.importer = Some(Importer { has_driver: true, ..Importer::default() });
+    }
+
+    /// Whether clients cannot write, because an import is not finished or is about to begin.
+    #[must_use]
+    pub fn is_importing(&self) -> bool {
+        Importer::closes(self.importer.as_ref(), self.state())
+    }
+
+    /// Why an import keeps this member from serving linearizable reads, if it does.
+    #[must_use]
+    pub fn import_obstacle(&self) -> Option<&'static str> {
+        if !self.is_importing() {
+            return None;
+        }
+        let Some(import) = self.state().live_import() else {
+            return Some("the import from etcd has not begun");
+        };
+        match import.phase {
+            Phase::Loading => Some("the import from etcd is loading a snapshot"),
+            Phase::Releasing => Some("the import from etcd is removing its fence"),
+            Phase::Aborted => Some("the import from etcd is aborted"),
+            _ if !import.problem.is_empty() => Some("the import from etcd does not advance"),
+            Phase::Following | Phase::Finishing | Phase::Finished => None,
+        }
+    }
+
+    /// What an import waits for that has not begun, if this member knows.
+    #[must_use]
+    pub fn import_waits_for(&self) -> Option<String> {
+        if !self.is_importing() || self.state().live_import().is_some() {
+            return None;
+        }
+        let begin = Body::Import(Box::new(Command::Begin(0)));
+        Some(match (self.raft.leader(), self.levels.refuse(&begin, self.state())) {
+            (None, _) => "it waits for a leader. Start all members of the new cluster".into(),
+            (_, Some(Failure::FormatLevel { needed, lagging: Some(member) })) => format!(
+                "it waits for member {member}, which is down or runs a version before {}. Start or \
+                 upgrade that member, or remove it",
+                needed.since()
+            ),
+            (_, Some(_)) => {
+                "it waits for format level 3. If the members were upgraded, finalize the \
+                             upgrade"
+                    .into()
+            }
+            (_, None) => {
+                "it waits for the leader to begin it. Check that every member was started \
+                          with --import-from"
+                    .into()
+            }
+        })
+    }
+
+    /// Keys cannot be read while they are incomplete, nor be watched while they may be loaded again.
+    pub(super) fn import_forbids(&self, read: &Read) -> bool {
+        match read {
+            _ if !self.is_importing() => false,
+            Read::V3Watch { .. } => true,
+            _ if !reads_keys(read) => false,
+            _ if read.is_linearizable() => self.import_obstacle().is_some(),
+            _ => {
+                let import = self.state().live_import();
+                !import.is_some_and(|it| matches!(it.phase, Phase::Following | Phase::Finishing))
+            }
+        }
+    }
+
+    /// Whether a lease whose time is up must live on, because it may have been renewed at the source.
+    pub(super) fn holds_imported_lease(&mut self, id: LeaseId) -> bool {
+        let (now, state) = (self.now.monotonic, self.machine.state());
+        self.importer.as_mut().is_some_and(|importer| importer.leases.holds(id, now, state))
+    }
+
+    /// Reports to the driver if it is its turn. `term` is that in which this member leads.
+    pub(super) fn advance_import(&mut self, term: Option<Term>, effects: &mut Effects) {
+        let state = self.machine.state();
+        if term.is_some() && (state.is_importing() || state.watches_source()) {
+            self.importer.get_or_insert_default();
+        }
+        let Some(importer) = &mut self.importer else { return };
+        let has_driver = importer.has_driver;
+        if term != Some(importer.term) {
+            let term = term.unwrap_or_default();
+            *importer = Importer { has_driver, term, ..Importer::default() };
+        }
+        let Some(term) = term else { return };
+        self.record_contact(effects);
+        let (Some(importer), state) = (&mut self.importer, self.machine.state()) else { return };
+        let is_due = match state.live_import().map(|import| import.phase) {
+            None => state.level() >= Level::Three && state.is_unused(),
+            Some(Phase::Aborted | Phase::Finished) => state.watches_source(),
+            Some(_) => true,
+        };
+        if !is_due {
+            importer.stage = Stage::Ready;
+            return;
+        }
+        let (hash, inspects) = match importer.stage {
+            Stage::Ready => (None, false),
+            Stage::Inspecting => (None, true),
+            Stage::Hashed(hashed) => (Some(hashed), false),
+            Stage::Pausing(until) if until <= self.now.monotonic => (None, false),
+            Stage::Proposed(index) if index <= self.machine.applied().index => (None, false),
+            _ => return,
+        };
+        let is_finished = !state.is_importing();
+        let leases = if is_finished { importer.leases.questions(state) } else { Vec::new() };
+        let (progress, watch) = (state.live_import().cloned(), state.source_watch().cloned());
+        let copies = progress
+            .as_ref()
+            .is_none_or(|it| matches!(it.phase, Phase::Loading | Phase::Following));
+        let lacks_id = copies && watch.is_none() && state.level() >= Level::Three;
+        let Some(progress) = progress.filter(|_| !lacks_id) else {
+            return self.propose_import(Command::Begin(self.new_import_id()), effects);
+        };
+        let is_short = self.storage.is_short() || self.short_of_memory().next().is_some();
+        if copies && is_short || !has_driver {
+            return self.record_problem(if has_driver { NO_ROOM } else { NO_FLAGS }, effects);
+        }
+        let (id, steps) = (self.jobs.next_id(), progress.steps);
+        let inspect = || ImportInspection {
+            sample: state.import_sample(),
+            users: Users::of(state.v3_auth()),
+        };
+        let report = ImportReport {
+            term,
+            cluster: state.membership().cluster,
+            progress,
+            revision: state.revision(),
+            compact_revision: state.v3().compact_revision(),
+            auth_revision: state.v3_auth().revision(),
+            hash,
+            watch,
+            inspection: inspects.then(inspect),
+            leases,
+        };
+        effects.push(Effect::Job(id, Job::Import(Box::new(report))));
+        self.set_import_stage(Stage::Reported(id, steps));
+    }
+
+    /// Random, because the seed is. The source's clients can see it, so it must not reveal the seed.
+    fn new_import_id(&self) -> u64 {
+        let hash =
+            Sha1::new().chain_update(b"import").chain_update(self.options.seed.to_le_bytes());
+        hash.finalize().iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
+    }
+
+    /// Records why the driver gets no report.
+    fn record_problem(&mut self, problem: &str, effects: &mut Effects) {
+        let state = self.machine.state();
+        let command = match state.source_watch().filter(|_| state.watches_source()) {
+            Some(SourceWatch { observed, .. }) => (observed.unverified != problem).then(|| {
+                let unverified = problem.into();
+                Command::Observed(Box::new(Observation { unverified, ..observed.clone() }))
+            }),
+            None => {
+                let is_new = state.live_import().is_some_and(|import| import.problem != problem);
+                is_new.then(|| Command::Problem(problem.into()))
+            }
+        };
+        match command {
+            Some(command) => self.propose_import(command, effects),
+            None => self.set_import_stage(Stage::Pausing(self.now.monotonic + PAUSE)),
+        }
+    }
+
+    /// Records whether the source answers. The driver may be waiting for it, and cannot say so.
+    fn record_contact(&mut self, effects: &mut Effects) {
+        let (Some(importer), state) = (&mut self.importer, self.machine.state()) else { return };
+        let now = self.now.monotonic;
+        let contact = importer.leases.pass(now, state);
+        importer.contact_due = contact.and_then(|_| importer.leases.next_change(now));
+        let recorded = state.source_watch().map(|watch| watch.contact);
+        let Some(contact) = contact.filter(|_| contact != recorded) else { return };
+        importer.contact_due = Some(now + PAUSE);
+        if importer.contact_entry > self.machine.applied().index {
+            return;
+        }
+        let (proposals, mut way) = self.way(effects);
+        if proposals.propose_now(Body::Import(Box::new(Command::Contact(contact))), &mut way)
+            && let Some(importer) = &mut self.importer
+        {
+            importer.contact_entry = self.raft.last().index;
+        }
+    }
+
+    fn on_source_answer(&mut self, left: &[(LeaseId, i64)]) {
+        let (Some(importer), state) = (&mut self.importer, self.machine.state()) else { return };
+        importer.leases.on_answer(left, self.now.monotonic, state);
+        importer.stage = Stage::Ready;
+        for &(id, seconds) in left {
+            if let (Some(ttl), Ok(seconds)) = (state.imported_lease_ttl(id), u64::try_from(seconds))
+            {
+                // The source rounds down.
+                self.leases.prolong(id, ttl.min(seconds + 1));
+            }
+        }
+    }
+
+    pub(super) fn on_import_next(&mut self, id: JobId, next: ImportNext, effects: &mut Effects) {
+        let Some(Importer { stage: Stage::Reported(awaited, steps), .. }) = self.importer else {
+            return;
+        };
+        match next {
+            _ if awaited != id => {}
+            ImportNext::Step(step) => self.propose_import(Command::Step(steps, step), effects),
+            ImportNext::Problem(text) => self.propose_import(Command::Problem(text), effects),
+            ImportNext::Report => self.set_import_stage(Stage::Ready),
+            ImportNext::Inspect => self.set_import_stage(Stage::Inspecting),
+            ImportNext::ServeReads(number) => {
+                self.propose_import(Command::ServeReads(number), effects);
+            }
+            ImportNext::Observed(seen) => self.propose_import(Command::Observed(seen), effects),
+            ImportNext::Answered(left) => self.on_source_answer(&left),
+            ImportNext::Hash => {
+                self.set_import_stage(Stage::Hashing);
+                let outcome = self.machine.state_mut().hash_history(0);
+                let settled = self.machine.settle_read(HASH_REQUEST, outcome);
+                if let (Some(importer), Some(outcome)) = (&mut self.importer, settled) {
+                    importer.on_hash(outcome);
+                }
+            }
+        }
+    }
+
+    fn propose_import(&mut self, command: Command, effects: &mut Effects) {
+        let (proposals, mut way) = self.way(effects);
+        let stage = match proposals.propose_now(Body::Import(Box::new(command)), &mut way) {
+            true => Stage::Proposed(self.raft.last().index),
+            false => Stage::Pausing(self.now.monotonic + PAUSE),
+        };
+        self.set_import_stage(stage);
+    }
+
+    fn set_import_stage(&mut self, stage: Stage) {
+        self.importer.iter_mut().for_each(|importer| importer.stage = stage);
+    }
+}

@@ -1,0 +1,112 @@
+//! Tells the source from a cluster that has its address and its cluster ID, but another history.
+//!
+//! etcd derives its cluster ID from its flags, so a wiped or restored cluster keeps it. Its revision can
+//! also grow past the copy's. So some keys of the copy are compared with those of the source.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::store::v3::{Interval, Pair};
+use crate::store::{State, hash};
+
+/// How many of the newest revisions give keys to a sample, and how many keys each of them gives.
+const REVISIONS: usize = 16;
+const KEYS_PER_REVISION: usize = 2;
+/// How many keys are taken from the start of the key space. Those are often old.
+const FIRST_KEYS: usize = 32;
+/// No key is added to a sample whose keys have this size.
+const KEY_BYTES_MAX: usize = 64 << 10;
+
+/// A key at one revision. All numbers are zero if it does not exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Witness {
+    /// The key.
+    pub key: Bytes,
+    pub(super) create_revision: i64,
+    pub(super) mod_revision: i64,
+    pub(super) value_hash: u64,
+}
+
+/// What a sample says about the history of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lineage {
+    /// It continues the history that the sample was taken from.
+    Same,
+    /// It contradicts the sample.
+    Different,
+    /// It is compacted, and none of the sample's keys is left.
+    Unknown,
+}
+
+impl Witness {
+    /// A key, and what a store has under it.
+    #[must_use]
+    pub fn new(key: Bytes, found: Option<&Pair>) -> Self {
+        match found {
+            Some(&Pair { create_revision, mod_revision, ref value, .. }) => {
+                Self { key, create_revision, mod_revision, value_hash: hash::of_block(value) }
+            }
+            None => Self { key, ..Self::default() },
+        }
+    }
+
+    fn exists(&self) -> bool {
+        self.create_revision > 0
+    }
+}
+
+impl Lineage {
+    /// Compares a sample with the same keys of a store at the sample's revision.
+    #[must_use]
+    pub fn at_same_revision(sample: &[Witness], found: &[Witness]) -> Self {
+        if sample == found { Self::Same } else { Self::Different }
+    }
+
+    /// Compares a sample of `revision` with the same keys of a store at a later one.
+    #[must_use]
+    pub fn at_later_revision(revision: i64, sample: &[Witness], found: &[Witness]) -> Self {
+        let mut lineage =
+            if sample.iter().any(Witness::exists) { Self::Unknown } else { Self::Same };
+        for (ours, theirs) in sample.iter().zip(found) {
+            if !theirs.exists() || theirs.create_revision > revision {
+                continue;
+            }
+            let is_unchanged = theirs.mod_revision <= revision;
+            if theirs.create_revision != ours.create_revision || is_unchanged && theirs != ours {
+                return Self::Different;
+            }
+            lineage = Self::Same;
+        }
+        lineage
+    }
+}
+
+impl State {
+    /// Some keys at the current revision: those that were changed last, and the first ones.
+    pub(crate) fn import_sample(&self) -> Vec<Witness> {
+        let (store, all) = (self.v3(), Interval::From(Bytes::from_static(&[0])));
+        let newest = (store.compact_revision().max(1) + 1..=store.revision()).rev().take(REVISIONS);
+        let changed = newest.flat_map(|at| store.changes(&all, at, 0).take(KEYS_PER_REVISION));
+        let changed = changed.map(|change| Bytes::copy_from_slice(change.record.key()));
+        let first = store.records_at(store.revision()).take(FIRST_KEYS);
+        let (mut keys, mut bytes) = (BTreeSet::new(), 0);
+        for key in changed.chain(first.map(|record| Bytes::copy_from_slice(record.key()))) {
+            if bytes < KEY_BYTES_MAX {
+                bytes += key.len();
+                keys.insert(key);
+            }
+        }
+        let witness = |key: Bytes| match store.live(&key) {
+            Some(record) => Witness {
+                create_revision: record.create_revision(),
+                mod_revision: record.mod_revision(),
+                value_hash: hash::of_block(record.value()),
+                key,
+            },
+            None => Witness::new(key, None),
+        };
+        keys.into_iter().map(witness).collect()
+    }
+}

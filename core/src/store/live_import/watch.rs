@@ -1,0 +1,142 @@
+//! The part of an import's replicated state that needs format level 3: its random ID, and what the
+//! leader has seen of the source since the import was finished or aborted.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{Phase, Progress, Witness};
+use crate::store::v3::{Import, LeaseId};
+use crate::store::{State, hash};
+
+/// An import that version 0.2.0 began has none until its cluster is at level 3.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceWatch {
+    /// The import's random ID.
+    pub id: u64,
+    /// The number of the last request to catch up with the source for linearizable reads.
+    pub reads_wanted: u64,
+    /// The number of the last such request that was carried out.
+    pub reads_served: u64,
+    /// The revision of both stores at the switch.
+    pub switch_revision: i64,
+    /// Some keys at that revision, by which the source is recognized.
+    pub sample: Vec<Witness>,
+    /// The result of the last check of the source.
+    pub observed: Observation,
+    /// Whether the source answers.
+    pub contact: Contact,
+    /// The operator has ended the watch.
+    pub is_ended: bool,
+}
+
+/// What the leader has found at the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Observation {
+    /// Why the fence could not be checked. Empty if it is as it should be.
+    pub unverified: String,
+    /// The source's Raft index before the switch. A cluster that was restored from a snapshot starts lower.
+    pub raft_index: u64,
+    /// A cluster with the source's ID but another history has answered.
+    pub is_replaced: bool,
+    /// The source has a CORRUPT alarm that is not this import's.
+    pub has_other_fence: bool,
+    /// How many revisions the source has made since the switch.
+    pub slipped_revisions: i64,
+    /// The first keys that they changed.
+    pub slipped_keys: Vec<Bytes>,
+    /// The first leases that were renewed at the source, and have not expired there.
+    pub renewed_leases: Vec<LeaseId>,
+    /// The number of watchers at the source, if its metrics can be read.
+    pub watchers: Option<u64>,
+}
+
+/// Whether the leader hears from the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Contact {
+    /// It has answered within the last seconds.
+    #[default]
+    Answering,
+    /// It may still be renewing leases, so imported leases do not expire.
+    Silent,
+    /// It has been silent for the whole grace time, and leases expire again.
+    Lost,
+}
+
+/// The member IDs of the CORRUPT alarms that an import has used as fences, one for each attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fences {
+    /// The import's random ID. Without one, the ID of its cluster.
+    seed: u64,
+    first: u64,
+    last: u64,
+}
+
+impl Fences {
+    /// The fences of the attempts so far.
+    #[must_use]
+    pub fn new(progress: &Progress, watch: Option<&SourceWatch>, own_cluster: u64) -> Self {
+        let last = progress.attempts;
+        match watch {
+            Some(watch) => Self { seed: watch.id, first: 1, last },
+            // Another import with the same flags has the same IDs, so earlier ones are not claimed.
+            None => Self { seed: own_cluster, first: last.max(1), last },
+        }
+    }
+
+    /// The fence of the last attempt.
+    #[must_use]
+    pub fn current(self) -> u64 {
+        hash::of_pair(self.seed, self.last)
+    }
+
+    /// Whether an alarm with this member ID is one of them.
+    #[must_use]
+    pub fn contains(self, member_id: u64) -> bool {
+        (self.first..=self.last).any(|attempt| hash::of_pair(self.seed, attempt) == member_id)
+    }
+}
+
+impl SourceWatch {
+    pub(in crate::store) fn hash(&self) -> u64 {
+        let mut bytes = Vec::new();
+        self.write(&mut bytes);
+        hash::of_block(&bytes)
+    }
+}
+
+impl State {
+    /// See [`SourceWatch`].
+    #[must_use]
+    pub fn source_watch(&self) -> Option<&SourceWatch> {
+        self.particulars().source_watch.as_deref()
+    }
+
+    /// Whether the import is over, and the leader still checks the source: that it stays fenced after
+    /// `finish`, or that no delayed fence arrives after `abort`.
+    #[must_use]
+    pub fn watches_source(&self) -> bool {
+        let (Some(import), Some(watch)) = (self.live_import(), self.source_watch()) else {
+            return false;
+        };
+        let is_over = matches!(import.phase, Phase::Finished | Phase::Aborted);
+        is_over && import.attempts > 0 && !watch.is_ended
+    }
+
+    /// Whether an imported lease may expire only after the source has confirmed that it has expired there.
+    #[must_use]
+    pub fn shares_leases_with_source(&self) -> bool {
+        self.watches_source()
+            && !self.is_importing()
+            && self.source_watch().is_some_and(|watch| watch.contact != Contact::Lost)
+    }
+
+    /// The TTL of a lease that was not granted in this cluster.
+    pub(crate) fn imported_lease_ttl(&self, id: LeaseId) -> Option<u64> {
+        let lease = self.v3().lease(id)?;
+        (lease.granted_at == Import::GRANTED_AT).then_some(lease.ttl)
+    }
+}

@@ -1,0 +1,123 @@
+//! Decides when users and roles are listed, and when a snapshot is downloaded for their passwords.
+
+use std::pin::Pin;
+
+use quorra_core::store::live_import::Users;
+use quorra_core::time::{Duration, Instant};
+
+use super::concurrency::within;
+use super::{CallError, Connection, Environment, Source};
+
+/// The least time between two downloads.
+const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
+/// The same for etcd 3.4, where a changed password cannot be noticed.
+const BLIND_DOWNLOAD_PAUSE: Duration = Duration::from_secs(30);
+/// The pause after a download is also at least this many times as long as the download.
+const PAUSE_FACTOR: u32 = 20;
+/// How often the users of etcd 3.4 are listed. It has no auth revision to ask for.
+const LISTING_INTERVAL: Duration = Duration::from_secs(2);
+
+type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>;
+
+pub(super) struct Access<'a, E: Environment> {
+    source: &'a Source<'a, E>,
+    /// What was last read. The caller makes it the cluster's.
+    users: Users,
+    /// The source's auth status before the last listing, and when that was.
+    listed: Option<((bool, Option<u64>), Instant)>,
+    /// With the time when it began.
+    download: Option<(Download<'a>, Instant)>,
+    /// No download begins before. It outlives a session, so that failures do not raise the rate.
+    download_due: &'a mut Instant,
+}
+
+fn failed(error: &CallError) -> String {
+    error.describe("download the source's snapshot")
+}
+
+impl<'a, E: Environment> Access<'a, E> {
+    pub(super) fn new(
+        source: &'a Source<'a, E>,
+        users: Users,
+        download_due: &'a mut Instant,
+    ) -> Self {
+        Self { source, users, listed: None, download: None, download_due }
+    }
+
+    /// The cluster's users have been replaced with those of a snapshot.
+    pub(super) fn loaded(&mut self, users: Users) {
+        (self.users, self.listed) = (users, None);
+    }
+
+    fn replace(&mut self, users: Users) -> Option<Users> {
+        (users != self.users).then(|| {
+            self.users = users.clone();
+            users
+        })
+    }
+
+    /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
+    pub(super) async fn follow(&mut self) -> Result<Option<Users>, String> {
+        let env = self.source.env();
+        let downloaded = self.take_download().await;
+        let is_recent = |at| env.now() < at + LISTING_INTERVAL;
+        let listed = self.listed.filter(|_| downloaded.is_none());
+        if listed.is_some_and(|((_, revision), at)| revision.is_none() && is_recent(at)) {
+            return Ok(None);
+        }
+        let status @ (is_enabled, revision) = self.source.auth_status().await?;
+        let mut users = downloaded.unwrap_or_else(|| self.users.clone());
+        // A snapshot is older than the last listing, and must not bring back a deleted user.
+        if revision.is_none() || listed.is_none_or(|(known, _)| known != status) {
+            users = self.listed_on(&users, is_enabled).await?;
+            self.listed = Some((status, env.now()));
+        }
+        if lacks_passwords(&users, revision)
+            && self.download.is_none()
+            && *self.download_due <= env.now()
+        {
+            let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
+            *self.download_due = env.now() + pause;
+            self.download = Some((Box::pin(self.source.connection().users()), env.now()));
+        }
+        Ok(self.replace(users))
+    }
+
+    async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, String> {
+        let listing = self.source.listing(is_enabled).await?;
+        users.following(&listing).map_err(|rule| format!("cannot copy the source's users: {rule}"))
+    }
+
+    async fn take_download(&mut self) -> Option<Users> {
+        let (env, (download, began)) = (self.source.env(), self.download.as_mut()?);
+        let outcome = within(env, Duration::ZERO, download).await?;
+        let due = env.now() + env.now().since(*began).saturating_mul(PAUSE_FACTOR);
+        (self.download, *self.download_due) = (None, due.max(*self.download_due));
+        outcome.inspect_err(|error| env.log(true, &failed(error))).ok()
+    }
+
+    /// Reads everything, passwords included. Returns the users if they have changed.
+    ///
+    /// Before the fence this only spares the download behind it, which etcd 3.4 always needs.
+    pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, String> {
+        self.download = None;
+        let (is_enabled, revision) = self.source.auth_status().await?;
+        if revision.is_none() && !is_fenced {
+            return Ok(None);
+        }
+        let mut users = self.users.clone();
+        let is_same = revision.is_some_and(|it| users.are_from_revision(it));
+        if !is_same || users.is_enabled() != is_enabled {
+            users = self.listed_on(&users, is_enabled).await?;
+        }
+        if lacks_passwords(&users, revision) {
+            users = self.source.connection().users().await.map_err(|error| failed(&error))?;
+        }
+        Ok(self.replace(users))
+    }
+}
+
+/// Whether a password may have changed since the last snapshot.
+fn lacks_passwords(users: &Users, revision: Option<u64>) -> bool {
+    revision.map_or_else(|| users.has_users(), |revision| !users.are_from_revision(revision))
+}

@@ -1,0 +1,87 @@
+//! The watch on all keys of the source. It is read while a snapshot loads too, so that a compaction
+//! in that time does not start the import again.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorra_core::limits::IMPORT_STEP_BYTES;
+use quorra_core::store::v3::Pair;
+use quorra_core::time::Duration;
+
+use super::concurrency::within;
+use super::source::pair_of;
+use super::{Connection, Environment, Events, Source, Stop};
+use crate::proto::{EventType, WatchResponse};
+
+pub(super) struct Changes<'a, E: Environment> {
+    /// The first revision that it delivers.
+    pub(super) start: i64,
+    /// The newest revision that the source has reported.
+    pub(super) source_revision: i64,
+    source: &'a Source<'a, E>,
+    events: <E::Connection as Connection>::Events,
+    /// Whole revisions.
+    pending: VecDeque<Pair>,
+}
+
+impl<'a, E: Environment> Changes<'a, E> {
+    pub(super) async fn open(source: &'a Source<'a, E>, start: i64) -> Result<Self, String> {
+        let events = source.watch(Bytes::from_static(&[0]), start).await?;
+        Ok(Self { start, source_revision: start - 1, source, events, pending: VecDeque::new() })
+    }
+
+    /// The next whole revisions after this one. Empty if none arrives in time.
+    pub(super) async fn after(
+        &mut self,
+        revision: i64,
+        patience: Duration,
+    ) -> Result<Vec<Pair>, Stop> {
+        let (mut pairs, mut bytes) = (Vec::<Pair>::new(), 0);
+        loop {
+            while let Some(pair) = self.pending.front() {
+                if bytes >= IMPORT_STEP_BYTES
+                    && pairs.last().is_some_and(|it| it.mod_revision < pair.mod_revision)
+                {
+                    return Ok(pairs);
+                }
+                let pair = self.pending.pop_front().filter(|pair| pair.mod_revision > revision);
+                bytes += pair.as_ref().map_or(0, Pair::bytes);
+                pairs.extend(pair);
+            }
+            let patience = if pairs.is_empty() { patience } else { Duration::ZERO };
+            match within(self.source.env(), patience, self.events.next()).await {
+                Some(received) => self.receive(received)?,
+                None => return Ok(pairs),
+            }
+        }
+    }
+
+    fn receive(&mut self, received: Result<WatchResponse, String>) -> Result<(), Stop> {
+        let response = match received {
+            Ok(WatchResponse { compact_revision: revision @ 1.., .. }) => {
+                return Err(Stop::Outdated(format!(
+                    "the source was compacted at revision {revision}, which was not copied yet"
+                )));
+            }
+            Ok(response) if !response.canceled => response,
+            Ok(WatchResponse { cancel_reason: reason, .. }) | Err(reason) => {
+                let endpoint = self.source.connection().endpoint();
+                return Err(
+                    format!("the watch on the source {endpoint} has ended: {reason}").into()
+                );
+            }
+        };
+        let revision = response.header.unwrap_or_default().revision;
+        self.source_revision = self.source_revision.max(revision);
+        self.pending.extend(response.events.into_iter().map(|event| {
+            let pair = pair_of(event.kv.unwrap_or_default());
+            match event.kind {
+                EventType::DELETE => {
+                    Pair { key: pair.key, mod_revision: pair.mod_revision, ..Pair::default() }
+                }
+                _ => pair,
+            }
+        }));
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! The leader's driver of a live import: it reads from the source, fences it, and watches it afterwards.
+//!
+//! The phases and their guarantees are in [`quorra_core::store::live_import`]. The driver works only
+//! while its member leads, and keeps nothing that a new leader would need.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `session` | loads, follows and finishes |
+//! | `access` | makes users and roles follow |
+//! | `watch` | checks the fence and the leases after `finish` and `abort` |
+//! | `source`, `changes` | the requests to the source |
+//! | `link` | the turns with the member |
+//!
+//! # What a fenced etcd does
+//!
+//! From the source code of etcd 3.4 and 3.7. While any CORRUPT alarm is raised:
+//!
+//! - Puts, deletions, transactions that write, compactions, and grants and revocations of leases fail.
+//!   So no lease is removed. One that has expired has a negative TTL, and its keep-alives get no answer.
+//! - Reads, watches, keep-alives, changes of users and roles, and v2 writes still succeed.
+//! - A new leader gives every lease its full TTL again, also one that had expired.
+//! - In 3.4, disarming a NOSPACE alarm also lifts the fence, although the CORRUPT alarm is still listed.
+
+mod access;
+mod changes;
+mod concurrency;
+mod link;
+mod session;
+mod source;
+mod watch;
+
+use std::fmt::Display;
+
+use prost::Message;
+use quorra_core::replica::{ImportNext, ImportReport, JobId};
+use quorra_core::store::bolt::File;
+use quorra_core::store::live_import::{Phase, Users};
+use quorra_core::time::{Duration, Instant};
+
+use self::link::Link;
+pub use self::source::Source;
+use crate::grpc::Code;
+use crate::proto::{WatchCreateRequest, WatchResponse};
+
+/// The limit for one request to the source.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time, the log, and the way to the source.
+pub trait Environment {
+    /// See [`Connection`].
+    type Connection: Connection;
+
+    /// The monotonic time.
+    fn now(&self) -> Instant;
+    /// Waits.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
+    /// Writes a line to the member's log.
+    fn log(&self, is_warning: bool, message: &str);
+    /// The URLs of `--import-from`.
+    fn endpoints(&self) -> Vec<String>;
+    /// Logs in at the endpoint with this index, within [`TIMEOUT`].
+    fn connect(&self, index: usize) -> impl Future<Output = Result<Self::Connection, CallError>>;
+    /// The number of watchers on all endpoints. None unless they all report it within `limit`.
+    fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
+}
+
+/// One endpoint of the source. It may connect again between two calls, so another process can answer.
+pub trait Connection {
+    /// See [`Events`].
+    type Events: Events;
+    /// A snapshot file.
+    type Snapshot: File<Error: Display>;
+
+    /// For messages.
+    fn endpoint(&self) -> String;
+    /// Calls a unary method, given as `package.Service/Method`. It may be sent more than once.
+    fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        limit: Duration,
+    ) -> impl Future<Output = Result<A, CallError>>;
+    /// Opens a watch that ends when the endpoint has no leader.
+    fn watch(
+        &self,
+        request: WatchCreateRequest,
+    ) -> impl Future<Output = Result<Self::Events, CallError>>;
+    /// Downloads a snapshot, and verifies its checksum.
+    fn snapshot(&self) -> impl Future<Output = Result<Self::Snapshot, CallError>>;
+    /// The users of a new snapshot. The download goes on while the future is not polled.
+    fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static;
+    /// A warning about data that is not imported. Empty if there is none.
+    fn left_behind(&self) -> String;
+}
+
+/// The responses of a watch. They are received and buffered while nobody waits for them.
+pub trait Events {
+    /// The next response, or why the watch has ended. None is lost if the future is dropped.
+    fn next(&mut self) -> impl Future<Output = Result<WatchResponse, String>>;
+}
+
+/// The member whose [`Job::Import`](quorra_core::replica::Job::Import)s are performed.
+pub trait Member {
+    /// The next job. None if the member has stopped. None is lost if the future is dropped.
+    fn next_job(&mut self) -> impl Future<Output = Option<(JobId, Box<ImportReport>)>>;
+    /// Delivers the result of a job.
+    fn answer(&mut self, job: JobId, next: ImportNext);
+}
+
+/// Why a call has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallError {
+    /// None if the endpoint did not answer.
+    pub code: Option<Code>,
+    /// Names the endpoint and the cause.
+    pub text: String,
+}
+
+/// Why a session with the source ends.
+#[derive(Debug)]
+enum Stop {
+    /// The leader or the phase has changed.
+    Interrupted,
+    /// The source cannot be used at the moment.
+    Failed(String),
+    /// The copy has to be loaded again.
+    Outdated(String),
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+/// Runs until the member stops.
+pub async fn run(env: &impl Environment, member: impl Member) {
+    let mut link = Link::new(env, member);
+    let mut passwords_due = env.now();
+    while link.await_job().await {
+        let _interrupted = match link.phase() {
+            Phase::Finished | Phase::Aborted => watch::run(env, &mut link).await,
+            _ => session::run(env, &mut link, &mut passwords_due).await,
+        };
+    }
+}

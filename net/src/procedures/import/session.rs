@@ -1,0 +1,471 @@
+//! Takes an import through its phases. A session lasts until something fails or the leader changes.
+//! The next one continues from the replicated state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use quorra_core::limits::ENTRY_BYTES_MAX;
+use quorra_core::replica::ImportNext;
+use quorra_core::store::bolt::Bolt;
+use quorra_core::store::import::Feed;
+use quorra_core::store::live_import::{Fences, Lineage, Origin, Phase, Step, Users};
+use quorra_core::store::v3::{LeaseId, Pair};
+use quorra_core::time::{Duration, Instant};
+
+use super::access::Access;
+use super::changes::Changes;
+use super::concurrency::{both, race};
+use super::link::Link;
+use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
+
+/// How long the source's events are awaited before the phase is looked at again.
+const POLL: Duration = Duration::from_millis(20);
+/// How often the source's compactions, users and alarms are read, and the pause after a failure.
+const INTERVAL: Duration = Duration::from_secs(1);
+const LEASE_INTERVAL: Duration = Duration::from_secs(30);
+/// The TTL of a lease that the source has already revoked. The deletion of its keys follows.
+const REVOKED_TTL: u64 = 2;
+const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
+                           imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
+                           disarm\" there";
+const COPY_IS_KEPT: &str = "It may have been wiped or restored. The copy is kept: bring back the source's \
+                            data, or save the copy with \"quorractl snapshot save\". To import the source as \
+                            it is now, delete this cluster's data";
+
+/// Runs one session, and records why it has ended.
+pub(super) async fn run<E: Environment, M: Member>(
+    env: &E,
+    link: &mut Link<'_, E, M>,
+    passwords_due: &mut Instant,
+) -> Result<(), Stop> {
+    let (reason, is_outdated) = match attempt(env, link, passwords_due).await {
+        outcome @ (Ok(()) | Err(Stop::Interrupted)) => return outcome,
+        Err(Stop::Failed(reason)) => (reason, false),
+        Err(Stop::Outdated(reason)) => (reason, true),
+    };
+    if link.report().progress.problem != reason {
+        env.log(true, &format!("the import has failed, and is retried: {reason}"));
+    }
+    match link.phase() {
+        Phase::Finishing => link.step(Step::Fail { reason, reloads: is_outdated }).await,
+        Phase::Aborted | Phase::Finished => Ok(()),
+        _ => {
+            link.problem(&reason).await?;
+            env.sleep(INTERVAL).await;
+            link.exchange(ImportNext::Report).await
+        }
+    }
+}
+
+async fn attempt<E: Environment, M: Member>(
+    env: &E,
+    link: &mut Link<'_, E, M>,
+    passwords_due: &mut Instant,
+) -> Result<(), Stop> {
+    let source = Source::connect(env, Some(link.report())).await?;
+    let fences = link.report().fences();
+    if link.phase() == Phase::Releasing {
+        source.release(fences.current()).await?;
+        env.log(false, "the source of the import accepts writes again");
+        return link.step(Step::Released).await;
+    }
+    let report = link.report();
+    let has_old_fences = report.watch.is_some()
+        && report.progress.attempts > 0
+        && report.progress.phase != Phase::Finishing;
+    let session = async {
+        let access = Access::new(&source, link.inspect().await?.users, passwords_due);
+        Session { env, source: &source, link, access, leases: BTreeMap::new() }.run().await
+    };
+    match has_old_fences {
+        true => race(session, release_late_fences(&source, fences)).await,
+        false => session.await,
+    }
+}
+
+/// The request of a failed attempt can reach the source after its release. This never returns.
+async fn release_late_fences<E: Environment>(
+    source: &Source<'_, E>,
+    fences: Fences,
+) -> Result<(), Stop> {
+    loop {
+        // The session reports a source that does not answer.
+        let _unreachable = source.release_all(fences).await;
+        source.env().sleep(INTERVAL).await;
+    }
+}
+
+struct Session<'a, 'l, E: Environment, M> {
+    env: &'a E,
+    source: &'a Source<'a, E>,
+    link: &'a mut Link<'l, E, M>,
+    access: Access<'a, E>,
+    /// The leases that were copied, with their TTLs.
+    leases: BTreeMap<LeaseId, u64>,
+}
+
+fn damaged(error: impl Display) -> Stop {
+    Stop::Failed(format!("cannot read the source's snapshot: {error}"))
+}
+
+fn gone_back(revision: i64, copied: i64) -> Stop {
+    Stop::Failed(format!(
+        "the source has gone back from revision {copied} to {revision}. {COPY_IS_KEPT}"
+    ))
+}
+
+impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
+    async fn run(mut self) -> Result<(), Stop> {
+        let mut changes = match self.link.phase() {
+            Phase::Loading => self.load().await?,
+            Phase::Following | Phase::Finishing => {
+                // The watch ends if the source is replaced, so what it delivers is from the checked one.
+                let changes = Changes::open(self.source, self.link.report().revision + 1).await?;
+                self.check_history().await?;
+                changes
+            }
+            _ => return Err(Stop::Interrupted),
+        };
+        loop {
+            match self.follow(&mut changes).await {
+                Ok(()) => return self.finish(&mut changes).await,
+                Err(Stop::Outdated(reason)) if self.link.phase() == Phase::Following => {
+                    self.link.problem(&format!("{reason}, so a new snapshot is loaded")).await?;
+                    changes = self.load().await?;
+                }
+                Err(stop) => return Err(stop),
+            }
+        }
+    }
+
+    /// Fails unless the source continues the history of the copy.
+    async fn check_history(&mut self) -> Result<(), Stop> {
+        let sample = self.link.inspect().await?.sample;
+        let (revision, copied) =
+            (self.source.header().await?.revision, self.link.report().revision);
+        if revision < copied {
+            return Err(gone_back(revision, copied));
+        }
+        let finding = match self.source.lineage(copied, &sample).await? {
+            Lineage::Same => return Ok(()),
+            Lineage::Different => "has other keys than the copy at",
+            Lineage::Unknown => "has none of the compared keys left, and is compacted beyond",
+        };
+        Err(Stop::Failed(format!("the source {finding} revision {copied}. {COPY_IS_KEPT}")))
+    }
+
+    /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
+    async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
+        let (source, connection) = (self.source, self.source.connection());
+        self.check_history().await?;
+        let header = source.header().await?;
+        self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
+        let origin = Origin {
+            endpoints: self.env.endpoints().join(","),
+            cluster: header.cluster_id,
+            warning: connection.left_behind(),
+        };
+        let changes = Changes::open(source, header.revision + 1).await?;
+        let snapshot = connection.snapshot().await;
+        let snapshot =
+            snapshot.map_err(|error| error.describe("download the source's snapshot"))?;
+        let bolt = Bolt::open(&snapshot).map_err(damaged)?;
+        let mut feed = Feed::new(&bolt).map_err(damaged)?;
+        let users = Users::of_snapshot(&bolt).map_err(damaged)?;
+        self.leases.clear();
+        self.read_leases().await?;
+        // The old copy goes only now, when its replacement has been read and is known to continue it.
+        if feed.revision < self.link.report().revision {
+            return Err(gone_back(feed.revision, self.link.report().revision));
+        }
+        self.check_history().await?;
+        if !matches!(self.link.phase(), Phase::Loading | Phase::Following) {
+            return Err(Stop::Interrupted);
+        }
+        self.link.step(Step::Reset { origin, revision: feed.base_revision }).await?;
+        self.link.step(users.step()).await?;
+        self.access.loaded(users);
+        self.link.step(self.all_leases()).await?;
+        while let Some(step) = feed.next_step().map_err(damaged)? {
+            // The leases were listed after the snapshot, so any other one has been revoked.
+            let revoked =
+                Vec::from_iter(self.unknown_leases(&step).into_iter().map(|id| (id, REVOKED_TTL)));
+            self.grant(revoked).await?;
+            self.propose(step).await?;
+        }
+        // Nobody may read the copy with the users of a snapshot that has taken long to load.
+        if let Ok(Some(users)) = self.access.follow().await
+            && source.header().await.is_ok_and(|it| it.revision >= feed.revision)
+        {
+            self.link.step(users.step()).await?;
+        }
+        let copied = self.link.inspect().await?.users;
+        self.access.loaded(copied);
+        self.link.step(Step::Loaded).await?;
+        self.env.log(false, "the import has loaded the snapshot, and follows the source");
+        match changes.start > feed.revision + 1 {
+            true => Ok(Changes::open(source, feed.revision + 1).await?),
+            false => Ok(changes),
+        }
+    }
+
+    /// A revision is one entry, and a deletion of very many keys may not fit.
+    async fn propose(&mut self, step: Step) -> Result<(), Stop> {
+        if let Step::Changes(pairs, _) = &step
+            && let Some(last) = pairs.last()
+            && pairs.iter().map(Pair::bytes).sum::<usize>() > ENTRY_BYTES_MAX - (1 << 20)
+        {
+            let revision = last.mod_revision;
+            return Err(Stop::Failed(format!(
+                "revision {revision} changes too many keys to be imported. Compact the source at a later revision"
+            )));
+        }
+        self.link.step(step).await
+    }
+
+    /// Copies the revisions that have arrived. Whether there were any.
+    async fn copy(
+        &mut self,
+        changes: &mut Changes<'_, E>,
+        patience: Duration,
+    ) -> Result<bool, Stop> {
+        let pairs = changes.after(self.link.report().revision, patience).await?;
+        if pairs.is_empty() {
+            return Ok(false);
+        }
+        let step = Step::Changes(pairs, changes.source_revision);
+        // A lease comes before its keys, so that a snapshot of the copy has its TTL.
+        let times = self.source.lease_times(&self.unknown_leases(&step)).await?;
+        self.grant(
+            times
+                .into_iter()
+                .map(|(id, ttl, _)| (id, if ttl > 0 { ttl } else { REVOKED_TTL }))
+                .collect(),
+        )
+        .await?;
+        self.propose(step).await.map(|()| true)
+    }
+
+    /// Copies everything that the source has acknowledged until now, and its last compaction. Fails if the
+    /// source has been replaced since the session began.
+    async fn catch_up(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        let revision = self.source.header().await?.revision;
+        if revision < self.link.report().revision {
+            return Err(gone_back(revision, self.link.report().revision));
+        }
+        self.copy(changes, Duration::ZERO).await?;
+        self.copy_until(changes, revision).await
+    }
+
+    async fn copy_until(
+        &mut self,
+        changes: &mut Changes<'_, E>,
+        revision: i64,
+    ) -> Result<(), Stop> {
+        changes.source_revision = changes.source_revision.max(revision);
+        while self.link.report().revision < revision {
+            if !self.copy(changes, 2 * TIMEOUT).await? {
+                return Err(Stop::Failed(format!(
+                    "the source's watch does not deliver revision {revision}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_compaction(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        let compacted = self.source.compaction_after(self.link.report().compact_revision).await?;
+        self.catch_up(changes).await?;
+        self.compact(compacted.unwrap_or(-1)).await
+    }
+
+    async fn compact(&mut self, revision: i64) -> Result<(), Stop> {
+        match revision > self.link.report().compact_revision {
+            true => self.link.step(Step::Compact(revision)).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Applies users that were just read. Those of a wiped source would open the copy to everybody.
+    async fn copy_users(
+        &mut self,
+        users: Option<Users>,
+        changes: &mut Changes<'_, E>,
+    ) -> Result<(), Stop> {
+        let Some(users) = users else { return Ok(()) };
+        self.catch_up(changes).await?;
+        self.link.step(users.step()).await
+    }
+
+    fn unknown_leases(&self, step: &Step) -> Vec<LeaseId> {
+        let (Step::Base(pairs) | Step::Changes(pairs, _)) = step else { return Vec::new() };
+        let ids = pairs.iter().filter(|pair| pair.lease != 0).map(|pair| LeaseId(pair.lease));
+        BTreeSet::from_iter(ids.filter(|id| !self.leases.contains_key(id))).into_iter().collect()
+    }
+
+    async fn grant(&mut self, ttls: Vec<(LeaseId, u64)>) -> Result<(), Stop> {
+        if ttls.is_empty() {
+            return Ok(());
+        }
+        // A revoked lease is asked for again, because its ID may be granted anew.
+        self.leases.extend(ttls.iter().filter(|(_, ttl)| *ttl != REVOKED_TTL).copied());
+        let step = match self.link.report().watch {
+            Some(_) => Step::Grant(ttls),
+            // Format level 2 can only replace all leases.
+            None => Step::Leases(self.leases.clone().into_iter().chain(ttls).collect()),
+        };
+        self.link.step(step).await
+    }
+
+    /// Lists the source's leases. The TTLs of known ones are not read again.
+    async fn read_leases(&mut self) -> Result<(), Stop> {
+        let listed = BTreeSet::from_iter(self.source.lease_ids().await?);
+        self.leases.retain(|id, _| listed.contains(id));
+        let new = Vec::from_iter(listed.into_iter().filter(|id| !self.leases.contains_key(id)));
+        let times = self.source.lease_times(&new).await?;
+        self.leases
+            .extend(times.into_iter().filter_map(|(id, ttl, _)| (ttl > 0).then_some((id, ttl))));
+        Ok(())
+    }
+
+    fn all_leases(&self) -> Step {
+        Step::Leases(self.leases.clone().into_iter().collect())
+    }
+
+    async fn copy_leases(&mut self) -> Result<(), Stop> {
+        self.read_leases().await?;
+        self.link.step(self.all_leases()).await
+    }
+
+    /// The number that linearizable reads wait for, if any do.
+    fn waiting_reads(&self) -> Option<u64> {
+        let watch = self.link.report().watch.as_ref()?;
+        (watch.reads_wanted > watch.reads_served).then_some(watch.reads_wanted)
+    }
+
+    /// Returns when the operator has asked to finish.
+    async fn follow(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        let (mut check_due, mut leases_due) = (self.env.now(), self.env.now());
+        let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
+        while self.link.phase() == Phase::Following {
+            if self.env.now() >= check_due {
+                self.copy_compaction(changes).await?;
+                let users = self.access.follow().await?;
+                self.copy_users(users, changes).await?;
+                // Listing alarms costs the source a log entry, and a source that changes is not fenced.
+                let revision = self.link.report().revision;
+                let is_idle = std::mem::replace(&mut checked_revision, revision) == revision;
+                is_fenced =
+                    is_idle && self.source.alarms(self.link.report().fences()).await?.has_other;
+                check_due = self.env.now() + INTERVAL;
+            }
+            // Any step would clear the problem for a moment.
+            if self.env.now() >= leases_due && !is_fenced {
+                self.copy_leases().await?;
+                leases_due = self.env.now() + LEASE_INTERVAL;
+            }
+            self.link.problem(if is_fenced { OTHER_FENCE } else { "" }).await?;
+            match self.waiting_reads().filter(|_| !is_fenced) {
+                Some(number) => {
+                    self.catch_up(changes).await?;
+                    self.link.exchange(ImportNext::ServeReads(number)).await?;
+                }
+                None if self.link.phase() == Phase::Following => {
+                    self.copy(changes, POLL).await?;
+                }
+                None => {}
+            }
+        }
+        if self.link.phase() == Phase::Finishing { Ok(()) } else { Err(Stop::Interrupted) }
+    }
+
+    async fn finish(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        let users = self.access.complete(false).await?;
+        self.copy_users(users, changes).await?;
+        // An ID may have been granted again with another TTL.
+        self.leases.clear();
+        self.copy_leases().await?;
+        if let Some(mut seen) = self.link.report().watch.as_ref().map(|it| it.observed.clone()) {
+            seen.raft_index = self.source.status().await?.raft_index;
+            self.link.observed(&seen).await?;
+        }
+        self.copy_compaction(changes).await?;
+        self.link.exchange(ImportNext::Report).await?;
+        if self.link.phase() != Phase::Finishing {
+            return Err(Stop::Interrupted);
+        }
+        let way_back = format!(
+            "the import fences the source. Should this cluster never finish it, make the source writable \
+             with: etcdctl --endpoints {} alarm disarm",
+            self.env.endpoints().join(",")
+        );
+        self.env.log(true, &way_back);
+        let (fenced, fences) = (self.env.now(), self.link.report().fences());
+        self.source.fence(fences.current()).await?;
+        self.env.log(false, "the import has fenced the source");
+        let revision = self.compare(changes).await?;
+        // The fence does not stop changes of users, so they are read last.
+        if let Some(users) = self.access.complete(true).await? {
+            self.link.step(users.step()).await?;
+        }
+        self.check_fence(fences, revision).await?;
+        self.copy(changes, Duration::ZERO).await?;
+        self.env.log(false, "the import has the same HashKV as the source");
+        let pause_millis =
+            u64::try_from(self.env.now().since(fenced).as_millis()).unwrap_or(u64::MAX);
+        self.link.step(Step::Switch { pause_millis }).await
+    }
+
+    /// This follows the fence, so that two imports that finish at once cannot both pass.
+    async fn check_fence(&self, fences: Fences, revision: i64) -> Result<(), Stop> {
+        let (source, fence) = (self.source, fences.current());
+        let (alarms, rejects) = both(source.alarms(fences), source.rejects_writes(fence)).await?;
+        let failure = match () {
+            () if alarms.has_other => OTHER_FENCE,
+            () if !alarms.own.contains(&fence) => "the fence was disarmed before the switch",
+            () if !rejects || source.header().await?.revision != revision => {
+                "the source accepts writes although it was fenced"
+            }
+            () => return Ok(()),
+        };
+        Err(Stop::Failed(failure.into()))
+    }
+
+    /// Copies the rest from the fenced source, and compares both. Returns their revision.
+    async fn compare(&mut self, changes: &mut Changes<'_, E>) -> Result<i64, Stop> {
+        let source = self.source;
+        let revision = source.header().await?.revision;
+        let copying = async {
+            self.copy_until(changes, revision).await?;
+            self.copy_leases().await?;
+            self.hash().await
+        };
+        // An error of the source must not interrupt a turn with the member.
+        let (theirs, own) = both(async { Ok(source.hash().await) }, copying).await?;
+        let theirs = theirs?;
+        let own = match theirs.compact_revision > self.link.report().compact_revision {
+            true => {
+                self.compact(theirs.compact_revision).await?;
+                self.hash().await?
+            }
+            false => own,
+        };
+        let theirs =
+            (theirs.hash, theirs.header.unwrap_or_default().revision, theirs.compact_revision);
+        if theirs.1 != revision || own.1 != revision {
+            return Err(Stop::Failed("the source accepts writes although it was fenced".into()));
+        }
+        match own == theirs {
+            true => Ok(revision),
+            false => Err(Stop::Outdated(format!(
+                "HashKV differs: (hash, revision, compacted revision) is {theirs:?} at the source, and {own:?} here"
+            ))),
+        }
+    }
+
+    async fn hash(&mut self) -> Result<(u32, i64, i64), Stop> {
+        self.link.exchange(ImportNext::Hash).await?;
+        let hashed = self.link.report().hash.ok_or(Stop::Interrupted)?;
+        Ok((hashed.hash, hashed.revision, hashed.compact_revision))
+    }
+}

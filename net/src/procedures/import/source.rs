@@ -1,0 +1,400 @@
+//! The requests that an import sends to the source.
+
+use bytes::Bytes;
+use prost::Message;
+use quorra_core::replica::ImportReport;
+use quorra_core::store::import::StoredPermission;
+use quorra_core::store::live_import::{Fences, Lineage, Listing, Witness};
+use quorra_core::store::v3::auth::Access;
+use quorra_core::store::v3::{LeaseId, Pair};
+use quorra_core::time::Duration;
+
+use super::concurrency::{all, next, within};
+use super::{CallError, Connection, Environment, Events, TIMEOUT};
+use crate::grpc::Code;
+use crate::proto::admin::{ImportRequest, ImportResponse};
+use crate::proto::*;
+
+/// The limit for hashing the source.
+const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long an endpoint may take to answer before the next one is tried too.
+const HEAD_START: Duration = Duration::from_millis(400);
+const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
+const COMPACTED: &str = "required revision has been compacted";
+/// Parts of an error's text, and what to do about it.
+const ADVICE: [(&[&str], &str); 5] = [
+    (
+        &[
+            "user name is empty",
+            "user name not found",
+            "permission denied",
+            "authentication failed",
+        ],
+        "Give the password of a user with the role root in --import-password-file",
+    ),
+    (&["unknown authority"], "Give the source's CA in --import-cacert"),
+    (
+        &["CertificateRequired", "BadCertificate", "UnknownCA"],
+        "Give a certificate that the source trusts in --import-cert and --import-key",
+    ),
+    (
+        &["broken pipe", "reset by peer"],
+        "Check that --import-from has the source's client URLs, with the right scheme. If it requires \
+         client certificates, give --import-cert and --import-key",
+    ),
+    (&["no leader", "deadline exceeded", "timed out"], "Check that the source has quorum"),
+];
+
+impl CallError {
+    /// The error of a call that was made in order to do this, with advice if there is some.
+    pub(super) fn describe(&self, doing: &str) -> String {
+        let reason = &self.text;
+        match ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| reason.contains(sign))) {
+            Some((_, advice)) => format!("cannot {doing}: {reason}. {advice}"),
+            None => format!("cannot {doing}: {reason}"),
+        }
+    }
+
+    fn says(&self, text: &str) -> bool {
+        self.code.is_some() && self.text.contains(text)
+    }
+}
+
+/// The member IDs of the source's CORRUPT alarms.
+pub(super) struct Alarms {
+    pub(super) own: Vec<u64>,
+    pub(super) has_other: bool,
+}
+
+/// One member of the source. Using only one makes its answers follow each other in time.
+pub struct Source<'a, E: Environment> {
+    env: &'a E,
+    connection: E::Connection,
+    /// Zero if any cluster will do.
+    cluster: u64,
+    /// For one request.
+    limit: Duration,
+}
+
+pub(super) fn pair_of(kv: KeyValue) -> Pair {
+    let KeyValue { key, value, create_revision, mod_revision, version, lease } = kv;
+    Pair { key, value, create_revision, mod_revision, version, lease, sub: 0 }
+}
+
+impl<'a, E: Environment> Source<'a, E> {
+    /// Logs in at the first endpoint that serves linearizable reads. With a report, it has to be a member
+    /// of the cluster that the import began with.
+    ///
+    /// # Errors
+    /// Why the last endpoint could not be used.
+    pub async fn connect(env: &'a E, report: Option<&ImportReport>) -> Result<Self, String> {
+        let attempt = async |index: usize| {
+            if index > 0 {
+                env.sleep(HEAD_START * u32::try_from(index.min(5)).unwrap_or_default()).await;
+            }
+            let connection = env.connect(index).await.map_err(|it| it.describe("log in"))?;
+            let cluster = report.map_or(0, |report| report.progress.origin.cluster);
+            let source = Self { env, connection, cluster, limit: TIMEOUT };
+            match report {
+                Some(report) => source.identify(report).await?,
+                None => source.header().await?,
+            };
+            Ok::<_, String>(source)
+        };
+        let indexes = 0..env.endpoints().len();
+        let mut attempts = Vec::from_iter(indexes.map(|index| (index, Box::pin(attempt(index)))));
+        let mut failure = String::new();
+        while let Some((_, outcome)) = next(&mut attempts).await {
+            match outcome {
+                Ok(source) => return Ok(source),
+                Err(reason) => failure = reason,
+            }
+        }
+        Err(failure)
+    }
+
+    /// The endpoint that has answered.
+    pub fn connection(&self) -> &E::Connection {
+        &self.connection
+    }
+
+    pub(super) fn env(&self) -> &'a E {
+        self.env
+    }
+
+    pub(super) fn with_limit(self, limit: Duration) -> Self {
+        Self { limit, ..self }
+    }
+
+    async fn ask<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, CallError> {
+        self.connection.call(&format!("etcdserverpb.{method}"), request, self.limit).await
+    }
+
+    async fn call<A: Message + Default>(
+        &self,
+        doing: &str,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, String> {
+        self.ask(method, request).await.map_err(|error| error.describe(doing))
+    }
+
+    fn check_cluster(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, String> {
+        let (header, expected) = (header.unwrap_or_default(), self.cluster);
+        if header.cluster_id != expected && expected != 0 {
+            return Err(format!(
+                "{} belongs to cluster {:x}, but the import began with cluster {expected:x}. Check --import-from",
+                self.connection.endpoint(),
+                header.cluster_id
+            ));
+        }
+        Ok(header)
+    }
+
+    /// The cluster ID and the revision, from a linearizable read. Fails if another cluster answers.
+    pub(super) async fn header(&self) -> Result<ResponseHeader, String> {
+        let request = RangeRequest { key: LOWEST_KEY, count_only: true, ..RangeRequest::default() };
+        let response: RangeResponse = self.call("read the source", "KV/Range", &request).await?;
+        self.check_cluster(response.header)
+    }
+
+    /// Like [`Self::header`], but also fails if the importing cluster itself answers. It has the
+    /// source's cluster ID if it has the same peer URLs and token.
+    pub(super) async fn identify(&self, report: &ImportReport) -> Result<ResponseHeader, String> {
+        let header = self.header().await?;
+        if header.cluster_id != report.cluster.0 {
+            return Ok(header);
+        }
+        let own = report.watch.as_ref().map_or(0, |watch| watch.id);
+        let request = ImportRequest::default();
+        match self.connection.call("quorra.Admin/Import", &request, self.limit).await {
+            Ok(ImportResponse { id, phase, .. }) if id == own && phase != "none" => Err(format!(
+                "{} leads to this cluster, not to the source",
+                self.connection.endpoint()
+            )),
+            Err(error) if error.code != Some(Code::Unimplemented) => {
+                Err(error.describe("tell the source from this cluster"))
+            }
+            _ => Ok(header),
+        }
+    }
+
+    /// Whether the source continues the history that had this sample at this revision.
+    pub(super) async fn lineage(
+        &self,
+        revision: i64,
+        sample: &[Witness],
+    ) -> Result<Lineage, String> {
+        let read = |revision| {
+            all(sample.iter().map(move |Witness { key, .. }| async move {
+                let request = RangeRequest {
+                    key: key.clone(),
+                    revision,
+                    serializable: true,
+                    ..Default::default()
+                };
+                let response: RangeResponse = self.ask("KV/Range", &request).await?;
+                let found = response.kvs.into_iter().next().map(pair_of);
+                Ok::<_, CallError>(Witness::new(key.clone(), found.as_ref()))
+            }))
+        };
+        let lineage = match read(revision).await {
+            Err(error) if error.says(COMPACTED) => {
+                read(0).await.map(|found| Lineage::at_later_revision(revision, sample, &found))
+            }
+            found => found.map(|found| Lineage::at_same_revision(sample, &found)),
+        };
+        lineage.map_err(|error| error.describe("compare the source's history"))
+    }
+
+    /// The source's version and size.
+    ///
+    /// # Errors
+    /// If it does not answer.
+    pub async fn status(&self) -> Result<StatusResponse, String> {
+        self.call("read the source's status", "Maintenance/Status", &StatusRequest {}).await
+    }
+
+    /// Whether authentication is enabled, and the auth revision. etcd 3.4 does not report that.
+    pub(super) async fn auth_status(&self) -> Result<(bool, Option<u64>), String> {
+        let doing = "read whether the source has authentication enabled";
+        match self.ask("Auth/AuthStatus", &AuthStatusRequest {}).await {
+            Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
+                return Ok((enabled, Some(auth_revision)));
+            }
+            Err(error) if error.code == Some(Code::Unimplemented) => {}
+            Err(error) => return Err(error.describe(doing)),
+        }
+        // No user has an empty name, so no password is hashed.
+        let nobody = AuthenticateRequest::default();
+        match self.ask::<AuthenticateResponse>("Auth/Authenticate", &nobody).await {
+            Err(error) if error.says("authentication is not enabled") => Ok((false, None)),
+            Err(error) if !error.says("authentication failed") => Err(error.describe(doing)),
+            _ => Ok((true, None)),
+        }
+    }
+
+    /// All users and roles. One that is deleted meanwhile is left out.
+    pub(super) async fn listing(&self, is_enabled: bool) -> Result<Listing, String> {
+        let doing = "list the source's users and roles";
+        let AuthUserListResponse { users, .. } =
+            self.call(doing, "Auth/UserList", &AuthUserListRequest {}).await?;
+        let AuthRoleListResponse { roles, .. } =
+            self.call(doing, "Auth/RoleList", &AuthRoleListRequest {}).await?;
+        let users = all(users.into_iter().map(async |name| {
+            match self.ask("Auth/UserGet", &AuthUserGetRequest { name: name.clone() }).await {
+                Ok(AuthUserGetResponse { roles, .. }) => Ok(Some((name, roles))),
+                Err(error) if error.says("user name not found") => Ok(None),
+                Err(error) => Err(error.describe(doing)),
+            }
+        }));
+        let roles = all(roles.into_iter().map(async |role| {
+            match self.ask("Auth/RoleGet", &AuthRoleGetRequest { role: role.clone() }).await {
+                Ok(AuthRoleGetResponse { perm, .. }) => {
+                    Ok(Some((role, perm.into_iter().map(stored).collect())))
+                }
+                Err(error) if error.says("role name not found") => Ok(None),
+                Err(error) => Err(error.describe(doing)),
+            }
+        }));
+        let mut listing = Listing::default();
+        listing.is_enabled = is_enabled;
+        listing.users = users.await?.into_iter().flatten().collect();
+        listing.roles = roles.await?.into_iter().flatten().collect();
+        Ok(listing)
+    }
+
+    pub(super) async fn hash(&self) -> Result<HashKvResponse, String> {
+        let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
+        let response = self.connection.call(method, &request, HASH_TIMEOUT).await;
+        response.map_err(|error| error.describe("hash the source"))
+    }
+
+    async fn alarm(
+        &self,
+        doing: &str,
+        action: i32,
+        member_id: u64,
+    ) -> Result<AlarmResponse, String> {
+        let request = AlarmRequest { action, member_id, alarm: AlarmType::CORRUPT };
+        self.call(doing, "Maintenance/Alarm", &request).await
+    }
+
+    /// etcd 3.4 leaves the header of an alarm response empty.
+    fn check_alarm_header(&self, header: Option<ResponseHeader>) -> Result<(), String> {
+        match header.filter(|header| header.cluster_id != 0) {
+            None => Ok(()),
+            header => self.check_cluster(header).map(drop),
+        }
+    }
+
+    /// Raises the CORRUPT alarm of this member ID.
+    pub(super) async fn fence(&self, member_id: u64) -> Result<(), String> {
+        let response = self.alarm("fence the source", AlarmAction::ACTIVATE, member_id).await?;
+        let checked = self.check_alarm_header(response.header);
+        // Another cluster has taken the address since it was checked.
+        if checked.is_err() {
+            self.alarm("release the source", AlarmAction::DEACTIVATE, member_id).await?;
+        }
+        checked
+    }
+
+    /// Disarms the CORRUPT alarm of this member ID.
+    pub(super) async fn release(&self, member_id: u64) -> Result<(), String> {
+        let response = self.alarm("release the source", AlarmAction::DEACTIVATE, member_id).await?;
+        self.check_alarm_header(response.header)
+    }
+
+    pub(super) async fn alarms(&self, fences: Fences) -> Result<Alarms, String> {
+        let listed = self.alarm("list the source's alarms", AlarmAction::GET, 0).await?;
+        self.check_alarm_header(listed.header)?;
+        let corrupt = listed.alarms.iter().filter(|it| it.alarm == AlarmType::CORRUPT);
+        let (own, other): (Vec<_>, _) =
+            corrupt.map(|it| it.member_id).partition(|id| fences.contains(*id));
+        Ok(Alarms { own, has_other: !other.is_empty() })
+    }
+
+    /// Removes those of these fences that are raised. Their attempts must be over.
+    pub(super) async fn release_all(&self, fences: Fences) -> Result<(), String> {
+        for fence in self.alarms(fences).await?.own {
+            self.release(fence).await?;
+            self.env.log(true, "the import has removed a fence that reached the source late");
+        }
+        Ok(())
+    }
+
+    /// Whether writes fail, which a listed alarm does not prove. It revokes a lease that does not exist.
+    pub(super) async fn rejects_writes(&self, fence: u64) -> Result<bool, String> {
+        let request = LeaseRevokeRequest { id: fence.cast_signed() };
+        match self.ask::<LeaseRevokeResponse>("Lease/LeaseRevoke", &request).await {
+            Err(error) if error.says("corrupt cluster") => Ok(true),
+            Err(error) if !error.says("lease not found") => Err(error.describe("test the fence")),
+            _ => Ok(false),
+        }
+    }
+
+    /// Watches these keys from a revision on.
+    pub(super) async fn watch(
+        &self,
+        range_end: Bytes,
+        start_revision: i64,
+    ) -> Result<<E::Connection as Connection>::Events, String> {
+        let create =
+            WatchCreateRequest { key: LOWEST_KEY, range_end, start_revision, ..Default::default() };
+        self.connection.watch(create).await.map_err(|error| error.describe("watch the source"))
+    }
+
+    /// The compacted revision, if it is above this one. Only a canceled watch reports it cheaply.
+    pub(super) async fn compaction_after(&self, known: i64) -> Result<Option<i64>, String> {
+        let (revision, doing) = (known.max(1), "read the source's compacted revision");
+        let request =
+            RangeRequest { key: LOWEST_KEY, revision, serializable: true, ..Default::default() };
+        match self.ask::<RangeResponse>("KV/Range", &request).await {
+            Ok(_) => return Ok(None),
+            Err(error) if error.says(COMPACTED) => {}
+            Err(error) => return Err(error.describe(doing)),
+        }
+        let mut events = self.watch(Bytes::new(), revision).await?;
+        while let Some(Ok(response)) = within(self.env, self.limit, events.next()).await {
+            if response.compact_revision > 0 {
+                return Ok(Some(response.compact_revision));
+            }
+        }
+        Err(format!("cannot {doing}: a watch was not canceled"))
+    }
+
+    pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, String> {
+        let LeaseLeasesResponse { leases, .. } = self
+            .call("list the source's leases", "Lease/LeaseLeases", &LeaseLeasesRequest {})
+            .await?;
+        Ok(leases.iter().map(|lease| LeaseId(lease.id)).collect())
+    }
+
+    /// The granted TTL of each lease and what is left of it. They are 0 and -1 if it does not exist.
+    pub(super) async fn lease_times(
+        &self,
+        ids: &[LeaseId],
+    ) -> Result<Vec<(LeaseId, u64, i64)>, String> {
+        all(ids.iter().map(async |&id| {
+            let request = LeaseTimeToLiveRequest { id: id.0, keys: false };
+            let LeaseTimeToLiveResponse { granted_ttl, ttl, .. } =
+                self.call("read the source's leases", "Lease/LeaseTimeToLive", &request).await?;
+            Ok((id, granted_ttl.max(0).unsigned_abs(), ttl))
+        }))
+        .await
+    }
+}
+
+fn stored(permission: Permission) -> StoredPermission {
+    let access = match permission.perm_type {
+        PermissionType::READ => Some(Access::Read),
+        PermissionType::WRITE => Some(Access::Write),
+        PermissionType::READWRITE => Some(Access::ReadWrite),
+        _ => None,
+    };
+    StoredPermission { access, key: permission.key, end: permission.range_end }
+}

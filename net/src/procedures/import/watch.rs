@@ -1,0 +1,218 @@
+//! Checks the source after the import is over, until the operator ends that.
+//!
+//! After `finish` it raises the fence again if it was disarmed, records the writes that slipped through,
+//! and reads how long imported leases have left. After `abort` it removes a fence that arrives late.
+//!
+//! The limits below add up to less than the five seconds within which a lost fence is raised again.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorra_core::limits::IMPORT_LISTED_MAX;
+use quorra_core::replica::ImportNext;
+use quorra_core::store::live_import::{Lineage, Observation, Phase, SourceWatch};
+use quorra_core::store::v3::LeaseId;
+use quorra_core::time::{Duration, Instant};
+
+use super::changes::Changes;
+use super::concurrency::AT_ONCE;
+use super::link::Link;
+use super::{Connection, Environment, Member, Source, Stop};
+
+/// The pause between two checks.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The limit for one request. After it, the other endpoints are tried.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// What one check spends on slipped writes, on leases, and on metrics.
+const BUDGET: Duration = Duration::from_millis(500);
+const METRICS_INTERVAL: Duration = Duration::from_secs(5);
+/// How much later than before a lease must end to count as renewed. The source rounds to seconds.
+const RENEWAL_MIN: Duration = Duration::from_millis(1_500);
+/// Longer keys of slipped writes are cut.
+const KEY_BYTES_MAX: usize = 256;
+
+/// Runs until the leader changes or the watch is ended.
+pub(super) async fn run<E: Environment, M: Member>(
+    env: &E,
+    link: &mut Link<'_, E, M>,
+) -> Result<(), Stop> {
+    let Some(state) = link.report().watch.clone() else {
+        return link.exchange(ImportNext::Report).await;
+    };
+    let seen = state.observed.clone();
+    let mut watch = Watch { env, link, state, seen, ends: BTreeMap::new(), metrics_due: env.now() };
+    let mut connected = None;
+    loop {
+        let was_connected = connected.is_some();
+        match watch.check(&mut connected).await {
+            Ok(()) => watch.seen.unverified.clear(),
+            Err(Stop::Interrupted) => return Err(Stop::Interrupted),
+            // Another endpoint may answer.
+            Err(_) if was_connected => continue,
+            Err(Stop::Failed(reason) | Stop::Outdated(reason)) => {
+                if watch.seen.unverified.is_empty() {
+                    env.log(true, &format!("the fence of the import is unverified: {reason}"));
+                }
+                watch.seen.unverified = reason;
+            }
+        }
+        watch.link.observed(&watch.seen).await?;
+        env.sleep(INTERVAL).await;
+        watch.link.exchange(ImportNext::Report).await?;
+    }
+}
+
+struct Watch<'a, 'l, E, M> {
+    env: &'a E,
+    link: &'a mut Link<'l, E, M>,
+    /// As it was when this leader began. Only what the switch has recorded is read from it.
+    state: SourceWatch,
+    seen: Observation,
+    /// When each living lease ends at the source, and whether that has moved.
+    ends: BTreeMap<LeaseId, (Instant, bool)>,
+    metrics_due: Instant,
+}
+
+impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
+    /// Keeps the connection only if the check succeeds.
+    async fn check(&mut self, connected: &mut Option<Source<'a, E>>) -> Result<(), Stop> {
+        let source = match connected.take() {
+            Some(source) => source,
+            None => Source::connect(self.env, Some(self.link.report())).await?.with_limit(TIMEOUT),
+        };
+        if self.link.phase() == Phase::Aborted {
+            source.release_all(self.link.report().fences()).await?;
+            self.link.exchange(ImportNext::Answered(Vec::new())).await?;
+        } else {
+            self.keep_fence(&source).await?;
+            let left = self.read_leases(&source).await?;
+            // A cluster that has replaced the source meanwhile would know none of the leases.
+            let revision = source.header().await?.revision;
+            if revision < self.state.switch_revision {
+                return Err(replaced(&source));
+            }
+            self.link.exchange(ImportNext::Answered(left)).await?;
+            self.record_slipped_writes(&source, revision).await?;
+            if self.metrics_due <= self.env.now() {
+                self.seen.watchers = self.env.watchers(BUDGET).await;
+                self.metrics_due = self.env.now() + METRICS_INTERVAL;
+            }
+        }
+        *connected = Some(source);
+        Ok(())
+    }
+
+    async fn keep_fence(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
+        let fences = self.link.report().fences();
+        let alarms = source.alarms(fences).await?;
+        if alarms.own.is_empty() {
+            self.recognize(source).await?;
+        }
+        // Only the source has an alarm with this import's random ID.
+        (self.seen.is_replaced, self.seen.has_other_fence) = (false, alarms.has_other);
+        if !alarms.own.is_empty() && source.rejects_writes(fences.current()).await? {
+            return Ok(());
+        }
+        // The operator may have ended the watch in order to disarm the fence. Then no report follows.
+        self.link.exchange(ImportNext::Report).await?;
+        // etcd 3.4 begins to reject writes only when its first CORRUPT alarm is raised.
+        for fence in alarms.own {
+            source.release(fence).await?;
+        }
+        source.fence(fences.current()).await?;
+        match source.rejects_writes(fences.current()).await? {
+            true => self
+                .env
+                .log(true, "the source had lost its fence, and the import has raised it again"),
+            false => {
+                return Err(Stop::Failed(
+                    "the source accepts writes although it was fenced".into(),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless the cluster that has no fence is the source.
+    async fn recognize(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
+        let SourceWatch { switch_revision, ref sample, .. } = self.state;
+        let revision = source.identify(self.link.report()).await?.revision;
+        // This is final, because a replacement's revision and Raft index grow.
+        self.seen.is_replaced |=
+            revision < switch_revision || source.status().await?.raft_index < self.seen.raft_index;
+        if !self.seen.is_replaced {
+            match source.lineage(switch_revision, sample).await? {
+                Lineage::Same => return Ok(()),
+                Lineage::Different => self.seen.is_replaced = true,
+                Lineage::Unknown => {}
+            }
+        }
+        Err(replaced(source))
+    }
+
+    /// The seconds that the leases of the report have left, for as many as there is time.
+    async fn read_leases(&mut self, source: &Source<'_, E>) -> Result<Vec<(LeaseId, i64)>, Stop> {
+        let (mut left, until) = (Vec::new(), self.env.now() + BUDGET);
+        for batch in self.link.report().leases.chunks(AT_ONCE) {
+            let asked = self.env.now();
+            for (id, ttl, seconds) in source.lease_times(batch).await? {
+                left.push((id, seconds));
+                let Ok(seconds) = u64::try_from(seconds) else { continue };
+                let rest = Duration::from_secs(seconds.min(ttl));
+                let (end, is_renewed) =
+                    self.ends.entry(id).or_insert_with(|| (self.env.now() + rest, false));
+                if asked + rest > *end + RENEWAL_MIN {
+                    (*end, *is_renewed) = (self.env.now() + rest, true);
+                }
+            }
+            if self.env.now() >= until {
+                break;
+            }
+        }
+        let now = self.env.now();
+        self.ends.retain(|_, (end, _)| now < *end + 2 * RENEWAL_MIN);
+        let renewed = self.ends.iter().filter(|(_, (_, is_renewed))| *is_renewed);
+        self.seen.renewed_leases = renewed.map(|(id, _)| *id).take(IMPORT_LISTED_MAX).collect();
+        Ok(left)
+    }
+
+    async fn record_slipped_writes(
+        &mut self,
+        source: &Source<'_, E>,
+        revision: i64,
+    ) -> Result<(), Stop> {
+        let mut read = self.state.switch_revision + self.seen.slipped_revisions;
+        if revision <= read {
+            return Ok(());
+        }
+        let (keys, until) = (&mut self.seen.slipped_keys, self.env.now() + BUDGET);
+        // If the keys cannot be read, as after a compaction, the writes are reported without them.
+        if let Ok(mut changes) = Changes::open(source, read + 1).await {
+            while read < revision && keys.len() < IMPORT_LISTED_MAX && self.env.now() < until {
+                let Ok(pairs) = changes.after(read, BUDGET).await else { break };
+                for pair in pairs {
+                    read = pair.mod_revision;
+                    let key =
+                        Bytes::copy_from_slice(&pair.key[..pair.key.len().min(KEY_BYTES_MAX)]);
+                    if keys.len() < IMPORT_LISTED_MAX && !keys.contains(&key) {
+                        keys.push(key);
+                    }
+                }
+            }
+        }
+        self.seen.slipped_revisions = revision - self.state.switch_revision;
+        self.env.log(
+            true,
+            "the source has accepted writes since the switch. Run: quorractl import status",
+        );
+        self.link.observed(&self.seen).await
+    }
+}
+
+fn replaced<E: Environment>(source: &Source<'_, E>) -> Stop {
+    Stop::Failed(format!(
+        "{} has the source's cluster ID, but not its history, so it is not fenced. It may have been wiped \
+         or restored",
+        source.connection().endpoint()
+    ))
+}
