@@ -142,6 +142,10 @@ bugs! {
     SilenceMeansNew,
     /// A rejoining member removes a member of the same name at other peer URLs.
     RejoinRemovesNamesake,
+    /// A new member serves reads before it has caught up.
+    JoinerServesEmpty,
+    /// A leader with a slow disk resigns although no other member is faster.
+    ResignWithoutBetter,
 }
 
 impl Bug {

@@ -3,6 +3,9 @@
 //! A pre-candidate changes nothing, neither here nor at those it asks: a member that was cut off
 //! cannot disturb a working cluster when it returns. A candidate's own vote counts like anyone's:
 //! only when it is durable.
+//!
+//! A candidate whose timeout expires becomes a pre-candidate in the same term. It still counts the
+//! votes of that term: voters with slow disks would otherwise always answer too late.
 
 use alloc::collections::BTreeMap;
 
@@ -18,7 +21,9 @@ use crate::time::Instant;
 #[derive(Debug)]
 pub(super) struct Candidate {
     campaign: Campaign,
-    votes: BTreeMap<MemberId, bool>,
+    pre_votes: BTreeMap<MemberId, bool>,
+    /// The votes in the present term, if this member has asked for them.
+    votes: Option<BTreeMap<MemberId, bool>>,
     deadline: Instant,
 }
 
@@ -32,11 +37,12 @@ impl Candidate {
     ) -> Self {
         assert!(state.may_campaign(), "only a voter that knows its configuration campaigns");
         let deadline = state.election_deadline(now);
-        let mut candidate = Self { campaign, votes: BTreeMap::new(), deadline };
         let is_pre = campaign == Campaign::Pre;
+        let votes = (!is_pre).then(BTreeMap::new);
+        let mut candidate = Self { campaign, pre_votes: BTreeMap::new(), votes, deadline };
         let last = state.log.last();
         let vote = if is_pre {
-            candidate.votes.insert(state.id(), true);
+            candidate.pre_votes.insert(state.id(), true);
             None
         } else {
             assert!(state.hard_state.vote == Some(state.id()), "a candidate votes for itself");
@@ -58,6 +64,16 @@ impl Candidate {
         candidate
     }
 
+    /// Takes over the votes of the campaign that has timed out in this term.
+    pub(super) fn inherit_votes(&mut self, earlier: &mut Self) {
+        self.votes = earlier.votes.take();
+    }
+
+    /// The election timeout ends no sooner than this.
+    pub(super) fn postpone(&mut self, deadline: Instant) {
+        self.deadline = self.deadline.max(deadline);
+    }
+
     pub(super) fn is_pre(&self) -> bool {
         self.campaign == Campaign::Pre
     }
@@ -73,13 +89,18 @@ impl Candidate {
         }
     }
 
-    /// Only votes concern a candidate; those of another kind of election are stale, and so is the
+    /// Only votes concern a candidate; those that it has not asked for are stale, and so is the
     /// grant of a pre-vote for a term that has begun since.
     pub(super) fn step(&mut self, state: &Common, from: MemberId, message: &Message) -> Next {
         match *message {
             Message::Vote { term, pre: true, granted: true } if term <= state.term() => Next::Stay,
-            Message::Vote { pre, granted, .. } if pre == self.is_pre() => {
-                self.votes.entry(from).or_insert(granted);
+            Message::Vote { pre: true, granted, .. } if self.is_pre() => {
+                self.pre_votes.entry(from).or_insert(granted);
+                self.outcome(state)
+            }
+            Message::Vote { pre: false, granted, .. } => {
+                let Some(votes) = &mut self.votes else { return Next::Stay };
+                votes.entry(from).or_insert(granted);
                 self.outcome(state)
             }
             _ => Next::Stay,
@@ -88,8 +109,10 @@ impl Candidate {
 
     /// The disk has answered: perhaps this member's own vote counts now.
     pub(super) fn on_durable(&mut self, state: &Common) -> Next {
-        if !self.is_pre() && state.writes.holds(state.hard_state) {
-            self.votes.insert(state.id(), true);
+        if let Some(votes) = &mut self.votes
+            && state.writes.holds(state.hard_state)
+        {
+            votes.insert(state.id(), true);
         }
         self.outcome(state)
     }
@@ -103,19 +126,27 @@ impl Candidate {
     /// Panics if an invariant is broken.
     pub(super) fn check(&self, state: &Common) {
         let votes_for_itself = state.hard_state.vote == Some(state.id());
-        assert!(self.is_pre() || votes_for_itself, "a candidate votes for itself");
-        let own_counts = !self.is_pre() && self.votes.contains_key(&state.id());
+        assert!(self.votes.is_none() || votes_for_itself, "a candidate votes for itself");
+        let own_counts = self.votes.as_ref().is_some_and(|votes| votes.contains_key(&state.id()));
         assert!(!own_counts || state.writes.holds(state.hard_state), "its vote counts if durable");
+    }
+
+    /// Whether a quorum has voted for this member in the present term.
+    pub(super) fn is_elected(&self, state: &Common) -> bool {
+        let has_won = |votes| matches!(tally(&state.configuration.voters, votes), Tally::Won);
+        self.votes.as_ref().is_some_and(has_won) && state.writes.holds(state.hard_state)
     }
 
     /// How the election stands.
     pub(super) fn outcome(&self, state: &Common) -> Next {
-        match tally(&state.configuration.voters, &self.votes) {
-            Tally::Open => Next::Stay,
-            Tally::Lost => Next::Follow,
+        if self.is_elected(state) {
+            return Next::Lead;
+        }
+        let votes = self.votes.as_ref().filter(|_| !self.is_pre()).unwrap_or(&self.pre_votes);
+        match tally(&state.configuration.voters, votes) {
             Tally::Won if self.is_pre() => Next::Campaign(Campaign::Real),
-            Tally::Won if state.writes.holds(state.hard_state) => Next::Lead,
-            Tally::Won => Next::Stay,
+            Tally::Open | Tally::Won => Next::Stay,
+            Tally::Lost => Next::Follow,
         }
     }
 }

@@ -5,7 +5,7 @@
 //! log that it boasts of. A claim whose term has passed is dropped: nobody waits for it.
 //!
 //! At most one claim of a kind is held for each peer, the newest: they replace each other like
-//! messages that were lost.
+//! messages that were lost. A granted vote is a kind of its own, which no other answer replaces.
 
 use alloc::collections::BTreeMap;
 use core::mem;
@@ -33,6 +33,13 @@ impl Needs {
     }
 }
 
+/// Claims of one kind replace each other. They leave in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    GrantedVote,
+    Other(u8),
+}
+
 #[derive(Debug)]
 struct Claim {
     needs: Needs,
@@ -42,7 +49,7 @@ struct Claim {
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
-    held: BTreeMap<(MemberId, u8), Claim>,
+    held: BTreeMap<(MemberId, Kind), Claim>,
 }
 
 impl Claims {
@@ -58,7 +65,11 @@ impl Claims {
         if needs.are_met(writes) {
             out.messages.push((to, message));
         } else if self.held.len() < CLAIMS_MAX {
-            self.held.insert((to, message.kind()), Claim { needs, message });
+            let kind = match message {
+                Message::Vote { pre: false, granted: true, .. } => Kind::GrantedVote,
+                _ => Kind::Other(message.kind()),
+            };
+            self.held.insert((to, kind), Claim { needs, message });
         }
     }
 

@@ -80,6 +80,11 @@ impl Follower {
         self.deadline = state.election_deadline(now);
     }
 
+    /// The election timeout ends no sooner than this.
+    pub(super) fn postpone(&mut self, deadline: Instant) {
+        self.deadline = self.deadline.max(deadline);
+    }
+
     /// Nothing is to be waited for: the next tick campaigns.
     pub(super) fn hurry(&mut self) {
         self.deadline = Instant(0);

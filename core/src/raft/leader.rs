@@ -2,7 +2,7 @@
 //!
 //! Orders go out at once, while this member's own disk still works; but it counts itself only for
 //! what its disk has confirmed. It stays the leader as long as a majority answers within one
-//! election timeout, and its own disk does as well.
+//! election timeout, unless its own disk stalls and another voter's does not.
 
 mod handover;
 
@@ -177,10 +177,8 @@ impl Leader {
         if state.options.check_quorum && !self.hears_quorum(state, now) {
             return Next::Resign("lost contact with the quorum");
         }
-        let patience = state.options.election_timeout;
-        let is_replaceable = !state.configuration.is_sole_voter(state.id());
-        if is_replaceable && state.writes.is_stalled(now, patience) {
-            self.order_best_to_campaign(state, now, out);
+        if let Some(successor) = self.faster_voter(state, now) {
+            state.order(successor, Message::TimeoutNow { term: state.term() }, out);
             return Next::Resign("a WAL write has stalled for an election timeout");
         }
         if now >= self.heartbeat_at {
@@ -222,6 +220,7 @@ impl Leader {
         if match_index > state.log.last().index {
             return Err("it acknowledged entries that were never sent");
         }
+        progress.latency.acknowledged(match_index, state.now);
         if progress.acknowledged(match_index, state.log.base().index) {
             self.advance_commit(state);
         }
@@ -301,6 +300,7 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&to) else { return };
         match installed {
             Some(at) if at.index <= state.log.last().index => {
+                progress.latency.acknowledged(at.index, state.now);
                 progress.acknowledged(at.index, state.log.base().index);
                 self.advance_commit(state);
             }
@@ -383,7 +383,11 @@ impl Leader {
             self.broadcast(state, out);
         }
         self.flush_reads(state, out);
+        let last = state.log.last().index;
         for (&member, progress) in &mut self.progress {
+            if progress.match_index < last {
+                progress.latency.start(last, now);
+            }
             replicate(state, member, progress, self.round, out);
         }
         if self.leaving.is_some() && self.progress.is_empty() {

@@ -197,6 +197,14 @@ impl Raft {
     /// Time has passed.
     pub fn tick(&mut self, now: Instant, out: &mut Output) {
         self.state.now = now;
+        let is_due = self.role.patience().is_some_and(|deadline| deadline <= now);
+        if is_due && !self.state.writes.holds(self.state.hard_state) {
+            // It does not campaign yet, but a silent leader is given up.
+            match self.role {
+                Role::Follower(_) => self.follow(now, self.state.term(), None, out),
+                _ => self.role.wait_for_disks(&mut self.state, now),
+            }
+        }
         let next = self.role.tick(&self.state, now, out);
         self.transition(now, next, out);
     }
@@ -261,7 +269,10 @@ impl Raft {
         }
         // What is held for the old role goes before the new one makes claims of its own.
         self.state.claims.moved_on(self.state.term());
-        let candidate = Candidate::start(&mut self.state, now, campaign, out);
+        let mut candidate = Candidate::start(&mut self.state, now, campaign, out);
+        if let (Campaign::Pre, Role::Candidate(earlier)) = (campaign, &mut self.role) {
+            candidate.inherit_votes(earlier);
+        }
         let next = candidate.outcome(&self.state);
         self.enter(Role::Candidate(candidate), old_term, out);
         next
@@ -269,7 +280,7 @@ impl Raft {
 
     fn lead(&mut self, now: Instant, out: &mut Output) {
         assert!(
-            matches!(&self.role, Role::Candidate(winner) if !winner.is_pre()),
+            matches!(&self.role, Role::Candidate(winner) if winner.is_elected(&self.state)),
             "it was elected"
         );
         self.state.claims.moved_on(self.state.term());
@@ -329,7 +340,11 @@ impl Raft {
     /// Everything up to this ticket is durable: releases claims, may commit.
     pub fn durable(&mut self, now: Instant, ticket: Ticket, out: &mut Output) {
         self.state.now = now;
+        let was_writing_vote = !self.state.writes.holds(self.state.hard_state);
         self.state.writes.durable(now, ticket);
+        if was_writing_vote && !self.state.slow_sync_time().is_zero() {
+            self.role.wait_for_disks(&mut self.state, now);
+        }
         self.state.claims.release(&self.state.writes, out);
         let next = self.role.on_durable(&mut self.state, out);
         self.transition(now, next, out);

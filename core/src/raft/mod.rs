@@ -59,9 +59,16 @@
 //! it would win, which changes nothing anywhere; so a member that was cut off does not disturb the
 //! others when it returns. A member that heard its leader within the base timeout refuses everyone,
 //! unless that leader ordered the election (`leader::handover`). A leader that hears no majority
-//! for one timeout resigns, and so does one whose own disk is silent for as long. Whoever speaks in
+//! for one timeout resigns. Whoever speaks in
 //! an older term is told the present one, or lagging members could block each other. A message may
 //! raise the term, but only by so much: a forged one must not use up all terms there are.
+//!
+//! # Slow disks
+//!
+//! A leader whose disk stalls for an election timeout resigns only if another voter stores entries
+//! much faster (`latency`), and can be elected without it. An election takes two fsyncs, which may
+//! each take longer than the timeout. So the timeout does not expire while a member's term or vote
+//! is being written, and a vote that arrives after the candidate's timeout still counts in its term.
 //!
 //! # Membership
 //!
@@ -88,7 +95,7 @@
 //! | `log` | entries in memory, conflicts, the base |
 //! | `writes`, `claims` | what is durable, and what waits for it |
 //! | `ballot`, `quorum`, `configuration` | votes and counting |
-//! | `progress`, `replication` | what followers have, and how they get the rest |
+//! | `progress`, `latency`, `replication` | what followers have, and how they get the rest |
 //! | `read_index` | linearizable reads without the log |
 //! | `leader::handover` | giving leadership away |
 //!
@@ -103,6 +110,7 @@ mod configuration;
 mod door;
 mod entry;
 mod follower;
+mod latency;
 mod leader;
 mod log;
 mod member;

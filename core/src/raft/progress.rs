@@ -17,6 +17,7 @@
 
 use alloc::collections::VecDeque;
 
+use super::latency::Latency;
 use super::{Index, Options, Position};
 use crate::time::Instant;
 
@@ -66,6 +67,8 @@ pub(super) struct Progress {
     /// An entry that a read from disk ended with, and its term: what lies behind it may be in
     /// another file, so it is asked for on its own.
     pub(super) read_up_to: Option<Position>,
+    /// How long it takes to store an entry.
+    pub(super) latency: Latency,
     flow: Flow,
     /// It has reconnected in this term. An acknowledgement does not clear this, because one from before
     /// a restart may arrive late.
@@ -86,6 +89,7 @@ impl Progress {
             told_commit: Index(0),
             reading: false,
             read_up_to: None,
+            latency: Latency::default(),
             flow: Flow::Probe { paused: false },
             returned: false,
             match_at_beat: Index(0),
@@ -191,6 +195,7 @@ impl Progress {
     pub(super) fn came_back(&mut self) {
         self.is_disconnected = false;
         self.returned = true;
+        self.latency = Latency::default();
         self.lost();
     }
 

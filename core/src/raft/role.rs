@@ -67,6 +67,18 @@ impl Role {
         }
     }
 
+    /// Starts the election timeout again, because this member's disk is slow. A candidate also
+    /// allows for the voters' disks, which may have to finish another write before the vote.
+    pub(super) fn wait_for_disks(&mut self, state: &mut Common, now: Instant) {
+        match self {
+            Self::Follower(follower) => follower.postpone(state.election_deadline(now)),
+            Self::Candidate(candidate) => {
+                candidate.postpone(state.election_deadline(now) + state.slow_sync_time() * 2);
+            }
+            Self::Leader(_) => {}
+        }
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         match self {
             Self::Follower(follower) => follower.deadline(),

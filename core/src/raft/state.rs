@@ -16,6 +16,8 @@ use crate::time::{Duration, Instant};
 
 /// The reserve of replicated entries is this fraction of the largest tail: see [`Common::evict`].
 const RESERVE_PART: usize = 16;
+/// Elections allow for a WAL write of at most this many election timeouts.
+const SYNC_TIMEOUTS_MAX: u32 = 10;
 
 /// See the module.
 ///
@@ -104,9 +106,19 @@ impl Common {
     /// to hand over lets the others go first.
     pub(super) fn election_timeout(&mut self) -> Duration {
         let base = self.options.election_timeout;
-        let nanoseconds = u64::try_from(base.as_nanos()).unwrap_or(u64::MAX).max(1);
+        // Without pre-vote, a campaign is invisible until its term is durable. Members whose timeouts
+        // are closer together than that split the votes.
+        let spread = if self.options.pre_vote { base } else { base + self.slow_sync_time() * 4 };
+        let nanoseconds = u64::try_from(spread.as_nanos()).unwrap_or(u64::MAX).max(1);
         let courtesy = if self.fenced_at.is_some() { base * 2 } else { Duration::ZERO };
         base + courtesy + Duration::from_nanos(1 + self.random.below(nanoseconds))
+    }
+
+    /// The time of the latest WAL write if it matters to an election, and otherwise zero. It is
+    /// limited, so that a disk that hung once does not keep its member from campaigning.
+    pub(super) fn slow_sync_time(&self) -> Duration {
+        let (took, base) = (self.writes.sync_time(), self.options.election_timeout);
+        if took < base / 4 { Duration::ZERO } else { took.min(base * SYNC_TIMEOUTS_MAX) }
     }
 
     /// Whether this member may ask for votes at all.

@@ -39,6 +39,7 @@ pub(super) struct Writes {
     in_flight: VecDeque<Write>,
     unnamed: Option<Write>,
     waiting_since: Option<Instant>,
+    sync_time: Duration,
 }
 
 impl Writes {
@@ -55,6 +56,7 @@ impl Writes {
             in_flight: VecDeque::new(),
             unnamed: None,
             waiting_since: None,
+            sync_time: Duration::ZERO,
         }
     }
 
@@ -83,9 +85,14 @@ impl Writes {
         self.unnamed.is_some()
     }
 
-    /// Whether something has been with the disk for this long without any answer from it.
-    pub(super) fn is_stalled(&self, now: Instant, patience: Duration) -> bool {
-        self.waiting_since.is_some_and(|since| now.since(since) >= patience)
+    /// How long something has been with the disk without any answer from it.
+    pub(super) fn stalled_for(&self, now: Instant) -> Duration {
+        self.waiting_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// How long the disk took for its latest answer.
+    pub(super) fn sync_time(&self) -> Duration {
+        self.sync_time
     }
 
     /// What must be written now, if anything.
@@ -135,6 +142,7 @@ impl Writes {
             self.durable_commit = self.durable_commit.max(write.commit_index);
             assert!(self.durable_index <= self.handed_index, "only what was handed is durable");
         }
+        self.sync_time = self.stalled_for(now);
         self.waiting_since = if self.in_flight.is_empty() { None } else { Some(now) };
     }
 

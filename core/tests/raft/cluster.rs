@@ -345,6 +345,11 @@ impl Cluster {
 }
 
 impl Node {
+    /// The newest batch that is not durable.
+    pub(crate) fn newest_pending(&self) -> Option<Ticket> {
+        self.queue.back().map(|(ticket, _)| *ticket)
+    }
+
     pub(crate) fn configuration(&self) -> &Configuration {
         &self.configuration
     }

@@ -8,4 +8,5 @@ mod describe;
 mod memory;
 mod schedule;
 mod script;
+mod slow_disks;
 mod witness;

@@ -6,7 +6,9 @@
 
 use super::Leader;
 use crate::identity::MemberId;
+use crate::plant::Bug;
 use crate::raft::next::Next;
+use crate::raft::quorum::majority;
 use crate::raft::state::Common;
 use crate::raft::{Message, Output, Refused};
 use crate::time::Instant;
@@ -80,10 +82,26 @@ impl Leader {
         }
     }
 
-    pub(super) fn order_best_to_campaign(&self, state: &Common, now: Instant, out: &mut Output) {
-        if let Some(best) = self.best(state, now) {
-            state.order(best, Message::TimeoutNow { term: state.term() }, out);
+    /// The voter that should take over because this member's disk has stalled, if there is one.
+    ///
+    /// The stall must exceed twice that voter's latency by an election timeout, so that equally slow
+    /// disks never pass the leadership around. And the other voters must be a quorum: this member's
+    /// vote waits for its disk.
+    pub(super) fn faster_voter(&self, state: &Common, now: Instant) -> Option<MemberId> {
+        let excess = state.writes.stalled_for(now).checked_sub(state.options.election_timeout)?;
+        if Bug::ResignWithoutBetter.is_planted() {
+            return self.best(state, now);
         }
+        let reachable = self.progress.iter().filter(|&(&member, to)| {
+            state.configuration.is_voter(member)
+                && !to.is_disconnected
+                && self.is_active(state, now, member)
+        });
+        if reachable.clone().count() < majority(state.configuration.voters.len()) {
+            return None;
+        }
+        let faster = reachable.filter(|(_, to)| to.latency.estimate(now) * 2 <= excess);
+        faster.max_by_key(|(_, to)| to.match_index).map(|(&member, _)| member)
     }
 
     pub(super) fn leave(&self, state: &Common, out: &mut Output) -> Next {

@@ -1,0 +1,34 @@
+//! How long a follower takes to store an entry, as its leader sees it.
+//!
+//! One entry is timed at a time, from the flush that appends it to its acknowledgement.
+
+use super::Index;
+use crate::time::{Duration, Instant};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Latency {
+    /// The entry that is being timed, and when the timing began.
+    timed: Option<(Index, Instant)>,
+    /// At most halved by each sample, so that one fast write does not make a slow disk look fast.
+    measured: Duration,
+}
+
+impl Latency {
+    /// The follower does not hold this entry yet.
+    pub(super) fn start(&mut self, index: Index, now: Instant) {
+        self.timed.get_or_insert((index, now));
+    }
+
+    /// The follower holds the log up to this entry.
+    pub(super) fn acknowledged(&mut self, index: Index, now: Instant) {
+        if let Some((_, since)) = self.timed.take_if(|(timed, _)| *timed <= index) {
+            self.measured = now.since(since).max(self.measured / 2);
+        }
+    }
+
+    /// The measured latency, or the age of the timed entry if that is longer.
+    pub(super) fn estimate(&self, now: Instant) -> Duration {
+        self.timed.map_or(self.measured, |(_, since)| now.since(since).max(self.measured))
+    }
+}
