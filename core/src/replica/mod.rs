@@ -579,6 +579,7 @@ impl Replica {
             self.storage.forget_origin(effects);
         }
         self.advance_repair(effects);
+        self.advance_joining(effects);
         if self.early.len() > 0 && self.shows_state() {
             for read in self.early.release() {
                 self.answer_read(read, effects);

@@ -4,6 +4,7 @@
 mod agreement;
 mod cluster;
 mod disk;
+mod joining;
 mod leases;
 mod levels;
 mod losses;

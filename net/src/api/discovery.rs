@@ -95,6 +95,9 @@ impl<'a> Place<'a> {
 
 /// Only tokens that somebody made take registrations, and only so many.
 fn refuse_registration(request: &Request, place: &Place<'_>, view: View<'_>) -> Option<Response> {
+    if !view.replica.has_joined() {
+        return Some(plain_error(503, super::not_joined(view)));
+    }
     let store = view.replica.state().v2();
     let registry = Path::clean(REGISTRY.as_bytes());
     let Some(used) = store.bytes_below(&registry.child(place.token)) else {

@@ -113,10 +113,12 @@ struct HealthCheck {
 impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         Outcome::Respond(match reply.outcome {
-            Ok(_) if view.replica.is_published() => match leader_link_fault(view) {
-                Some(fault) => unhealthy(&format!("RAFT ERROR:{fault}"), self.reasons, view),
-                None => healthy(self.reasons, view),
-            },
+            Ok(_) if view.replica.is_published() && view.replica.has_joined() => {
+                match leader_link_fault(view) {
+                    Some(fault) => unhealthy(&format!("RAFT ERROR:{fault}"), self.reasons, view),
+                    None => healthy(self.reasons, view),
+                }
+            }
             Ok(_) => unhealthy("MEMBER NOT PUBLISHED", self.reasons, view),
             Err(failure) => {
                 let reason = format!("RANGE ERROR:{}", v3::text_of(failure));
@@ -156,6 +158,9 @@ const PROBES: [(&[u8], &[Check]); 2] = [
         ],
     ),
 ];
+
+/// The place of `/readyz` in [`PROBES`].
+const READINESS: usize = 1;
 
 impl Check {
     fn name(self) -> &'static str {
@@ -208,7 +213,7 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let is_verbose = query
         .split(|byte| *byte == b'&')
         .any(|field| field == b"verbose" || field.starts_with(b"verbose="));
-    let place = usize::from(path.starts_with(PROBES[1].0));
+    let place = usize::from(path.starts_with(PROBES[READINESS].0));
     let probe = Probe { place, checks, is_verbose };
     match probe.checks.contains(&Check::LinearizableRead) {
         true => (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(probe))),
@@ -249,7 +254,11 @@ impl Probe {
                     is_learner.then(|| "not supported for learner".to_string())
                 }
                 Check::LinearizableRead => unread.clone(),
-                Check::SerializableRead => None,
+                // A member that is catching up is alive: a restart would only set it back.
+                Check::SerializableRead => {
+                    let is_behind = self.place == READINESS && !view.replica.has_joined();
+                    is_behind.then(|| super::not_joined(view).to_string())
+                }
             };
             let counted = &view.statistics.requests.probes[place(self.place, *check)];
             counted.count(failure.is_none());

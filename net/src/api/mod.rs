@@ -227,3 +227,11 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 }
+
+/// Why a member that has never caught up refuses a request.
+fn not_joined(view: View<'_>) -> &'static str {
+    match view.replica.is_repairing() {
+        true => "this member is repairing itself, and has not yet caught up with the cluster",
+        false => "this member is new, and has not yet caught up with the cluster",
+    }
+}

@@ -123,6 +123,9 @@ fn version(view: View<'_>) -> Response {
 
 /// The list that a joining etcd member reads; the ids are numbers here, not text.
 fn members(view: View<'_>) -> Response {
+    if !view.replica.knows_members() {
+        return plain_error(503, super::not_joined(view));
+    }
     let membership = view.replica.membership();
     let list = membership.members.values().map(|member| {
         let mut fields = serde_json::json!({

@@ -26,7 +26,7 @@ pub struct Exported {
 /// Writes a snapshot of both APIs with its checksum. The data directory is only read.
 ///
 /// # Errors
-/// If the member is running or its data is damaged, or `out` fails.
+/// If the member is running, its data is damaged or it has never caught up, or `out` fails.
 pub fn export(
     root: &Path,
     wal_dir: Option<&Path>,
@@ -40,8 +40,12 @@ pub fn export(
             return Err(format!("{root}: {finding}{advice}"));
         }
     };
-    if replica.membership().members.is_empty() {
-        return Err(format!("{}: the member has not received any data yet", root.display()));
+    if !replica.has_cluster_data() {
+        return Err(format!(
+            "{}: the member has never caught up with its cluster, so its data is incomplete. Save \
+             the snapshot from another member, or start this one and let it catch up",
+            root.display()
+        ));
     }
     let is_sole_voter = replica.membership().configuration().voters == [replica.id()].into();
     let committed = replica.status().applied_index;

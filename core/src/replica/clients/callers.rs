@@ -18,12 +18,10 @@ use crate::store::v2::auth::{Access, Change, ChangeError, Claim, ROOT, User};
 
 impl Replica {
     /// Whether what is known here of users and roles can be relied on: it is right as far as anybody
-    /// knows, and no older than what was shown before the last start.
+    /// knows, and no older than the member itself, or than what it showed before its last start.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
-        self.raft.fenced_at().is_none()
-            && self.machine.has_applied_enough()
-            && !self.awaits_repair()
+        self.raft.fenced_at().is_none() && self.machine.has_applied_enough() && self.has_joined()
     }
 
     pub(crate) fn on_behalf(

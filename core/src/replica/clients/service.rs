@@ -247,7 +247,7 @@ impl Replica {
     #[must_use]
     pub fn v2_file(&self, path: &Path) -> Option<Event> {
         let runs = self.stopping_since.is_none() && !self.stopped;
-        let serves = runs && self.shows_state() && self.has_caught_up();
+        let serves = runs && self.shows_state();
         serves.then(|| self.machine.state().v2().get_file(path)).flatten()
     }
 

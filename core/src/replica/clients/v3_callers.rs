@@ -61,7 +61,11 @@ impl Replica {
         // What takes a mere permission is local, and must be told also where nobody leads. Who is known
         // already is asked nothing.
         let is_known = matches!(credential, Credential::Known(_));
-        if !self.shows_state() && !is_known && !matches!(request, Request::Permission(_)) {
+        let is_local = match &request {
+            Request::Permission(need) => *need == Need::Name || self.has_joined(),
+            _ => false,
+        };
+        if !self.shows_state() && !is_known && !is_local {
             // To wait for its own log tells this member nothing of what others have committed.
             let is_late = is_late || Bug::StaleRefusal.is_planted();
             let read = self.new_read(AskedBy::Client(id), again(credential, request, is_late));

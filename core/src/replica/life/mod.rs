@@ -5,6 +5,7 @@ pub(super) mod cluster_clock;
 pub(super) mod compactor;
 pub(super) mod duties;
 pub(super) mod ending;
+mod joining;
 pub(super) mod learners;
 pub(super) mod levels;
 mod lineage;

@@ -168,6 +168,8 @@ pub(crate) struct Life {
     pub(crate) member: MemberId,
     pub(crate) first: Incarnation,
     pub(crate) last: Incarnation,
+    /// Whether the member is one of the initial members.
+    pub(crate) is_founder: bool,
 }
 
 impl Life {

@@ -526,7 +526,8 @@ impl Recovery {
 
     fn life(&self) -> Option<Life> {
         let (origin, last) = (self.origin.as_ref()?, self.options.incarnation);
-        Some(Life { member: origin.bootstrap.member, first: origin.incarnation, last })
+        let (member, is_founder) = (origin.bootstrap.member, origin.is_founder());
+        Some(Life { member, first: origin.incarnation, last, is_founder })
     }
 
     /// A log that is begun: of a new member, or behind the checkpoint of one that has lost its own

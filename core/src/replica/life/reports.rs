@@ -238,9 +238,9 @@ impl Replica {
     }
 
     /// Whether what is applied here may be read: it is right as far as anybody knows, and no older
-    /// than what this member showed before its restart.
+    /// than the member itself, or than what it showed before its restart.
     pub(crate) fn shows_state(&self) -> bool {
-        self.raft.fenced_at().is_none() && self.machine.has_caught_up() && !self.awaits_repair()
+        self.has_caught_up() && self.machine.has_caught_up()
     }
 
     /// Compares this member's state with the others'.

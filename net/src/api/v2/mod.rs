@@ -37,6 +37,9 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         let begun = keys::begin(request, key, view);
         return auth::guard_key(request, path, key, begun, view);
     }
+    if !view.replica.has_joined() && shows_state(path) {
+        return auth::await_catch_up(request, path);
+    }
     if is_administration(request, path) {
         let changes = !matches!(request.method, Method::Get | Method::Head);
         let state = view.replica.state();
@@ -49,6 +52,12 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         return auth::guard_administration(request, path, view);
     }
     route(request, path, view)
+}
+
+/// Whether a path outside `/v2/keys` is answered from the replicated state.
+fn shows_state(path: &[u8]) -> bool {
+    let routes: [&[u8]; 4] = [b"/v2/members", b"/v2/machines", b"/v2/auth", b"/v2/stats/store"];
+    routes.iter().any(|route| below(path, route).is_some())
 }
 
 /// Whether only an administrator may ask this, while authentication is on.

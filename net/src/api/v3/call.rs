@@ -1,6 +1,6 @@
 //! One unary call, from its request to its answer: all that its method does not have to say.
 
-use quorra_core::replica::{self, Credential, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Need, Reply, Response as Content};
 use quorra_core::time::Instant;
 
 use super::begin::{check_learner, check_metadata, deadline_exceeded};
@@ -128,7 +128,9 @@ impl Call {
             self.credential = rights::credential(format, headers, view);
         }
         // A member that has just started answers by what it knows: it may never catch up.
-        let need = method.need.filter(|_| rights::rules(view).is_some());
+        // But one that has never caught up knows no users, and only reports its own status.
+        let is_unknown = |need: &Need| *need != Need::Name && !view.replica.has_joined();
+        let need = method.need.filter(|need| rights::rules(view).is_some() || is_unknown(need));
         match (sequel, need) {
             (Ok(Sequel::Ask(mut question, then)), _) => {
                 (question, self.held) = rights::check(question, &self.credential, headers, view)?;

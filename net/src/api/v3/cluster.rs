@@ -20,8 +20,9 @@ pub(super) fn list(
     call: Context<'_>,
 ) -> Next<proto::MemberListResponse> {
     let answer = |header, members| proto::MemberListResponse { header, members };
-    if request.read()?.linearizable {
-        return members_after(Question::Read(Read::Members { linearizable: true }), answer);
+    let linearizable = request.read()?.linearizable;
+    if linearizable || !call.view.replica.has_joined() {
+        return members_after(Question::Read(Read::Members { linearizable }), answer);
     }
     let members = call.view.replica.membership().members.values();
     call.answer(answer(header(call), members.map(member).collect()))

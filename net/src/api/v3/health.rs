@@ -1,9 +1,9 @@
 //! `grpc.health.v1.Health`: whether this server serves. There is one answer for all of it, under the
-//! empty name; a member that answers at all serves.
+//! empty name; a member serves once it has caught up for the first time.
 
 use bytes::BytesMut;
 use quorra_core::replica::Reply;
-use quorra_core::time::Instant;
+use quorra_core::time::{Duration, Instant};
 
 use super::stream::Stream;
 use super::unary::{Context, Next, Unread};
@@ -12,8 +12,16 @@ use crate::grpc::{Code, Status};
 use crate::http::Request;
 use crate::proto::{self, ServingStatus};
 
-const SERVING: proto::HealthCheckResponse =
-    proto::HealthCheckResponse { status: ServingStatus::SERVING };
+/// How often a watch checks whether a new member has caught up.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+fn health(view: View<'_>) -> proto::HealthCheckResponse {
+    let status = match view.replica.has_joined() {
+        true => ServingStatus::SERVING,
+        false => ServingStatus::NOT_SERVING,
+    };
+    proto::HealthCheckResponse { status }
+}
 
 pub(super) fn check(
     request: Unread<'_, proto::HealthCheckRequest>,
@@ -22,33 +30,37 @@ pub(super) fn check(
     if !request.read()?.service.is_empty() {
         return Err(Status::new(Code::NotFound, "unknown service"));
     }
-    call.answer(SERVING)
+    call.answer(health(call.view))
 }
 
 pub(super) fn list(
     _: Unread<'_, proto::HealthListRequest>,
     call: Context<'_>,
 ) -> Next<proto::HealthListResponse> {
-    let whole = proto::StatusesEntry { key: String::new(), value: Some(SERVING) };
+    let whole = proto::StatusesEntry { key: String::new(), value: Some(health(call.view)) };
     call.answer(proto::HealthListResponse { statuses: vec![whole] })
 }
 
-/// `Watch`: tells the status, and would tell the next one.
+/// `Watch`: sends the status, and sends it again when it changes.
 #[derive(Debug)]
 struct Watch {
     stream: Stream,
     /// None once it is told.
     status: Option<i32>,
+    /// When to check again, while the member does not serve.
+    next_poll: Option<Instant>,
 }
 
 /// Begins a stream.
 pub(super) fn watch(mut stream: Stream, request: &Request, view: View<'_>) -> Begun {
     let status = match stream.format.read::<proto::HealthCheckRequest>(&request.body) {
-        Ok(request) if request.service.is_empty() => ServingStatus::SERVING,
+        Ok(request) if request.service.is_empty() => health(view).status,
         Ok(_) => ServingStatus::SERVICE_UNKNOWN,
         Err(status) => return (stream.end(Err(status), view), None),
     };
-    (stream.speak(), Some(Box::new(Watch { stream, status: Some(status) })))
+    let next_poll =
+        (status == ServingStatus::NOT_SERVING).then(|| view.now.monotonic + POLL_INTERVAL);
+    (stream.speak(), Some(Box::new(Watch { stream, status: Some(status), next_poll })))
 }
 
 impl Exchange for Watch {
@@ -68,13 +80,18 @@ impl Exchange for Watch {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.stream.deadline()
+        self.stream.deadline().into_iter().chain(self.next_poll).min()
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
-        match self.stream.look(view) {
-            Ok(()) => Outcome::Wait,
-            Err(status) => self.stream.end(Err(status), view),
+        if let Err(status) = self.stream.look(view) {
+            return self.stream.end(Err(status), view);
         }
+        if self.next_poll.take_if(|_| view.replica.has_joined()).is_some() {
+            self.status = Some(ServingStatus::SERVING);
+            return self.stream.speak();
+        }
+        self.next_poll = self.next_poll.map(|_| view.now.monotonic + POLL_INTERVAL);
+        Outcome::Wait
     }
 }

@@ -170,6 +170,11 @@ pub(in crate::api::v2) fn guard_administration(
     }
 }
 
+/// Holds a request that is not for a key until the member has caught up, and begins it then.
+pub(in crate::api::v2) fn await_catch_up(request: &Request, path: &[u8]) -> Begun {
+    catch_up(request, path, Behind::Administration)
+}
+
 fn catch_up(request: &Request, path: &[u8], behind: Behind) -> Begun {
     let stage = Check::CatchingUp { request: request.clone(), path: path.to_vec() };
     (Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))), Some(Box::new(Gate { behind, stage })))
@@ -221,6 +226,9 @@ impl Gate {
         match self.behind {
             Behind::Keys => {
                 KeysError::of_failure(failure).response(view.replica.membership().cluster)
+            }
+            Behind::Administration if !view.replica.has_joined() => {
+                of_cluster(v2::message(503, crate::api::not_joined(view)), view)
             }
             Behind::Administration => of_cluster(failed(failure), view),
         }

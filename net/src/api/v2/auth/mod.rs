@@ -28,7 +28,7 @@ use crate::go::http::{method_not_allowed, not_found};
 use crate::http::{Method, Request, Response};
 
 pub(in crate::api) use gate::{Said, is_open, said};
-pub(super) use gate::{guard_administration, guard_key};
+pub(super) use gate::{await_catch_up, guard_administration, guard_key};
 
 /// What a path below `/v2/auth` names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,85 @@
+//! A member serves nothing before it has caught up once.
+
+use quorra_core::identity::MemberId;
+use quorra_core::replica::{Bootstrap, Failure, Read, Replica, Request};
+use quorra_core::store::command::Body;
+use quorra_core::store::membership::{Change, Member};
+use quorra_core::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::members::pass;
+use crate::{put, range, value_of};
+
+fn replica(cluster: &Cluster, id: MemberId) -> &Replica {
+    cluster.nodes[&id].replica.as_ref().expect("it runs")
+}
+
+fn assert_serves_nothing(cluster: &mut Cluster, id: MemberId) {
+    let others = [Read::Members { linearizable: false }, Read::Leases, Read::CaughtUp];
+    for request in others.map(Request::Read).into_iter().chain([range("a", true)]) {
+        assert_eq!(cluster.call(id, request).outcome.err(), Some(Failure::Timeout));
+    }
+    assert!(!replica(cluster, id).has_cluster_data());
+}
+
+#[test]
+fn a_late_initial_member_serves_only_after_it_has_caught_up() {
+    let (mut cluster, [one, two, late]) = (Cluster::new(3), [1, 2, 3].map(MemberId));
+    cluster.start(one);
+    cluster.start(two);
+    cluster.wait(|cluster| cluster.leader().is_some());
+    cluster.call(one, put("a", b"1"));
+    cluster.kill(one);
+    cluster.kill(two);
+    for _ in 0..2 {
+        cluster.start(late);
+        assert_serves_nothing(&mut cluster, late);
+        assert!(replica(&cluster, late).knows_members(), "the other initial members ask it");
+        cluster.kill(late);
+    }
+    cluster.start(late);
+    cluster.start(one);
+    assert_eq!(value_of(&cluster.call(late, range("a", true))), Some(b"1".to_vec()));
+
+    // Once is enough: it needs no quorum after a restart.
+    cluster.call(one, Request::Write(Body::V2Sync));
+    cluster.kill(one);
+    cluster.kill(late);
+    cluster.start(late);
+    assert!(replica(&cluster, late).has_joined());
+}
+
+#[test]
+fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
+    let mut cluster = Cluster::new(3);
+    cluster.checkpoint_log_bytes = 8 << 10;
+    cluster.start_all();
+    let leader = cluster.leader().expect("it was started");
+    for _ in 0..300 {
+        cluster.call(leader, put("a", &[1; 1_000]));
+    }
+    pass(&mut cluster, Duration::from_secs(6));
+    let (id, peer_urls) = (MemberId(9), vec!["http://m9:2380".to_string()]);
+    let new =
+        Member { id, name: String::new(), peer_urls, client_urls: Vec::new(), is_learner: false };
+    let added = cluster.call(leader, Request::Write(Body::Membership(Change::Add(new))));
+    assert!(added.outcome.is_ok(), "{added:?}");
+
+    let empty = Cluster::new(1).nodes.into_values().next().expect("it has one node");
+    cluster.nodes.insert(id, empty);
+    let of_cluster = replica(&cluster, leader).membership().cluster;
+    let joins = Bootstrap { cluster: of_cluster, member: id, members: Vec::new() };
+    cluster.recover(id, joins).expect("the first start records that it joins");
+    cluster.loses_snapshots = true;
+    for _ in 0..2 {
+        cluster.start(id);
+        assert_serves_nothing(&mut cluster, id);
+        assert!(!replica(&cluster, id).knows_members());
+        cluster.kill(id);
+    }
+    cluster.loses_snapshots = false;
+    cluster.start(id);
+    cluster.wait(|cluster| replica(cluster, id).member().is_some());
+    assert_eq!(value_of(&cluster.call(id, range("a", true))), Some(vec![1; 1_000]));
+    assert!(replica(&cluster, id).knows_members() && replica(&cluster, id).has_cluster_data());
+}
