@@ -38,6 +38,7 @@ mod check;
 mod complaints;
 mod crowd;
 mod debut;
+mod disk_watch;
 mod ending;
 mod event_log;
 mod installation_log;
@@ -248,6 +249,7 @@ impl Machine for Host {
                 self.step(now, replica::Input::Durable(lane, ticket));
             }
             Input::Failed(lane, ticket, failure) => {
+                self.observer.disk.finished(now.monotonic, lane, ticket);
                 self.step(now, replica::Input::Failed(lane, ticket, failure));
             }
             Input::Read(id, bytes) => self.step(now, replica::Input::Read(id, bytes)),
@@ -554,6 +556,7 @@ impl Host {
                 self.step(now, replica::Input::Level(from, level));
                 let is_short = vitals.memory.is_some_and(|memory| memory.is_short);
                 self.step(now, replica::Input::PeerMemory { peer: from, is_short });
+                self.note_disk_hangs(now.monotonic);
                 let committed = self.replica.header().commit_index;
                 let known = self.statistics.peers.entry(from).or_default();
                 if let Some(took) = known.heard.hear(now, committed, *vitals) {

@@ -5,6 +5,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::time::{Duration, Instant, Now};
 use quorra_core::{format, limits};
 
+use super::disk_watch::DiskWatch;
 use super::{Action, Host, Statistics};
 use crate::api::v2_bypass;
 use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
@@ -20,6 +21,7 @@ const SLOW_DISK_MICROS: u64 = 25_000;
 #[derive(Debug)]
 pub(super) struct Observer {
     due: Instant,
+    pub(super) disk: DiskWatch,
     /// How long the log was on its way to the disk, since the last sample.
     syncs: Histogram,
     /// Which batch is waited for, and since when: one at a time.
@@ -36,6 +38,7 @@ impl Observer {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             due: now,
+            disk: DiskWatch::default(),
             syncs: Histogram::of_operations(),
             syncing: None,
             period: (now, 0),
@@ -50,6 +53,7 @@ impl Observer {
 
     /// A batch goes to the disk.
     pub(super) fn ordered(&mut self, now: Instant, lane: Lane, ticket: Ticket) {
+        self.disk.submitted(now, lane, ticket);
         if lane == Lane::Log {
             self.syncing.get_or_insert((ticket, now));
         }
@@ -57,6 +61,7 @@ impl Observer {
 
     /// Everything up to this one is there. How long it took.
     pub(super) fn durable(&mut self, now: Instant, lane: Lane, ticket: Ticket) -> Option<Duration> {
+        self.disk.finished(now, lane, ticket);
         let (_, since) =
             self.syncing.take_if(|(first, _)| lane == Lane::Log && *first <= ticket)?;
         let took = now.since(since);
@@ -84,6 +89,8 @@ impl Host {
         self.statistics.vitals = self.vitals(now);
         self.statistics.story.counted(now.wall, self.replica.id(), self.replica.membership());
         self.note_trends(now.monotonic);
+        self.note_disk_hangs(now.monotonic);
+        self.actions.extend(self.observer.disk.log_event(now.monotonic).map(Action::Event));
         self.links.set_names(self.replica.membership());
         let is_open = self.options.v2 && v2_bypass(self.replica.state()).is_some();
         self.actions.extend(self.event_log.of_open_v2(is_open).map(Action::Event));
@@ -101,16 +108,25 @@ impl Host {
     /// Sends the newest sample, with the format level that this member supports.
     pub(super) fn send_vitals(&mut self, now: Instant, peer: MemberId) {
         let own = &self.statistics.vitals;
+        // Version 0.1.0 rejects fields that it does not know.
+        let takes_more = self.replica.levels().of(peer) >= format::Level::Two;
         let vitals = Vitals {
             version: version::with_level(&own.version, self.replica.levels().supported()),
             heard: self.statistics.peers.get(&peer).and_then(|known| known.heard.echo(now)),
             // The sample may be up to a second old, and these two must be current.
             said: now.0,
             wall: own.wall.saturating_add_unsigned(now.0.saturating_sub(own.said)),
-            memory: own.memory.filter(|_| self.replica.levels().of(peer) >= format::Level::Two),
+            memory: own.memory.filter(|_| takes_more),
             ..own.clone()
         };
-        self.links.tell_vitals(now, peer, &vitals);
+        let hang = self.observer.disk.hang(now).filter(|_| takes_more);
+        self.links.tell_health(now, peer, &vitals, hang);
+    }
+
+    pub(super) fn note_disk_hangs(&mut self, now: Instant) {
+        let hangs = &mut self.statistics.trends.disk_hangs;
+        hangs.clone_from(self.links.disk_hangs());
+        hangs.extend(self.observer.disk.hang(now).map(|hang| (self.replica.id(), hang)));
     }
 
     fn note_trends(&mut self, now: Instant) {

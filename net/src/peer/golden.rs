@@ -21,7 +21,7 @@ use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 use super::message::{put_vitals, read_vitals};
 use super::{decode, encode};
-use crate::statistics::{MemoryUse, Vitals};
+use crate::statistics::{DiskHang, MemoryUse, Vitals};
 
 fn raft_messages() -> Vec<(&'static str, Raft)> {
     let (term, index) = (Term(3), Index(70_000));
@@ -214,10 +214,15 @@ fn encoded() -> Vec<(String, BytesMut)> {
         all.push((format!("Refused/History/{name}"), out));
     }
     let memory = Some(MemoryUse { resident_bytes: 14, limit_bytes: 15, is_short: true });
-    for (name, vitals) in [("Vitals", vitals()), ("Vitals/2", Vitals { memory, ..vitals() })] {
+    let hang = Some(DiskHang { is_wal: true, seconds: 16 });
+    for (name, vitals, hang) in [
+        ("Vitals", vitals(), None),
+        ("Vitals/2", Vitals { memory, ..vitals() }, None),
+        ("Vitals/hang", vitals(), hang),
+    ] {
         let mut out = BytesMut::new();
-        put_vitals(&mut out, &vitals);
-        assert_eq!(read_vitals(&only_frame(&out).content), Ok(vitals));
+        put_vitals(&mut out, &vitals, hang);
+        assert_eq!(read_vitals(&only_frame(&out).content), Ok((vitals, hang)));
         all.push((name.to_owned(), out));
     }
     all

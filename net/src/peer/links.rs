@@ -45,7 +45,7 @@ use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Signed};
 use super::message;
 use crate::machine::{ConnectionId, Level};
-use crate::statistics::Vitals;
+use crate::statistics::{DiskHang, Vitals};
 
 /// How long opening a connection may take, and again the greeting on it.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,6 +66,7 @@ pub struct Links {
     peers: BTreeMap<MemberId, Peer>,
     connections: BTreeMap<ConnectionId, Connection>,
     orders: VecDeque<Order>,
+    disk_hangs: BTreeMap<MemberId, DiskHang>,
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
     keys: Keys,
@@ -112,6 +113,7 @@ impl Links {
             peers: BTreeMap::new(),
             connections: BTreeMap::new(),
             orders: VecDeque::new(),
+            disk_hangs: BTreeMap::new(),
             writable: Vec::new(),
             keys: Keys::default(),
             versions: Versions::default(),
@@ -392,9 +394,11 @@ impl Links {
                     self.introduced(now, id, &frame.content)?;
                 }
                 (Role::Incoming(id, _), Kind::Vitals) => {
-                    let vitals = Box::new(message::read_vitals(&frame.content)?);
+                    let (vitals, hang) = message::read_vitals(&frame.content)?;
                     if vitals.is_sane() {
-                        self.orders.push_back(Order::Vitals(id, vitals));
+                        self.disk_hangs.remove(&id);
+                        self.disk_hangs.extend(hang.map(|hang| (id, hang)));
+                        self.orders.push_back(Order::Vitals(id, Box::new(vitals)));
                     }
                 }
                 (Role::Incoming(id, _), _) => {
@@ -444,13 +448,29 @@ impl Links {
 
     /// Tells a peer how this member is, unless it has enough to read.
     pub fn tell_vitals(&mut self, now: Instant, to: MemberId, vitals: &Vitals) {
+        self.tell_health(now, to, vitals, None);
+    }
+
+    /// The peers whose newest vitals say that their disk hangs.
+    pub(crate) fn disk_hangs(&self) -> &BTreeMap<MemberId, DiskHang> {
+        &self.disk_hangs
+    }
+
+    /// [`Self::tell_vitals`], and whether this member's disk hangs.
+    pub(crate) fn tell_health(
+        &mut self,
+        now: Instant,
+        to: MemberId,
+        vitals: &Vitals,
+        hang: Option<DiskHang>,
+    ) {
         let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
             self.outgoing(to, Lane::Control).as_deref()
         else {
             return;
         };
         if self.output(connection).len() < OUTPUT_BYTES_MAX {
-            self.put(now, connection, |out| message::put_vitals(out, vitals));
+            self.put(now, connection, |out| message::put_vitals(out, vitals, hang));
         }
     }
 

@@ -14,7 +14,7 @@ use quorra_core::replica::{Failure, Message};
 use super::codes::{Coded, message as code};
 use super::control::{self, Fields};
 use super::frame::{self, Frame, Kind};
-use crate::statistics::Vitals;
+use crate::statistics::{DiskHang, Vitals};
 
 /// Appends a message as one frame.
 pub fn encode(message: Message, out: &mut BytesMut) {
@@ -103,21 +103,25 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
 }
 
 /// Appends a member's vitals. What level 1 does not know comes last, and only if it is set.
-pub(super) fn put_vitals(out: &mut BytesMut, vitals: &Vitals) {
+pub(super) fn put_vitals(out: &mut BytesMut, vitals: &Vitals, hang: Option<DiskHang>) {
     frame::put(out, Kind::Vitals, |out| {
         control::put(out, vitals);
-        if vitals.memory.is_some() {
+        if vitals.memory.is_some() || hang.is_some() {
             control::put(out, &vitals.memory);
+        }
+        if hang.is_some() {
+            control::put(out, &hang);
         }
     });
 }
 
 /// The counterpart of [`put_vitals`].
-pub(super) fn read_vitals(content: &[u8]) -> Result<Vitals, DecodeError> {
+pub(super) fn read_vitals(content: &[u8]) -> Result<(Vitals, Option<DiskHang>), DecodeError> {
     let mut fields = Fields(content);
     let vitals = fields.take()?;
     let memory = if fields.0.is_empty() { None } else { fields.take()? };
-    Ok(Vitals { memory, ..vitals })
+    let hang = if fields.0.is_empty() { None } else { fields.take()? };
+    Ok((Vitals { memory, ..vitals }, hang))
 }
 
 fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError> {

@@ -44,6 +44,7 @@ pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
 pub use trends::Trends;
+pub(crate) use vitals::DiskHang;
 pub use vitals::{Heard, MemoryUse, Vitals};
 
 /// What a member counts since its start.

@@ -6,7 +6,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::store::v3::Store;
 use quorra_core::time::{Duration, Instant};
 
-use super::Sizes;
+use super::{DiskHang, Sizes};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Whole hours from which growth is told, and that are kept.
@@ -38,6 +38,8 @@ pub(crate) struct Usage {
 pub struct Trends {
     /// None while there is too little data for anybody to care.
     pub(crate) usage: Option<Usage>,
+    /// The members whose disk hangs, by their newest report. This member is among them.
+    pub(crate) disk_hangs: BTreeMap<MemberId, DiskHang>,
     scan: Option<Sizes>,
     since: BTreeMap<(MemberId, Condition), Instant>,
     /// When each hour began, and its least size: what compactions take away again is no growth.

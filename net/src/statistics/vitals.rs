@@ -54,6 +54,21 @@ pub struct MemoryUse {
     pub is_short: bool,
 }
 
+/// A disk that has stopped answering. It follows [`Vitals::memory`], where version 0.2.0 ignores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskHang {
+    /// Whether the WAL waits. Otherwise the snapshot writer does.
+    pub(crate) is_wal: bool,
+    /// For how long so far.
+    pub(crate) seconds: u64,
+}
+
+impl DiskHang {
+    pub(crate) fn writer(self) -> &'static str {
+        if self.is_wal { "WAL" } else { "snapshot writer" }
+    }
+}
+
 impl Vitals {
     /// Whether it is no longer than what a member says.
     pub(crate) fn is_sane(&self) -> bool {

@@ -123,6 +123,38 @@ fn a_disk_is_slow_when_that_lasts() {
 }
 
 #[test]
+fn a_hung_disk_is_critical_on_every_member_while_it_lasts() {
+    for hangs_on_leader in [true, false] {
+        let mut cluster = Cluster::of(3);
+        let hung = (cluster.leader() + usize::from(!hangs_on_leader)) % 3;
+        let fast = std::mem::replace(&mut cluster.nodes[hung].sync, 30 * SECOND);
+        cluster.put("key", 1);
+        cluster.nodes[hung].sync = fast;
+        cluster.run(8 * SECOND);
+        for asked in 0..3 {
+            let finding = cluster.finds(asked, &["disk-hung", "no-margin"]);
+            assert_eq!(finding["about"], format!("m{hung}"));
+            let expected = format!(
+                "Degraded: 3 of 3 members are reachable, but the disk of m{hung} hangs. The \
+                 cluster tolerates 0 failures."
+            );
+            assert_eq!(cluster.post(asked, "quorra/overview", &json!({}))["verdict"], expected);
+        }
+        cluster.run(60 * SECOND);
+        (0..3).for_each(|asked| drop(cluster.finds(asked, &[])));
+    }
+}
+
+#[test]
+fn a_hung_disk_blocks_a_single_member() {
+    let mut cluster = Cluster::of(1);
+    cluster.nodes[0].sync = 600 * SECOND;
+    cluster.put("key", 1);
+    cluster.finds(0, &["disk-hung"]);
+    assert_eq!(cluster.post(0, "quorra/overview", &json!({}))["level"], "bad");
+}
+
+#[test]
 fn both_links_of_a_distant_member_are_slow() {
     let mut cluster = Cluster::of(3);
     cluster.nodes[2].latency = SECOND / 5;

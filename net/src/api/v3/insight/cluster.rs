@@ -44,6 +44,10 @@ impl Query for OverviewRequest {
 pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str, String, String) {
     let (voters, answering, needed) = (standing.voters(), standing.answering(), standing.needed());
     let reachable = reachable(standing);
+    if answering >= needed && standing.working() < needed {
+        let what = format!("Writes are blocked: {reachable}. A quorum needs {needed}.");
+        return ("bad", what, "A member whose disk hangs cannot store writes.".to_owned());
+    }
     let Some(leader) = standing.leader.filter(|_| answering >= needed) else {
         let what = match answering < needed {
             true if standing.leader.is_some() => {
@@ -71,7 +75,7 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
         let what = format!("Writes are rejected: {cause}. {reachable}.");
         return ("bad", what, format!("{tolerance} {led}"));
     }
-    if answering < voters {
+    if standing.working() < voters {
         return ("warn", format!("Degraded: {reachable}. {tolerance}"), led);
     }
     let then = match needed {
@@ -81,12 +85,17 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
 }
 
-/// How many of the voters are reachable, as a clause.
+/// How many of the voters are reachable, and whose disks hang, as a clause.
 pub(super) fn reachable(standing: &Standing<'_>) -> String {
     let (voters, answering) = (standing.voters(), standing.answering());
     let members = if voters == 1 { "member" } else { "members" };
     let verb = if answering == 1 { "is" } else { "are" };
-    format!("{answering} of {voters} {members} {verb} reachable")
+    let hung = match &Vec::from_iter(standing.hung().map(Seen::name))[..] {
+        [] => String::new(),
+        [name] => format!(", but the disk of {name} hangs"),
+        names => format!(", but the disks of {} hang", names.join(" and ")),
+    };
+    format!("{answering} of {voters} {members} {verb} reachable{hung}")
 }
 
 /// The name that etcd gives an alarm.

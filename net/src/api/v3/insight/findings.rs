@@ -2,6 +2,7 @@
 //! what it has seen and what follows from that, and ends with a command if one fixes it.
 
 mod access;
+mod disk;
 mod operations;
 mod repair;
 mod upgrade;
@@ -74,6 +75,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     of_cluster(&standing, view, &mut found);
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
     found.extend(standing.members.iter().filter_map(memory_limit));
+    found.extend(standing.members.iter().filter_map(disk::hung_disk));
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));
@@ -138,6 +140,7 @@ fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
         let down = standing.members.iter().filter(|it| it.is_silent() && !it.member.is_learner);
         let advice = match answering < voters {
             true => format!("Start {}.", Vec::from_iter(down.map(with_host)).join(" and ")),
+            false if standing.working() < voters => "Fix the disk that hangs.".to_owned(),
             false => "Add a third member.".to_owned(),
         };
         found.push(Finding {

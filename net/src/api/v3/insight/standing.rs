@@ -6,7 +6,7 @@ use quorra_core::store::membership::Member;
 use quorra_core::time::{Duration, WallTime};
 
 use crate::api::View;
-use crate::statistics::{Heard, Vitals};
+use crate::statistics::{DiskHang, Heard, Vitals};
 
 /// Who has said nothing for so long is silent.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
@@ -33,6 +33,8 @@ pub(super) struct Seen<'a> {
     pub(super) behind: u64,
     /// How far its clock is ahead of this member's, in nanoseconds.
     pub(super) ahead: i64,
+    /// None if it is silent: that says more.
+    pub(super) disk_hang: Option<DiskHang>,
 }
 
 /// All members, by their names.
@@ -55,10 +57,11 @@ impl<'a> Standing<'a> {
                 Some(_) => Role::Follows,
                 None => Role::Asks,
             };
+            let disk_hang = statistics.trends.disk_hangs.get(&member.id).copied();
             if member.id == status.member {
                 let behind = status.commit_index.0.saturating_sub(status.applied_index.0);
                 let vitals = Some(&statistics.vitals);
-                return Seen { member, role: up, vitals, behind, ahead: 0 };
+                return Seen { member, role: up, vitals, behind, ahead: 0, disk_hang };
             }
             let peer = statistics.peers.get(&member.id);
             let heard = peer.map(|peer| &peer.heard);
@@ -78,7 +81,14 @@ impl<'a> Standing<'a> {
             let vitals = last.map(|(_, vitals)| vitals);
             let missed = |last: &Vitals| status.commit_index.0.saturating_sub(last.applied.0);
             let behind = if role == up { behind } else { vitals.map_or(behind, missed) };
-            Seen { member, role, vitals, behind, ahead }
+            Seen {
+                member,
+                role,
+                vitals,
+                behind,
+                ahead,
+                disk_hang: disk_hang.filter(|_| role == up),
+            }
         };
         let mut members: Vec<_> = view.replica.membership().members.values().map(see).collect();
         members.sort_by_key(|seen| seen.name());
@@ -100,9 +110,19 @@ impl<'a> Standing<'a> {
         self.voters() / 2 + 1
     }
 
+    /// The voters that are heard, but whose disk hangs.
+    pub(super) fn hung(&self) -> impl Iterator<Item = &Seen<'a>> {
+        self.members.iter().filter(|seen| !seen.member.is_learner && seen.disk_hang.is_some())
+    }
+
+    /// Voters that can store a write.
+    pub(super) fn working(&self) -> usize {
+        self.answering() - self.hung().count()
+    }
+
     /// How many more may go.
     pub(super) fn margin(&self) -> usize {
-        self.answering().saturating_sub(self.needed())
+        self.working().saturating_sub(self.needed())
     }
 
     /// The name of a member, or its id if it has none.
