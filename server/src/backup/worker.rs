@@ -12,7 +12,6 @@ use quorra_core::replica::{JobId, JobResult};
 use super::{Location, Settings, Target};
 use crate::courier::Courier;
 use crate::data_dir::Paths;
-use crate::disk::open_pinned;
 
 /// These threads yield the CPU to the event loop.
 const NICENESS: i32 = 10;
@@ -110,7 +109,7 @@ impl Thread {
             Task::StoreFull { series, file, taken } => {
                 let unreadable = |error: io::Error| format!("cannot read {file}: {error}");
                 let (mut rest, mut start) =
-                    (open_pinned(&self.paths.of(file)).map_err(unreadable)?, Vec::new());
+                    (std::fs::File::open(self.paths.of(file)).map_err(unreadable)?, Vec::new());
                 rest.by_ref()
                     .take(CHECKPOINT_CHUNK_BYTES as u64)
                     .read_to_end(&mut start)

@@ -1,4 +1,4 @@
-//! Where each of a member's files is, and whose a file name is.
+//! Which files a member's directories hold, and whose a file name is.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,52 +8,15 @@ use quorra_core::wal::Found;
 
 use super::durable::names;
 use super::error::{DataDirError, at};
+pub use crate::disk::Paths;
+pub(crate) use crate::disk::ETCD_GUARD;
 
 /// Counts the member's starts.
 pub(super) const INCARNATION: &str = "incarnation";
-/// etcd bootstraps a new cluster where it finds no `*.wal` file, and refuses to start if it cannot
-/// parse the names of those that it finds. This file stands in a WAL directory without segments.
-pub(crate) const ETCD_GUARD: &str = "quorra-data-not-for-etcd.wal";
-
 /// The extension of the files that a self-repair has set aside.
 pub(crate) const DAMAGED: &str = "damaged";
 
-/// The directories of one member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Paths {
-    /// Holds `snap/` and the small files.
-    pub member: PathBuf,
-    /// Holds the WAL segments.
-    pub wal: PathBuf,
-}
-
 impl Paths {
-    /// Of a data directory, with the value of `--wal-dir` if there is one.
-    #[must_use]
-    pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
-        let default = Self::flat(&root.join("member"));
-        Self { wal: wal_dir.map_or(default.wal, Path::to_path_buf), ..default }
-    }
-
-    /// With `wal/`, `snap/` and the small files directly in a directory, as version 0.1.0 kept them
-    /// in the data directory itself.
-    #[must_use]
-    pub fn flat(directory: &Path) -> Self {
-        Self { member: directory.to_path_buf(), wal: directory.join("wal") }
-    }
-
-    /// Holds the checkpoints.
-    #[must_use]
-    pub fn snap(&self) -> PathBuf {
-        self.member.join("snap")
-    }
-
-    /// Where the WAL is without `--wal-dir`.
-    #[must_use]
-    pub fn default_wal(&self) -> PathBuf {
-        self.member.join("wal")
-    }
-
     /// Refuses a `--wal-dir` in which the WAL would be mixed with the member's other files.
     pub(super) fn check(&self, root: &Path) -> Result<(), DataDirError> {
         let shared =
@@ -72,16 +35,6 @@ impl Paths {
     /// Whether the WAL is somewhere else.
     pub(crate) fn has_wal_dir(&self) -> bool {
         !is_same(&self.wal, &self.default_wal())
-    }
-
-    /// The path of a published file.
-    #[must_use]
-    pub fn of(&self, file: File) -> PathBuf {
-        let relative = PathBuf::from(file.to_string());
-        match relative.strip_prefix("wal") {
-            Ok(name) => self.wal.join(name),
-            Err(_) => self.member.join(relative),
-        }
     }
 
     /// The files that repairs have set aside. A directory that cannot be listed has none.

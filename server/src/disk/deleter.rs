@@ -1,12 +1,14 @@
-//! Deletes large files on a thread of its own, a piece at a time.
+//! Deletes large files on a thread of its own, with a pause after each.
 //!
 //! Deleting takes up to a second for each gigabyte. The bulk lane cannot wait that long, because it
 //! also prepares the space that the WAL is about to use. And on a file system that discards freed
 //! blocks, the WAL's fsync waits for as long as one deletion takes.
+//!
+//! A file is never truncated, although that would free its space in smaller steps: a backup tool may
+//! have it open, and would read a short file without an error.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 /// Smaller files are deleted at once.
 const LARGE_BYTES: u64 = 4 << 20;
-/// With the pause after each piece, this is faster than the bulk lane writes.
+/// There is one pause for each piece of a deleted file. That is still faster than the bulk lane writes.
 const PIECE_BYTES: u64 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
 
@@ -35,29 +37,12 @@ pub(super) struct Deleter {
     is_urgent: Arc<AtomicBool>,
 }
 
-/// Opens a file of the data directory that must stay readable even if it is removed meanwhile.
-pub(crate) fn open_pinned(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
-    // A file system without locks also fails the deleter's attempt, so nothing is truncated there.
-    _ = file.try_lock_shared();
-    // The deleter renames a file before it locks it.
-    match fs::metadata(path)?.ino() == file.metadata()?.ino() {
-        true => Ok(file),
-        false => Err(ErrorKind::NotFound.into()),
-    }
-}
-
 fn delete(path: &Path, is_urgent: &AtomicBool) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
+    let pieces = fs::metadata(path)?.len() / PIECE_BYTES;
     fs::remove_file(path)?;
-    let found = file.metadata()?;
-    // Another name or a reader may still need the contents.
-    if found.nlink() == 0 && file.try_lock().is_ok() {
-        let pieces = (0..found.len() / PIECE_BYTES).rev();
-        for piece in pieces.take_while(|_| !is_urgent.load(Ordering::Relaxed)) {
-            file.set_len(piece * PIECE_BYTES)?;
-            thread::sleep(PAUSE);
-        }
+    // The file system's work for several files must not add up in one fsync of the WAL.
+    for _ in (0..pieces).take_while(|_| !is_urgent.load(Ordering::Relaxed)) {
+        thread::sleep(PAUSE);
     }
     Ok(())
 }
@@ -105,6 +90,8 @@ impl Deleter {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+
     use super::*;
     use crate::data_dir::tests::Scratch;
 
@@ -125,21 +112,15 @@ mod tests {
     }
 
     #[test]
-    fn contents_survive_for_a_reader_and_for_a_hard_link() {
+    fn an_open_file_keeps_its_contents() {
         let scratch = Scratch::new("deleter-readers");
         fs::create_dir_all(&scratch.0).expect("a directory for the test");
-        let (path, link) = (scratch.0.join("1.snap"), scratch.0.join("link"));
-        type Keep = fn(&Path, &Path) -> io::Result<File>;
-        let rows: [(Keep, u64); 3] = [
-            (|path, _| File::open(path), 0),
-            (|path, _| open_pinned(path), LARGE_BYTES),
-            (|path, link| fs::hard_link(path, link).and_then(|()| File::open(link)), LARGE_BYTES),
-        ];
-        for (keep, expected) in rows {
-            File::create_new(&path).and_then(|file| file.set_len(LARGE_BYTES)).expect("it is free");
-            let kept = keep(&path, &link).expect("it exists");
-            delete(&path, &AtomicBool::new(false)).expect("it exists");
-            assert_eq!(kept.metadata().expect("it is open").len(), expected);
-        }
+        let (deleter, path) = (Deleter::start().expect("a thread"), scratch.0.join("1.snap"));
+        File::create_new(&path).and_then(|file| file.set_len(LARGE_BYTES)).expect("it is free");
+        let reader = File::open(&path).expect("it exists");
+        deleter.remove(&path).expect("it exists");
+        deleter.wait();
+        assert_eq!(fs::read_dir(&scratch.0).expect("it exists").count(), 0);
+        assert_eq!(reader.metadata().expect("it is open").len(), LARGE_BYTES);
     }
 }

@@ -14,7 +14,8 @@ use rustix::fs::Advice;
 use rustix::io::Errno;
 
 use super::deleter::Deleter;
-use crate::data_dir::{ETCD_GUARD, Paths};
+use super::paths::{ETCD_GUARD, Paths};
+use super::slow_sync::SlowSyncs;
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -82,6 +83,7 @@ pub(super) struct Files {
     /// it is closed.
     open_max: usize,
     syncs: Syncing,
+    slow_syncs: SlowSyncs,
     /// Without one, files are deleted at once.
     deleter: Option<Deleter>,
 }
@@ -114,6 +116,7 @@ impl Files {
             dirty: BTreeSet::new(),
             open_max,
             syncs: Syncing::Always,
+            slow_syncs: SlowSyncs::default(),
             deleter: None,
         })
     }
@@ -158,8 +161,10 @@ impl Files {
                 fs::File::open(parent)?.sync_all()?;
             }
         }
+        // A leftover is replaced, not truncated: another process may have it open.
+        let _absent = fs::remove_file(self.temporary(file));
         let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
+        options.write(true).create_new(true).mode(0o600);
         let opened = options.open(self.temporary(file))?;
         self.keep(file, opened);
         self.dirty.insert(file);
@@ -176,8 +181,7 @@ impl Files {
     pub(super) fn sync(&mut self) -> io::Result<()> {
         while let Some(file) = self.dirty.pop_first() {
             if self.syncs == Syncing::Always {
-                let handle = self.handle(file)?;
-                handle.sync_data()?;
+                let handle = self.sync_with(file, fs::File::sync_data)?;
                 if matches!(file, File::Checkpoint(_)) {
                     drop_cached(handle);
                 }
@@ -186,9 +190,18 @@ impl Files {
         Ok(())
     }
 
+    fn sync_with(
+        &mut self,
+        file: File,
+        sync: fn(&fs::File) -> io::Result<()>,
+    ) -> io::Result<&fs::File> {
+        self.handle(file)?;
+        let handle = &self.open[&file];
+        self.slow_syncs.time(file, || sync(handle)).map(|()| handle)
+    }
+
     pub(super) fn publish(&mut self, file: File) -> io::Result<()> {
-        let handle = self.handle(file)?;
-        handle.sync_all()?;
+        let handle = self.sync_with(file, fs::File::sync_all)?;
         if matches!(file, File::Checkpoint(_)) {
             // It is read back: from the disk then, not from memory. It is only advice. The log is
             // about to write to a segment, and its pages would have to be read for that.
@@ -248,8 +261,9 @@ impl Files {
         path.parent().unwrap_or(&self.paths.member).to_path_buf()
     }
 
-    fn sync_directory(&self, file: File) -> io::Result<()> {
-        fs::File::open(self.directory(file))?.sync_all()
+    fn sync_directory(&mut self, file: File) -> io::Result<()> {
+        let directory = fs::File::open(self.directory(file))?;
+        self.slow_syncs.time(file, || directory.sync_all())
     }
 }
 

@@ -9,11 +9,9 @@ use std::time::{Duration, Instant};
 
 use quorra_core::disk::{DiskFailure, DiskOp, File, Lane, Ticket};
 
-use crate::data_dir::Paths;
-
 use super::files::{Files, ZEROS, failure_of};
 use super::tray::Tray;
-use super::{Completion, Completions, Tally, Work};
+use super::{Completion, Completions, Paths, Tally, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
 const BULK_SYNC_BYTES: u64 = 1 << 20;

@@ -13,6 +13,8 @@
 mod deleter;
 mod files;
 mod lane;
+mod paths;
+mod slow_sync;
 mod tray;
 
 use std::io;
@@ -27,14 +29,13 @@ use quorra_core::replica::ReadId;
 use quorra_net::host::Histogram;
 
 use deleter::Deleter;
-pub(crate) use deleter::open_pinned;
 use files::Files;
 pub use files::{Syncing, read};
 pub(crate) use files::{failure_of, read_at, read_into};
 pub(crate) use lane::write;
+pub use paths::Paths;
+pub(crate) use paths::ETCD_GUARD;
 use tray::Tray;
-
-use crate::data_dir::Paths;
 
 /// What came of work on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
