@@ -64,6 +64,8 @@ pub enum Fault {
     Upgrade,
     /// A member is at its memory limit for a while.
     MemoryLimit,
+    /// Each fsync of every member takes longer than the election timeout, for a while.
+    AllDisksSlow,
     /// The next member that votes, switches its WAL segment or changes a file crashes right then.
     BadMoment,
 
@@ -102,7 +104,7 @@ impl Fault {
             Self::DownToOneAndBack,
             Self::ForcedStart,
         ];
-        let later = [Self::Upgrade, Self::MemoryLimit, Self::BadMoment];
+        let later = [Self::Upgrade, Self::MemoryLimit, Self::AllDisksSlow, Self::BadMoment];
         FAULTS.into_iter().chain(FAULTS_OF_STARTS).chain(later).chain(counted)
     }
 }
@@ -320,6 +322,9 @@ impl Swarm {
             knobs.auto_compaction = AutoCompaction::Periodic(aside.pick(&[ms(300), ms(1_500)]));
         }
         knobs.has_peer_secret = aside.per_mille(300);
+        if !faults.is_empty() && aside.per_mille(150) {
+            faults.insert(Fault::AllDisksSlow, aside.time(ms(1_000), ms(6_000)));
+        }
         Self {
             parts: Part::ALL.into(),
             voters,

@@ -30,6 +30,7 @@ pub enum Rule {
     FormatLevel,
     Linearizable,
     MonotonicRead,
+    Joined,
     Explained,
     KeptWrite,
     AppliedOnce,
@@ -46,6 +47,7 @@ pub enum Rule {
     Idle,
     LeaseEnds,
     Recovers,
+    SlowDisks,
     Bounded,
     Protocol,
     NoPanic,
@@ -88,6 +90,7 @@ impl Rule {
             Self::MonotonicRead => {
                 "A member never returns an older revision than it has returned before."
             }
+            Self::Joined => "A member never serves a state from before it joined.",
             Self::Explained => "Every response is the one that the committed log explains.",
             Self::KeptWrite => "An acknowledged write is never lost.",
             Self::AppliedOnce => "A write takes effect at most once, and a rejected write never.",
@@ -110,6 +113,7 @@ impl Rule {
                 "Without faults, a lease expires on time, and its TTL is checkpointed."
             }
             Self::Recovers => "After the faults end, the cluster recovers and serves writes.",
+            Self::SlowDisks => "Writes commit while all disks are slow.",
             Self::Bounded => "A member's disk, memory and work per turn stay within their bounds.",
             Self::Protocol => "A member follows the protocols that it speaks.",
             Self::NoPanic => "A member never panics.",

@@ -101,6 +101,12 @@ impl CoreWorld {
         assert_eq!(asked, seat, "requests are named once in a world");
         let reply = self.read_whole(seat, id, reply);
         self.check_limit(seat, id, &reply)?;
+        if let (Ok(_), Waiting::Client { operation, .. }) = (&reply.outcome, &waiting)
+            && let Request::Read(_) = self.history.operations()[*operation].request.asked()
+            && let Some(replica) = self.members[seat].replica()
+        {
+            self.shared.check_joined(seat, replica)?;
+        }
         self.check_checkpoint(seat, &waiting, &reply)?;
         let shown =
             matches!(reply.outcome, Ok(Response::V2(_) | Response::V3(_))).then_some(reply.header);

@@ -22,7 +22,7 @@ use crate::disk::Crash;
 use crate::faults::{Fault, Part};
 use crate::history::{Operation, Outcome};
 use crate::workload::LARGE_BYTES;
-use crate::world::{Step, World, idle, nemesis, processes};
+use crate::world::{Step, World, idle, nemesis, processes, slow_disks};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -49,6 +49,7 @@ impl CoreWorld {
         self.settle("a majority is healed").under(Rule::Recovers)?;
         self.members.iter_mut().for_each(|member| member.held_down = false);
         self.settle("everyone is healed").under(Rule::Recovers)?;
+        self.write_to_slow_disks()?;
         self.check_backups()?;
         // Backups are not idle, and keep the WAL longer than the scenes allow.
         if self.backups.is_none() {
@@ -83,6 +84,20 @@ impl CoreWorld {
         let applied_at = self.consensus.applied_at();
         let times = self.skew.times(applied_at, self.members.iter().map(|member| &member.clock));
         replay::check(&self.consensus.whole_ledger()?, &founders, &self.history, times)
+    }
+
+    fn write_to_slow_disks(&mut self) -> Verdict {
+        let Some(scene) = slow_disks::Scene::begin(self) else { return Ok(()) };
+        while !scene.is_over(self, self.now) {
+            if self.waiting.is_empty() && self.members[scene.writer].process.is_some() {
+                let write = self.workload.probe();
+                self.operate(scene.writer, write, |operation| Waiting::Witness { operation });
+            }
+            let next = self.now + nanos(self.swarm.knobs.election_timeout);
+            self.run_until(|world| world.now >= next)?;
+        }
+        scene.end(self)?;
+        self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
     /// In some worlds, the settled cluster is left alone for a while.

@@ -19,7 +19,7 @@ use crate::core_world::member::Standing;
 use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::history::Outcome;
-use crate::world::{Step, World, idle, nemesis, processes};
+use crate::world::{Step, World, idle, nemesis, processes, slow_disks};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -57,6 +57,7 @@ impl HostWorld {
             }
         }
         self.settle("everyone is healed").under(Rule::Recovers)?;
+        self.write_to_slow_disks()?;
         self.settle_watches()?;
         self.send_guests_home().under(Rule::Bounded)?;
         self.stay_idle()?;
@@ -95,6 +96,19 @@ impl HostWorld {
         let window = self.swarm.knobs.v2_history_events as u64;
         watcher::check(&self.watched, &replay::v2_events(&ledger)?, window).under(Rule::Watch)?;
         watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?).under(Rule::Permission)
+    }
+
+    fn write_to_slow_disks(&mut self) -> Verdict {
+        let Some(scene) = slow_disks::Scene::begin(self) else { return Ok(()) };
+        let guest = self.guests.len();
+        self.guests.push(Guest::Client(Client::probing(scene.writer, Dialect::V2)));
+        self.epochs.push(0);
+        self.rest(guest, Duration::from_millis(1));
+        self.settle_wires()?;
+        self.run_until(|world| scene.is_over(world, world.now))?;
+        scene.end(self)?;
+        self.dismiss(guest);
+        self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
     /// In some worlds, the settled cluster is left alone for a while.

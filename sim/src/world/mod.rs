@@ -6,6 +6,7 @@ pub(crate) mod disks;
 pub(crate) mod idle;
 pub(crate) mod nemesis;
 pub(crate) mod processes;
+pub(crate) mod slow_disks;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +18,9 @@ use quorra_core::replica::Replica;
 use quorra_core::store::membership::Member as Identity;
 
 use crate::chance::{Chance, nanos};
-use crate::check::Verdict;
 use crate::check::consensus::Consensus;
 use crate::check::durability::Durability;
+use crate::check::{Rule, Verdict};
 use crate::core_world::clock::{Clock, Skew};
 use crate::core_world::member::Standing;
 use crate::coverage::Rare;
@@ -69,9 +70,24 @@ pub(crate) struct Shared {
     /// The next member that reaches one of these moments crashes.
     bad_moments: BTreeSet<Rare>,
     seen: BTreeMap<usize, processes::Seen>,
+    /// The newest entry that any member has applied.
+    applied: Index,
+    /// What that was at each member's first start.
+    joined_at: BTreeMap<MemberId, Index>,
 }
 
 impl Shared {
+    /// Checks a member that serves its state.
+    pub(crate) fn check_joined(&self, seat: usize, replica: &Replica) -> Verdict {
+        let joined_at = self.joined_at.get(&replica.id()).copied().unwrap_or_default();
+        Rule::Joined.require(applied(replica) >= joined_at, || {
+            format!(
+                "m{seat} serves entry {}, and first started after entry {joined_at}",
+                applied(replica)
+            )
+        })
+    }
+
     fn activity(&self, seat: usize) -> idle::Activity {
         self.seen.get(&seat).map(|seen| seen.activity).unwrap_or_default()
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Planned, Signal, Step, World, disks, processes};
+use super::{Planned, Signal, Step, World, disks, processes, slow_disks};
 use crate::chance::{SHORT, nanos};
 use crate::check::Verdict;
 use crate::core_world::member::Standing;
@@ -102,6 +102,7 @@ fn strike(world: &mut impl World, fault: Fault, victim: usize, running: &[usize]
         Fault::SlowDisk | Fault::FullDisk | Fault::FailedSync | Fault::FailedReads => {
             harm_disk(world, fault, victim);
         }
+        Fault::AllDisksSlow => slow_disks::strike(world),
         Fault::MemoryLimit => {
             world.signal(victim, Signal::Memory { is_short: true });
             let end = Time(world.after_a_while(Planned::MemoryFreed(victim)));

@@ -60,6 +60,7 @@ pub(crate) fn recover(
     stage.trace.record(stage.now, &step);
     Rule::Starts.require(was_damaged || !repairs, || format!("m{seat} sets intact files aside"))?;
     stage.shared.durability.started(&replica, disk.may_have_lost())?;
+    stage.shared.joined_at.entry(id).or_insert(stage.shared.applied);
     disk.is_repairing = repairs;
     disk.started();
     let has_loaded = disk.checkpoints() > 0;
@@ -89,6 +90,10 @@ pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
     let Some(replica) = member.replica else { return Ok(()) };
     if let Some(timeline) = &mut stage.trace.timeline {
         timeline.runs(stage.now, seat, member.id);
+    }
+    stage.shared.applied = stage.shared.applied.max(applied(replica));
+    if replica.has_caught_up() {
+        stage.shared.check_joined(seat, replica)?;
     }
     let (seen, raft) = (stage.shared.seen.entry(seat).or_default(), replica.raft());
     seen.activity.turns += 1;

@@ -1,0 +1,95 @@
+//! All disks are slow at once: each fsync takes longer than the election timeout.
+//!
+//! This strikes among the other faults. Afterwards it is staged alone, because only then must writes
+//! commit.
+
+use std::time::Duration;
+
+use quorra_core::raft::{Index, Term};
+
+use super::{Planned, Step, World};
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
+use crate::disk::Crash;
+use crate::faults::Fault;
+
+/// How many fsyncs the cluster may take to elect a leader and commit a write.
+const PATIENCE_SYNCS: u64 = 200;
+
+/// Makes every disk slow, and returns the time of an fsync.
+fn slow_down(world: &mut impl World) -> Duration {
+    let stage = world.stage();
+    let sync = stage.swarm.knobs.election_timeout * stage.chance.pick(&[13, 30]) / 10;
+    set_latency(world, (sync, sync + sync / 10));
+    sync
+}
+
+fn set_latency(world: &mut impl World, latency: (Duration, Duration)) {
+    for seat in 0..world.replicas().count() {
+        world.at(seat).1.disk.condition.latency = latency;
+    }
+}
+
+/// The fault, for a while.
+pub(super) fn strike(world: &mut impl World) {
+    let sync = slow_down(world).as_millis();
+    for seat in 0..world.replicas().count() {
+        world.after_a_while(Planned::DiskWell(seat));
+        world.note_fault(seat, || format!("each fsync of m{seat} takes {sync} ms"));
+    }
+}
+
+/// The staged fault. The world asks `writer` for writes until [`Self::is_over`].
+pub(crate) struct Scene {
+    pub(crate) writer: usize,
+    term: Term,
+    last: Index,
+    deadline: u64,
+}
+
+impl Scene {
+    /// Begins in a settled cluster, if its seed has drawn the fault. The leader or all members may
+    /// restart, so that an election must succeed too.
+    pub(crate) fn begin(world: &mut impl World) -> Option<Self> {
+        let is_drawn = world.stage().swarm.draws(Fault::AllDisksSlow);
+        let leader = world.leader().filter(|_| is_drawn)?;
+        let (stage, member) = world.at(leader);
+        let raft = member.replica?.raft();
+        let (term, last) = (raft.term(), raft.last().index);
+        stage.trace.record(stage.now, &Step::Phase("all disks are slow"));
+        let now = stage.now;
+        let deadline = now + PATIENCE_SYNCS * nanos(slow_down(world));
+        let running = world.running();
+        let restarted = match world.stage().chance.index(3) {
+            _ if running.iter().any(|seat| world.at(*seat).1.disk.is_damaged()) => Vec::new(),
+            0 => Vec::new(),
+            1 => vec![leader],
+            _ => running,
+        };
+        for seat in restarted {
+            world.crash(seat, Crash::Process);
+            world.start_within(seat, 5_000);
+        }
+        Some(Self { writer: leader, term, last, deadline })
+    }
+
+    /// Whether more entries are committed than the empty one of each new term.
+    fn has_committed(&self, world: &impl World) -> bool {
+        let mut rafts = world.replicas().filter_map(|(_, replica)| Some(replica?.raft()));
+        rafts.any(|raft| {
+            raft.commit_index().0 > self.last.0 + raft.term().0.saturating_sub(self.term.0)
+        })
+    }
+
+    pub(crate) fn is_over(&self, world: &impl World, now: u64) -> bool {
+        now >= self.deadline || self.has_committed(world)
+    }
+
+    /// Makes the disks fast again.
+    pub(crate) fn end(self, world: &mut impl World) -> Verdict {
+        set_latency(world, (Duration::ZERO, Duration::from_millis(2)));
+        Rule::SlowDisks.require(self.has_committed(world), || {
+            format!("no write was committed in the time of {PATIENCE_SYNCS} fsyncs")
+        })
+    }
+}
