@@ -53,7 +53,7 @@ use self::layout::Layout;
 pub(crate) use self::lock::{Access, Lock};
 use self::paths::INCARNATION;
 pub use self::paths::Paths;
-pub(crate) use self::paths::{ETCD_GUARD, has_etcd_segments};
+pub(crate) use self::paths::has_etcd_segments;
 pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
 

@@ -8,8 +8,8 @@ use quorra_core::wal::Found;
 
 use super::durable::names;
 use super::error::{DataDirError, at};
-pub use crate::disk::Paths;
 pub(crate) use crate::disk::ETCD_GUARD;
+pub use crate::disk::Paths;
 
 /// Counts the member's starts.
 pub(super) const INCARNATION: &str = "incarnation";

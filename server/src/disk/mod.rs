@@ -33,8 +33,8 @@ use files::Files;
 pub use files::{Syncing, read};
 pub(crate) use files::{failure_of, read_at, read_into};
 pub(crate) use lane::write;
-pub use paths::Paths;
 pub(crate) use paths::ETCD_GUARD;
+pub use paths::Paths;
 use tray::Tray;
 
 /// What came of work on the disk.
