@@ -142,6 +142,8 @@ bugs! {
     SilenceMeansNew,
     /// A rejoining member removes a member of the same name at other peer URLs.
     RejoinRemovesNamesake,
+    /// A joining member campaigns when it has applied only some of the initial members.
+    PartialCandidate,
     /// A new member serves reads before it has caught up.
     JoinerServesEmpty,
     /// A leader with a slow disk resigns although no other member is faster.

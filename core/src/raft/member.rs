@@ -463,6 +463,13 @@ impl Raft {
         self.state.fenced_at = self.state.fenced_at.max(Some(at));
     }
 
+    /// Keeps a joining member from campaigning until its log has an entry of a later term than `initial`.
+    /// The entries of that term add the initial members one by one, so a prefix of them is a configuration
+    /// that never existed. An initial member that joins late could be its only voter.
+    pub(crate) fn campaign_only_after(&mut self, initial: Term) {
+        self.state.campaigns_after = Some(initial);
+    }
+
     /// It was right after all.
     pub fn lift_fence(&mut self) {
         self.state.fenced_at = None;

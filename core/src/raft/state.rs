@@ -48,6 +48,8 @@ pub(super) struct Common {
     pub(super) fenced_at: Option<Index>,
     /// When the term last rose by more than any message may raise it.
     pub(super) leapt_at: Option<Instant>,
+    /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
+    pub(super) campaigns_after: Option<Term>,
     /// This member was removed from the cluster.
     pub(super) is_removed: bool,
     /// The newest time that was told.
@@ -79,6 +81,7 @@ impl Common {
             newest: if Bug::ForgottenEntries.is_planted() { last } else { newest.max(last) },
             fenced_at: None,
             leapt_at: None,
+            campaigns_after: None,
             is_removed: false,
             now,
             reads: Vec::new(),
@@ -127,7 +130,8 @@ impl Common {
     /// wrong majority (etcd-io/etcd#7280). Not while its log may lack what it acknowledged.
     pub(super) fn may_campaign(&self) -> bool {
         let waits = self.log.first_change().is_some_and(|change| change <= self.commit_index);
-        self.configuration.is_voter(self.id()) && self.mark.is_none() && !waits
+        let is_early = self.campaigns_after.is_some_and(|term| self.log.last().term <= term);
+        self.configuration.is_voter(self.id()) && self.mark.is_none() && !waits && !is_early
     }
 
     /// An order: sent at once. It carries a term, which must be durable even so.

@@ -92,6 +92,7 @@ use crate::disk::{DiskFailure, Lane, Ticket};
 use crate::history::Foundation;
 use crate::identity::MemberId;
 use crate::limits;
+use crate::plant::Bug;
 use crate::raft::{self, LogBatch, Position, Raft, RoleName};
 use crate::random::Random;
 use crate::store::command::Body;
@@ -165,6 +166,9 @@ impl Replica {
         let mut raft = Raft::new(raft_options, restored, now.monotonic, random);
         if state.membership().removed.contains(&identity.member) {
             raft.removed();
+        }
+        if life.is_some_and(|life| !life.is_founder) && !Bug::PartialCandidate.is_planted() {
+            raft.campaign_only_after(life::origin::FIRST_TERM);
         }
         let repair = parts.is_repairing.then(|| Repair::begin(now.monotonic, &mut raft));
         Self {
