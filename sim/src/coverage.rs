@@ -233,6 +233,9 @@ impl Coverage {
 
 /// Everything that a world should reach. The core world has no API.
 fn items(world: World) -> BTreeSet<Item> {
+    if world == World::Operator {
+        return Fault::OF_OPERATOR_WORLD.into_iter().map(Item::Fault).collect();
+    }
     let faults = Fault::all().map(Item::Fault);
     let rare = Rare::ALL.iter().filter(|it| world == World::Host || **it <= Rare::QuotaFreed);
     let mut items: BTreeSet<Item> = faults.chain(rare.copied().map(Item::Rare)).collect();

@@ -91,6 +91,10 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Those that strike while the simulated operator works.
+    pub(crate) const OF_OPERATOR_WORLD: [Self; 4] =
+        [Self::Partition, Self::Kill, Self::PowerCut, Self::Reset];
+
     /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
         let counted = [

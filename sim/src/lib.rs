@@ -4,7 +4,8 @@
 //! The one idea: a member is a function of its inputs, so a world that makes up every input from
 //! one seed can be lived through again, step by step, on any machine. Two worlds share faults,
 //! workloads, models and checkers: the [`core_world`] drives replicas by messages, the
-//! [`host_world`] drives whole hosts by the bytes of their connections.
+//! [`host_world`] drives whole hosts by the bytes of their connections. A third, the operator world,
+//! runs the production procedures on such hosts, and has rules of its own for several histories.
 //!
 //! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
 //! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
@@ -28,6 +29,8 @@ pub mod host_world;
 pub mod leaseholders;
 pub mod model;
 pub mod network;
+#[cfg(madsim)]
+mod operator_world;
 pub mod options;
 pub mod page;
 pub mod plants;
@@ -38,6 +41,8 @@ mod rollback;
 pub mod runner;
 pub mod shrink;
 pub mod story;
+#[cfg(madsim)]
+mod tasks;
 mod tenants;
 pub mod timeline;
 pub mod trace;

@@ -65,7 +65,7 @@ fn simulate(mut options: Options) -> Result<bool, String> {
         if !counts.is_empty() {
             let counts =
                 Vec::from_iter(counts.iter().map(|(kind, times)| format!("{kind} {times}")));
-            println!("v3 services: {}", counts.join(", "));
+            println!("counted: {}", counts.join(", "));
         }
         println!("{}", coverage.summary(options.world));
     }

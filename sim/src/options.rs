@@ -15,6 +15,8 @@ pub enum World {
     Core,
     /// Whole hosts, by bytes.
     Host,
+    /// Whole hosts under an operator who runs the production procedures.
+    Operator,
 }
 
 impl World {
@@ -24,6 +26,7 @@ impl World {
         match self {
             Self::Core => "core",
             Self::Host => "host",
+            Self::Operator => "operator",
         }
     }
 }
@@ -117,7 +120,8 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
        cargo plants ...    the same, with bugs planted in the members' code
        cargo plants --all  find a seed for every planted bug
 
-  --world core|host  simulate replicas and messages (default), or whole servers and bytes
+  --world WORLD      core: replicas and messages (default); host: whole servers and bytes;
+                     operator: first starts and procedures, which odd host seeds run as well
   --plant BUG        plant one of the bugs below
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
@@ -196,7 +200,10 @@ impl Options {
     /// The command that lives through one seed again.
     #[must_use]
     pub fn replay(&self, seed: u64) -> String {
-        let world = if self.world == World::Host { " --world host" } else { "" };
+        let world = match self.world {
+            World::Core => String::new(),
+            other => format!(" --world {}", other.name()),
+        };
         let alias = if matches!(self.plant, Some(Plant::Code(_))) { "plants" } else { "sim" };
         let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));
         let is_whole = self.case == Case::default();
@@ -219,6 +226,7 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
     match name {
         "core" => Ok(World::Core),
         "host" => Ok(World::Host),
+        "operator" => Ok(World::Operator),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }
 }

@@ -27,8 +27,11 @@ impl<Event> Queue<Event> {
         self.events.retain(|_, event| !is_void(event));
     }
 
-    /// The next event, and its time.
+    /// The next event, and its time. madsim's clock moves to that time.
     pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
-        self.events.pop_first().map(|((time, _), event)| (time, event))
+        let ((time, _), event) = self.events.pop_first()?;
+        #[cfg(madsim)]
+        crate::tasks::advance_clock(time);
+        Some((time, event))
     }
 }

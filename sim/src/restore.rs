@@ -69,42 +69,53 @@ fn all_nodes() -> v2::Get {
 /// # Errors
 /// When it is refused, or the member that is started on it holds something else.
 pub(crate) fn restore(
-    mut file: Bytes,
+    file: Bytes,
     knobs: &Knobs,
     now: Now,
     chance: Chance,
 ) -> Result<Restored, Violation> {
+    let founder = identity(0);
+    let bootstrap = bootstrap(ClusterId::of(&[founder.id]), founder.id, vec![founder]);
+    let mut disk = Disk::new(Condition::good((Duration::ZERO, Duration::ZERO)), chance);
+    let (index, mut state) = onto(&mut disk, file, &bootstrap)?;
+    start_on(disk, &state, &bootstrap, knobs, now)?;
+    Ok(Restored::of(index, &mut state))
+}
+
+/// Makes an empty disk the data directory of an initial member that starts from a snapshot. Returns the
+/// snapshot's applied index and its state.
+pub(crate) fn onto(
+    disk: &mut Disk,
+    mut file: Bytes,
+    bootstrap: &Bootstrap,
+) -> Result<(Index, State), Violation> {
     let checksum = file.split_off(file.len().saturating_sub(CHECKSUM_BYTES));
     require(Sha256::digest(&file)[..] == checksum, || "a snapshot has a wrong checksum".into())?;
-    let founder = identity(0);
-    let cluster = ClusterId::of(&[founder.id]);
-    let members = [(founder.id, founder.clone())].into();
-    let membership = Membership { cluster, members, removed: [].into() };
+    let members = bootstrap.members.iter().map(|member| (member.id, member.clone())).collect();
+    let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
     let refused = |damage: Damage| Violation(format!("a snapshot is refused: {damage:?}"));
     let bolt = Bolt::open(&file).map_err(refused)?;
     let index = Index(particulars(&bolt).map_err(refused)?.applied_index);
     let v2 = import_v2(&bolt).map_err(refused)?.unwrap_or_default();
     let (mut state, _) = import(&bolt, membership, v2, -1, SLICE_KEYS).map_err(refused)?;
     state.check();
-    start_on(&mut state, &bootstrap(cluster, founder.id, vec![founder]), knobs, now, chance)?;
-    Ok(Restored::of(index, &mut state))
-}
-
-fn start_on(
-    state: &mut State,
-    bootstrap: &Bootstrap,
-    knobs: &Knobs,
-    now: Now,
-    chance: Chance,
-) -> Verdict {
     let at = Bootstrap::FOUNDED_BEHIND;
     let file = File::Checkpoint(at.index.0);
     let mut checkpoint = state.begin_checkpoint(at).expect("nothing is done to a new state");
-    let bytes = std::iter::from_fn(|| checkpoint.next_chunk(state)).collect::<Vec<_>>().concat();
-    let write = DiskOp::Write { file, offset: 0, bytes: bytes.into() };
-    let mut disk = Disk::new(Condition::good((Duration::ZERO, Duration::ZERO)), chance);
+    let chunks: Vec<_> = std::iter::from_fn(|| checkpoint.next_chunk(&mut state)).collect();
+    let write = DiskOp::Write { file, offset: 0, bytes: chunks.concat().into() };
     disk.write_at_start(vec![DiskOp::Create(file), write, DiskOp::Publish(file)]);
     disk.write_at_start(bootstrap.operations());
+    Ok((index, state))
+}
+
+fn start_on(
+    mut disk: Disk,
+    state: &State,
+    bootstrap: &Bootstrap,
+    knobs: &Knobs,
+    now: Now,
+) -> Verdict {
     disk.condition.interrupts = true;
     let replica = loop {
         disk.crash(Crash::Power);

@@ -13,6 +13,8 @@ use crate::coverage::Coverage;
 use crate::describe::Time;
 use crate::faults::Swarm;
 use crate::host_world::HostWorld;
+#[cfg(madsim)]
+use crate::operator_world::OperatorWorld;
 use crate::options::{Options, World};
 use crate::story::Story;
 use crate::timeline::Timeline;
@@ -121,39 +123,62 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
+/// Odd seeds of the host world go on in the operator world, so that its gates cover both.
 fn live(seed: u64, options: &Options) -> Report {
+    let mut report = live_in(options.world, seed, options);
+    if options.world == World::Host && seed % 2 == 1 && report.verdict.is_ok() {
+        let operated = live_in(World::Operator, seed, options);
+        if operated.verdict.is_err() {
+            return operated;
+        }
+        report.hash ^= operated.hash;
+        report.counts.extend(operated.counts);
+    }
+    report
+}
+
+fn live_in(world: World, seed: u64, options: &Options) -> Report {
     let mut trace = Trace::new(options.trace);
     trace.timeline = options.timeline.is_some().then(Timeline::default);
     trace.story = (options.brief || options.timeline.is_some()).then(Story::default);
     // The rest of a world is dropped here, before its members are weighed.
-    let (verdict, swarm, trace, healed) = match options.world {
+    let (verdict, swarm, trace, healed) = match world {
         World::Core => {
             let mut world = CoreWorld::of_case(seed, options.plant, &options.case, trace);
-            let verdict = catch_unwind(AssertUnwindSafe(|| world.run()));
+            let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm().clone(), world.trace, world.healed)
         }
         World::Host => {
             let mut world = HostWorld::of_case(seed, options.plant, &options.case, trace);
-            let verdict = catch_unwind(AssertUnwindSafe(|| enclosed(seed, || world.run())));
+            let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm().clone(), world.trace, world.healed)
         }
+        #[cfg(madsim)]
+        World::Operator => {
+            let mut world = OperatorWorld::of_case(seed, &options.case, trace);
+            let verdict = in_madsim(seed, world.run());
+            (verdict, world.swarm, world.trace, Vec::new())
+        }
+        #[cfg(not(madsim))]
+        World::Operator => unreachable!("{NEEDS_MADSIM}"),
     };
     let weigh = |healed: Vec<Healed>| healed.into_iter().try_for_each(memory::check);
-    let verdict = verdict.unwrap_or_else(panicked).under(Rule::Protocol);
+    let verdict = verdict.under(Rule::Protocol);
     report(seed, verdict.and_then(|()| weigh(healed).under(Rule::Bounded)), swarm, trace)
 }
 
-/// Runs something where the system's clock and randomness are virtual, whoever asks for them: a
-/// protocol crate's hash map, say, must not make two runs differ.
+/// Runs a world as madsim's main task. A panic in any task becomes its verdict.
 #[cfg(madsim)]
-fn enclosed<T>(seed: u64, run: impl FnOnce() -> T) -> T {
-    let runtime = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
-    runtime.block_on(async { run() })
+fn in_madsim(seed: u64, world: impl Future<Output = Verdict>) -> Verdict {
+    catch_unwind(AssertUnwindSafe(|| crate::tasks::run(seed, world))).unwrap_or_else(panicked)
 }
 
 #[cfg(not(madsim))]
-fn enclosed<T>(_: u64, run: impl FnOnce() -> T) -> T {
-    run()
+const NEEDS_MADSIM: &str = "the simulator needs --cfg madsim";
+
+#[cfg(not(madsim))]
+fn in_madsim(_: u64, _: impl Future<Output = Verdict>) -> Verdict {
+    panic!("{NEEDS_MADSIM}")
 }
 
 fn report(seed: u64, verdict: Verdict, swarm: Swarm, mut trace: Trace) -> Report {

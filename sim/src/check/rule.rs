@@ -52,6 +52,12 @@ pub enum Rule {
     Protocol,
     NoPanic,
     Deterministic,
+    OneHistory,
+    LastCopy,
+    NoEmptyCluster,
+    MeantMember,
+    WholeJob,
+    Completes,
 }
 
 impl Rule {
@@ -118,6 +124,16 @@ impl Rule {
             Self::Protocol => "A member follows the protocols that it speaks.",
             Self::NoPanic => "A member never panics.",
             Self::Deterministic => "A seed always gives the same run.",
+            Self::OneHistory => "Members of different histories never exchange entries or state.",
+            Self::LastCopy => {
+                "No automatic procedure destroys the last intact copy of a committed state."
+            }
+            Self::NoEmptyCluster => {
+                "With --bootstrap-requires-all-members, no empty cluster forms beside a member's data."
+            }
+            Self::MeantMember => "A procedure removes or promotes only the member that was meant.",
+            Self::WholeJob => "A procedure that reports success has done its whole job.",
+            Self::Completes => "After the faults end, a procedure completes if there is quorum.",
         }
     }
 

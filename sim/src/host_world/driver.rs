@@ -44,13 +44,13 @@ struct Socket {
 }
 
 /// A running member.
-pub(super) struct Process {
-    pub(super) host: Host,
+pub(crate) struct Process {
+    pub(crate) host: Host,
     /// Told to the host in the next turn, before clients are.
-    pub(super) inputs: Vec<Input<'static>>,
+    pub(crate) inputs: Vec<Input<'static>>,
     /// When its next turn is due.
-    pub(super) turn: Option<u64>,
-    pub(super) handicap: Handicap,
+    pub(crate) turn: Option<u64>,
+    pub(crate) handicap: Handicap,
     sockets: BTreeMap<ConnectionId, Socket>,
     named: BTreeMap<WireId, ConnectionId>,
     dialing: BTreeMap<WireId, ConnectionId>,
@@ -61,7 +61,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(host: Host) -> Self {
+    pub(crate) fn new(host: Host) -> Self {
         Self {
             host,
             inputs: Vec::new(),
@@ -78,17 +78,17 @@ impl Process {
     }
 
     /// A connection waits to be accepted.
-    pub(super) fn knock(&mut self, wire: WireId, listener: Listener) {
+    pub(crate) fn knock(&mut self, wire: WireId, listener: Listener) {
         self.backlog.push_back((wire, listener));
     }
 
     /// A connection is being opened.
-    pub(super) fn dials(&mut self, wire: WireId, connection: ConnectionId) {
+    pub(crate) fn dials(&mut self, wire: WireId, connection: ConnectionId) {
         self.dialing.insert(wire, connection);
     }
 
     /// A connection that was dialed is open.
-    pub(super) fn opened(&mut self, wire: WireId, wires: &mut Wires) {
+    pub(crate) fn opened(&mut self, wire: WireId, wires: &mut Wires) {
         let Some(connection) = self.dialing.remove(&wire) else { return wires.reset(wire, 0) };
         self.add(connection, wire, 0, true);
         self.inputs.push(Input::Connected(connection));
@@ -103,7 +103,7 @@ impl Process {
     }
 
     /// Something can be done on a connection, or it is broken.
-    pub(super) fn ready(&mut self, wire: WireId, wires: &mut Wires) {
+    pub(crate) fn ready(&mut self, wire: WireId, wires: &mut Wires) {
         if let Some(connection) = self.dialing.remove(&wire) {
             wires.close(wire, 0);
             self.inputs.push(Input::Closed(connection));
@@ -120,41 +120,41 @@ impl Process {
     }
 
     /// Whether the next turn should come at once.
-    pub(super) fn has_more(&self) -> bool {
+    pub(crate) fn has_more(&self) -> bool {
         !self.ready.is_empty() || !self.inputs.is_empty()
     }
 
     /// A connection of a client that is open.
-    pub(super) fn client(&self) -> Option<WireId> {
+    pub(crate) fn client(&self) -> Option<WireId> {
         self.sockets.values().find(|socket| !socket.peer).map(|socket| socket.wire)
     }
 
     /// Whether its host keeps this connection.
-    pub(super) fn serves(&self, wire: WireId) -> bool {
+    pub(crate) fn serves(&self, wire: WireId) -> bool {
         let socket = self.named.get(&wire).and_then(|id| self.sockets.get(id));
         socket.is_some_and(|socket| socket.phase == Phase::Open)
     }
 
     /// When the first lingering connection is closed for good.
-    pub(super) fn linger_ends(&self) -> Option<u64> {
+    pub(crate) fn linger_ends(&self) -> Option<u64> {
         self.lingering.front().map(|(until, _)| *until)
     }
 }
 
 /// A process in a turn, and what it touches.
-pub(super) struct Turn<'a> {
-    pub(super) seat: usize,
-    pub(super) time: u64,
-    pub(super) now: Now,
-    pub(super) process: &'a mut Process,
-    pub(super) wires: &'a mut Wires,
-    pub(super) chance: &'a mut Chance,
-    pub(super) trace: &'a mut Trace,
+pub(crate) struct Turn<'a> {
+    pub(crate) seat: usize,
+    pub(crate) time: u64,
+    pub(crate) now: Now,
+    pub(crate) process: &'a mut Process,
+    pub(crate) wires: &'a mut Wires,
+    pub(crate) chance: &'a mut Chance,
+    pub(crate) trace: &'a mut Trace,
 }
 
 impl Turn<'_> {
     /// Takes in what came, up to the flush.
-    pub(super) fn gather(&mut self) -> Verdict {
+    pub(crate) fn gather(&mut self) -> Verdict {
         turn::gather(self, self.now)?;
         self.end_lingering();
         Ok(())
@@ -233,7 +233,7 @@ impl Turn<'_> {
     }
 
     /// Carries out what concerns connections that exist.
-    pub(super) fn perform(&mut self, action: &Action) -> Verdict {
+    pub(crate) fn perform(&mut self, action: &Action) -> Verdict {
         match action {
             Action::Write(id) => self.send(*id)?,
             Action::Pause(id, paused) => {

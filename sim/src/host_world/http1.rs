@@ -22,7 +22,7 @@ enum Expecting {
 
 /// A connection that speaks HTTP/1.1.
 #[derive(Debug, Default)]
-pub(super) struct Talk {
+pub(crate) struct Talk {
     pub(super) output: BytesMut,
     input: BytesMut,
     state: Expecting,

@@ -37,7 +37,7 @@ const PING_DATA: &[u8; 8] = b"simulate";
 
 /// How a client uses the freedom that the protocol leaves to it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Habits {
+pub(crate) struct Habits {
     /// How much a member may send on a stream at first.
     pub(super) granted: u32,
     /// It opens a window only when nothing is left of it.
@@ -58,6 +58,11 @@ pub(super) struct Habits {
 }
 
 impl Habits {
+    /// Wide windows, and nothing unusual.
+    pub(crate) fn plain() -> Self {
+        Self { granted: 1 << 20, ..Self::default() }
+    }
+
     pub(super) fn draw(chance: &mut Chance) -> Self {
         Self {
             granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
@@ -89,7 +94,7 @@ struct Stream {
 
 /// A connection that speaks HTTP/2.
 #[derive(Debug)]
-pub(super) struct Talk {
+pub(crate) struct Talk {
     pub(super) output: BytesMut,
     /// What it has reached since this was last taken.
     pub(super) coverage: Coverage,

@@ -6,12 +6,9 @@
 //! models as those of the core world: parsed answers go into the same history, the committed log is
 //! the witness.
 //!
-//! One agenda of events in virtual time, as in the core world, inside a madsim runtime of the
-//! seed's own, which makes the system's clock and randomness virtual for every crate below.
-//! madsim's nodes and tasks would stand between two steps without adding one: its connections know
-//! no partial write and no back-pressure, its kills cannot fall between two actions, its timers
-//! round up to a millisecond, and a host, which is a function of its inputs, has nothing to await.
-//! So each place (a member's machine, a guest) is a row of a table here.
+//! One agenda of events in virtual time, as in the core world, inside madsim and in step with its
+//! clock. A host has nothing to await, so it is no madsim task, and the connections are our own:
+//! madsim's have no partial writes and no back-pressure.
 //!
 //! A run has the core world's parts: trouble, calm and progress, and at last a loss of power
 //! everywhere, after which everything acknowledged must still be there.
@@ -19,7 +16,7 @@
 mod actions;
 mod administrator;
 mod client;
-mod driver;
+pub(crate) mod driver;
 mod errands;
 mod event;
 mod finale;
@@ -27,24 +24,24 @@ mod forger;
 mod hostile;
 mod hpack;
 mod http1;
-mod http2;
+pub(crate) mod http2;
 mod leases;
 mod listening;
 mod liveness;
 mod nemesis;
 mod operator;
-mod process;
-mod protocol;
+pub(crate) mod process;
+pub(crate) mod protocol;
 mod services;
-mod step;
+pub(crate) mod step;
 mod succession;
-mod talk;
+pub(crate) mod talk;
 mod tenant;
 mod v2;
 mod v3;
 mod v3_watcher;
 mod watcher;
-mod wires;
+pub(crate) mod wires;
 
 use std::collections::BTreeSet;
 
@@ -89,7 +86,7 @@ use watcher::Watcher;
 use wires::{Owner, Wake, WireId, Wires};
 
 /// What a driver's turn takes.
-const TURN: u64 = 50_000;
+pub(crate) const TURN: u64 = 50_000;
 /// How often a condition is looked at.
 const LOOK_INTERVAL: u64 = 1_000_000;
 

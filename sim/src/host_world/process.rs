@@ -130,7 +130,7 @@ impl HostWorld {
 }
 
 /// The flags of one start.
-fn host_options(seat: usize, incarnation: u64, knobs: &Knobs) -> Options {
+pub(crate) fn host_options(seat: usize, incarnation: u64, knobs: &Knobs) -> Options {
     Options {
         name: format!("infra{seat}"),
         client_urls: vec![format!("http://10.0.0.{seat}:2379")],

@@ -10,13 +10,13 @@ use crate::coverage::{Coverage, Item};
 
 /// See the module.
 #[derive(Debug)]
-pub(super) enum Talk {
+pub(crate) enum Talk {
     Http1(http1::Talk),
     Http2(Box<http2::Talk>),
 }
 
 /// What has come of writing and reading once.
-pub(super) enum Exchanged {
+pub(crate) enum Exchanged {
     /// There may be more to read.
     Heard(Vec<Heard>),
     Nothing,
@@ -25,7 +25,7 @@ pub(super) enum Exchanged {
 }
 
 impl Talk {
-    pub(super) fn http2(habits: http2::Habits) -> Self {
+    pub(crate) fn http2(habits: http2::Habits) -> Self {
         Self::Http2(Box::new(http2::Talk::new(habits)))
     }
 
@@ -33,7 +33,7 @@ impl Talk {
     ///
     /// # Errors
     /// As [`Self::hear`].
-    pub(super) fn exchange(
+    pub(crate) fn exchange(
         &mut self,
         wire: WireId,
         wires: &mut Wires,
@@ -62,7 +62,7 @@ impl Talk {
     }
 
     /// Puts a call into the output.
-    pub(super) fn ask(&mut self, token: Token, call: &Call) {
+    pub(crate) fn ask(&mut self, token: Token, call: &Call) {
         match self {
             Self::Http1(talk) => talk.ask(token, call),
             Self::Http2(talk) => talk.ask(token, call),
@@ -70,7 +70,7 @@ impl Talk {
     }
 
     /// What is to be sent.
-    pub(super) fn output(&mut self) -> &mut BytesMut {
+    pub(crate) fn output(&mut self) -> &mut BytesMut {
         match self {
             Self::Http1(talk) => &mut talk.output,
             Self::Http2(talk) => &mut talk.output,
@@ -81,7 +81,7 @@ impl Talk {
     ///
     /// # Errors
     /// When a member must not have said so.
-    pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<Vec<Heard>, Violation> {
+    pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<Vec<Heard>, Violation> {
         let mut heard = Vec::new();
         match self {
             Self::Http1(talk) => talk.hear(bytes, &mut heard)?,
@@ -91,7 +91,7 @@ impl Talk {
     }
 
     /// The answer is not wanted any more. False if only leaving says so.
-    pub(super) fn cancel(&mut self, token: Token) -> bool {
+    pub(crate) fn cancel(&mut self, token: Token) -> bool {
         match self {
             Self::Http1(_) => false,
             Self::Http2(talk) => {

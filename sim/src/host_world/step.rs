@@ -8,7 +8,7 @@ use crate::trace;
 
 /// The steps that only this world has.
 #[derive(Debug, Hash)]
-pub(super) enum Traffic<'a> {
+pub(crate) enum Traffic<'a> {
     Accepted { seat: usize, wire: WireId, peer: bool },
     Received { seat: usize, wire: WireId, bytes: &'a [u8] },
     Wrote { seat: usize, wire: WireId, bytes: &'a [u8] },

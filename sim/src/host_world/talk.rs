@@ -4,25 +4,25 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Names a call on one connection, in the order of their asking.
-pub(super) type Token = u64;
+pub(crate) type Token = u64;
 
 /// A request, as far as protocols are concerned.
 #[derive(Clone, Debug)]
-pub(super) struct Call {
-    pub(super) method: &'static str,
-    pub(super) target: String,
-    pub(super) media: &'static str,
+pub(crate) struct Call {
+    pub(crate) method: &'static str,
+    pub(crate) target: String,
+    pub(crate) media: &'static str,
     /// Who asks, as the field `Authorization` says it.
-    pub(super) authorization: Option<String>,
-    pub(super) body: Bytes,
+    pub(crate) authorization: Option<String>,
+    pub(crate) body: Bytes,
 }
 
 /// Fields of a head or of trailers, names in lower case.
-pub(super) type Fields = Vec<(String, Bytes)>;
+pub(crate) type Fields = Vec<(String, Bytes)>;
 
 /// A part of an answer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(crate) enum Heard {
     /// An answer begins.
     Head(Token, u16, Fields),
     /// A part of its body.
@@ -36,16 +36,16 @@ pub(super) enum Heard {
 }
 
 /// A field's text.
-pub(super) fn field<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
+pub(crate) fn field<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
     let found = fields.iter().find(|(known, _)| known == name);
     found.and_then(|(_, value)| std::str::from_utf8(value).ok())
 }
 
 /// The flag and the length in front of each gRPC message.
-pub(super) const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// A gRPC message with its prefix.
-pub(super) fn with_prefix(message: &[u8]) -> Bytes {
+pub(crate) fn with_prefix(message: &[u8]) -> Bytes {
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_u32(u32::try_from(message.len()).expect("requests are small"));
@@ -54,7 +54,7 @@ pub(super) fn with_prefix(message: &[u8]) -> Bytes {
 }
 
 /// Takes the first gRPC message out of a body, if it is complete.
-pub(super) fn take_message(body: &mut BytesMut) -> Option<Bytes> {
+pub(crate) fn take_message(body: &mut BytesMut) -> Option<Bytes> {
     let &[_, length @ ..] = body.first_chunk::<PREFIX_BYTES>()?;
     let end = PREFIX_BYTES + u32::from_be_bytes(length) as usize;
     (end <= body.len()).then(|| body.split_to(end).freeze().slice(PREFIX_BYTES..))

@@ -18,7 +18,7 @@ use crate::chance::Chance;
 use crate::network::Network;
 
 /// Names a connection in the world. Never reused.
-pub(super) type WireId = u64;
+pub(crate) type WireId = u64;
 
 /// How long a sender sends again before it gives a connection up.
 const PATIENCE: u64 = 8_000_000_000;
@@ -27,7 +27,7 @@ const SEGMENT_BYTES: usize = 1_460;
 
 /// Who has an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     /// The member in a seat, in one of its incarnations.
     Member(usize, u64),
     /// A client.
@@ -36,7 +36,7 @@ pub(super) enum Owner {
 
 /// What happens on a connection; the world hands it back when its time has come.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Happening {
+pub(crate) enum Happening {
     /// The dialer's first packet arrives at a listener.
     Knock(WireId, Listener),
     /// The dialer learns that it was let in.
@@ -51,7 +51,7 @@ pub(super) enum Happening {
 
 /// What an owner should look at.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Wake {
+pub(crate) enum Wake {
     /// Its dialed connection is open.
     Open(WireId, Owner),
     /// Its connection can be read, written, or is broken.
@@ -62,7 +62,7 @@ pub(super) enum Wake {
 
 /// What came of reading.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Read {
+pub(crate) enum Read {
     Bytes(Bytes),
     Nothing,
     End,
@@ -71,7 +71,7 @@ pub(super) enum Read {
 
 /// What came of writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Written {
+pub(crate) enum Written {
     Taken(usize),
     Blocked,
     Broken,
@@ -124,11 +124,11 @@ struct Wire {
 
 /// All connections of a world.
 #[derive(Debug)]
-pub(super) struct Wires {
+pub(crate) struct Wires {
     /// Which links carry, and how fast.
-    pub(super) network: Network,
+    pub(crate) network: Network,
     /// Connections between members get a large window, whatever the others get.
-    pub(super) has_wide_peers: bool,
+    pub(crate) has_wide_peers: bool,
     /// Places without power.
     off: BTreeSet<usize>,
     wires: BTreeMap<WireId, Wire>,
@@ -142,7 +142,7 @@ pub(super) struct Wires {
 
 impl Wires {
     /// No connections; each direction of a new one draws one of these windows.
-    pub(super) fn new(network: Network, windows: Vec<usize>, chance: Chance) -> Self {
+    pub(crate) fn new(network: Network, windows: Vec<usize>, chance: Chance) -> Self {
         Self {
             network,
             has_wide_peers: false,
@@ -158,31 +158,31 @@ impl Wires {
     }
 
     /// Whether a large request can take seconds to send.
-    pub(super) fn is_narrow(&self) -> bool {
+    pub(crate) fn is_narrow(&self) -> bool {
         self.windows.iter().any(|window| *window < 10_000) || self.network.sending_time(1) > 0
     }
 
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.now
     }
 
     /// Virtual time goes on.
-    pub(super) fn advance(&mut self, now: u64) {
+    pub(crate) fn advance(&mut self, now: u64) {
         self.now = now;
     }
 
     /// What is to be handed back later.
-    pub(super) fn take_agenda(&mut self) -> Vec<(u64, Happening)> {
+    pub(crate) fn take_agenda(&mut self) -> Vec<(u64, Happening)> {
         std::mem::take(&mut self.agenda)
     }
 
     /// Who should look at what.
-    pub(super) fn take_wakes(&mut self) -> Vec<Wake> {
+    pub(crate) fn take_wakes(&mut self) -> Vec<Wake> {
         std::mem::take(&mut self.wakes)
     }
 
     /// A place loses its power, or has it again: what it had forgotten it answers with resets.
-    pub(super) fn power(&mut self, place: usize, on: bool) {
+    pub(crate) fn power(&mut self, place: usize, on: bool) {
         if on {
             self.off.remove(&place);
         } else {
@@ -200,7 +200,7 @@ impl Wires {
     }
 
     /// Begins a connection; its dialer has side 0.
-    pub(super) fn dial(
+    pub(crate) fn dial(
         &mut self,
         from: (usize, Owner),
         to: (usize, Owner),
@@ -234,7 +234,7 @@ impl Wires {
     }
 
     /// Something's time has come.
-    pub(super) fn happen(&mut self, happening: Happening) {
+    pub(crate) fn happen(&mut self, happening: Happening) {
         match happening {
             Happening::Knock(wire, listener) => self.on_knock(wire, listener),
             Happening::Open(id) => {
@@ -260,7 +260,7 @@ impl Wires {
     }
 
     /// A listener takes a connection in, or turns it away.
-    pub(super) fn answer_knock(&mut self, id: WireId, taken_by: Option<Owner>) {
+    pub(crate) fn answer_knock(&mut self, id: WireId, taken_by: Option<Owner>) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         if let Some(owner) = taken_by {
             wire.ends[1].owner = owner;
@@ -344,7 +344,7 @@ impl Wires {
     }
 
     /// Takes as many of the bytes as there is room for; now and then fewer.
-    pub(super) fn write(&mut self, id: WireId, side: usize, bytes: &[u8]) -> Written {
+    pub(crate) fn write(&mut self, id: WireId, side: usize, bytes: &[u8]) -> Written {
         let Some(wire) = self.wires.get_mut(&id) else { return Written::Broken };
         if wire.ends[side].broken {
             return Written::Broken;
@@ -377,12 +377,12 @@ impl Wires {
     }
 
     /// Whether this side has heard that the connection is broken.
-    pub(super) fn is_broken(&self, id: WireId, side: usize) -> bool {
+    pub(crate) fn is_broken(&self, id: WireId, side: usize) -> bool {
         self.wires.get(&id).is_none_or(|wire| wire.ends[side].broken)
     }
 
     /// Whether reading gets anywhere.
-    pub(super) fn is_readable(&self, id: WireId, side: usize) -> bool {
+    pub(crate) fn is_readable(&self, id: WireId, side: usize) -> bool {
         self.wires.get(&id).is_none_or(|wire| {
             let direction = &wire.directions[1 - side];
             wire.ends[side].broken || direction.ended || !direction.arrived.is_empty()
@@ -390,7 +390,7 @@ impl Wires {
     }
 
     /// Reads up to so many bytes.
-    pub(super) fn read(&mut self, id: WireId, side: usize, most: usize) -> Read {
+    pub(crate) fn read(&mut self, id: WireId, side: usize, most: usize) -> Read {
         let Some(wire) = self.wires.get_mut(&id) else { return Read::Broken };
         if wire.ends[side].broken {
             return Read::Broken;
@@ -408,7 +408,7 @@ impl Wires {
     }
 
     /// This side will write no more.
-    pub(super) fn finish(&mut self, id: WireId, side: usize) {
+    pub(crate) fn finish(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         if !std::mem::replace(&mut wire.directions[side].finished, true) {
             self.send(id, side, Parcel::End);
@@ -417,7 +417,7 @@ impl Wires {
     }
 
     /// Its process lets go of this end: with a reset if something was left unread.
-    pub(super) fn close(&mut self, id: WireId, side: usize) {
+    pub(crate) fn close(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get(&id) else { return };
         if wire.open && wire.directions[1 - side].arrived.is_empty() {
             self.finish(id, side);
@@ -428,7 +428,7 @@ impl Wires {
     }
 
     /// Its process lets go of this end with a reset, which a cut link loses.
-    pub(super) fn reset(&mut self, id: WireId, side: usize) {
+    pub(crate) fn reset(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         wire.directions[side].flight.clear();
         let (from, to) = (wire.ends[side].place, wire.ends[1 - side].place);
@@ -439,7 +439,7 @@ impl Wires {
     }
 
     /// This end is never heard of again.
-    pub(super) fn vanish(&mut self, id: WireId, side: usize) {
+    pub(crate) fn vanish(&mut self, id: WireId, side: usize) {
         self.let_go(id, side, Standing::Dark);
     }
 
@@ -452,14 +452,14 @@ impl Wires {
     }
 
     /// Something in the middle breaks it: both ends hear of it.
-    pub(super) fn cut(&mut self, id: WireId) {
+    pub(crate) fn cut(&mut self, id: WireId) {
         for side in [0, 1] {
             self.later(id, side, Happening::Reset(id, side));
         }
     }
 
     /// All open ends of an owner, with their sides.
-    pub(super) fn of(&self, owner: Owner) -> Vec<(WireId, usize)> {
+    pub(crate) fn of(&self, owner: Owner) -> Vec<(WireId, usize)> {
         let ends = self.wires.iter().flat_map(|(id, wire)| {
             let sides = wire.ends.iter().enumerate();
             sides.map(|(side, end)| (*id, side, end.owner, end.standing))
@@ -471,7 +471,7 @@ impl Wires {
 
     /// Half-open connections are found out at last, as a system's keepalive does: those whose
     /// other end says nothing any more, or has gone without its word getting through.
-    pub(super) fn probe_all(&mut self) {
+    pub(crate) fn probe_all(&mut self) {
         let half_open: Vec<(WireId, usize)> = self
             .wires
             .iter()

@@ -1,0 +1,192 @@
+//! The operator's commands, each on a node of its own, and the rules for what a procedure may change.
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+use quorra_core::identity::MemberId;
+use quorra_net::proto::{MemberPromoteRequest, MemberRemoveRequest};
+
+use super::link::Request;
+use super::machine::client_url;
+use super::{CONSOLE, Event, MILLISECOND, OperatorWorld, Report, procedures};
+use crate::check::{Rule, Verdict};
+use crate::host_world::talk::PREFIX_BYTES;
+use crate::story::Kind;
+use crate::tasks::Node;
+
+/// A run of `quorractl`.
+#[derive(Clone, Debug)]
+pub(super) enum Command {
+    /// `member add`
+    Add { at: usize, is_learner: bool },
+    /// `member replace`. `gives_url` is whether `--peer-urls` names the machine `to`.
+    Replace { name: String, to: usize, gives_url: bool },
+    /// `member replace` with a name that no member has.
+    Typo(String),
+    /// `member retire`, with names and machines.
+    Retire(Naming, Vec<(String, usize)>),
+    /// `upgrade finalize`
+    Finalize,
+}
+
+/// How `member retire` is told about machines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    /// Those that leave, by name.
+    Names,
+    /// Those that leave, as `NAME=PEER_URL`.
+    Pairs,
+    /// Those that stay.
+    Keep,
+}
+
+impl Naming {
+    /// Whether the member on this machine must leave.
+    fn retires(self, machines: &[(String, usize)], machine: usize) -> bool {
+        machines.iter().any(|(_, at)| *at == machine) != (self == Self::Keep)
+    }
+}
+
+/// What a task is meant to do.
+#[derive(Debug)]
+pub(super) enum Intent {
+    /// It removes and promotes no member.
+    Nothing,
+    /// It replaces the former member of this machine.
+    Rejoin(usize),
+    Command(Command),
+}
+
+pub(super) struct Run {
+    command: Command,
+    node: Node,
+    /// The members that it must remove.
+    leaving: Vec<MemberId>,
+    /// The members that had been removed when it began.
+    removed_before: BTreeSet<MemberId>,
+    /// None while it runs.
+    pub(super) result: Option<Result<(), String>>,
+}
+
+impl OperatorWorld {
+    /// Starts a command, and returns its number.
+    pub(super) fn start_command(&mut self, command: Command) -> usize {
+        let leaving = self.ledger.current_members().filter(|(_, member)| match &command {
+            Command::Replace { name, to, gives_url: true } => {
+                member.name == *name && member.machine != *to
+            }
+            Command::Retire(naming, machines) => naming.retires(machines, member.machine),
+            _ => false,
+        });
+        self.runs.push(Run {
+            leaving: leaving.map(|(id, _)| id).collect(),
+            removed_before: self.ledger.removed().clone(),
+            command,
+            node: self.scheduler.node(),
+            result: None,
+        });
+        self.spawn_command(self.runs.len() - 1);
+        self.runs.len() - 1
+    }
+
+    /// Starts a command as a careless operator does: perhaps twice at once, perhaps to be interrupted.
+    pub(super) fn start_carelessly(&mut self, command: &Command) -> usize {
+        if self.chance.per_mille(250) {
+            self.start_command(command.clone());
+        }
+        let run = self.start_command(command.clone());
+        for _ in 0..self.chance.pick(&[0, 0, 1, 3]) {
+            let within = self.chance.pick(&[100, 500, 3_000]) * MILLISECOND;
+            self.queue.push(self.now + self.chance.between(0, within), Event::Interrupt(run));
+        }
+        run
+    }
+
+    fn spawn_command(&mut self, run: usize) {
+        let mut machines = self.member_machines();
+        self.chance.shuffle(&mut machines);
+        if self.is_troubled && self.chance.per_mille(200) {
+            machines.truncate(1);
+        }
+        let command = self.runs[run].command.clone();
+        self.note(Kind::Phase, format!("command {run} starts at {machines:?}: {command:?}"));
+        let endpoints: Vec<String> = machines.into_iter().map(client_url).collect();
+        let link = self.calls.link(CONSOLE, Intent::Command(command.clone()));
+        self.runs[run].node.spawn(move || async move {
+            let result = procedures::run(&link, endpoints, &command).await;
+            link.report(Report::Exited(run, result));
+        });
+    }
+
+    /// Kills a command at its current await point. While there are faults, it is mostly run again.
+    pub(super) fn interrupt(&mut self, run: usize) {
+        if self.runs[run].result.is_some() {
+            return;
+        }
+        self.trace.count("commands interrupted");
+        self.note(Kind::Phase, format!("command {run} is killed"));
+        self.runs[run].node.restart();
+        if self.is_troubled && self.chance.per_mille(700) {
+            self.spawn_command(run);
+        } else {
+            self.runs[run].result = Some(Err("killed".into()));
+        }
+    }
+
+    pub(super) fn on_exit(&mut self, run: usize, result: Result<(), String>) -> Verdict {
+        self.note(Kind::Phase, format!("command {run} exits: {result:?}"));
+        let has_succeeded = result.is_ok();
+        self.trace.count(if has_succeeded { "commands completed" } else { "commands failed" });
+        self.runs[run].result = Some(result);
+        if !has_succeeded || self.ledger.has_split {
+            return Ok(());
+        }
+        let Run { command, leaving, removed_before, .. } = &self.runs[run];
+        let left = leaving.iter().find(|id| !self.ledger.is_removed(**id));
+        let undone = match (left.and_then(|id| self.ledger.member(*id)), command) {
+            (Some(member), _) => format!("m{} is still a member", member.machine),
+            (_, Command::Replace { to, gives_url: true, .. })
+                if !self.ledger.has_had_voter(*to, removed_before) =>
+            {
+                format!("m{to} does not vote")
+            }
+            (_, Command::Typo(name)) => format!("no member is named {name}"),
+            _ => return Ok(()),
+        };
+        Err(Rule::WholeJob.broken(&format!("command {run} reports success, but {undone}")))
+    }
+
+    /// Checks a request before it is sent. It counts even if the cluster would refuse it.
+    pub(super) fn check_request(&mut self, request: &Request) -> Verdict {
+        let message = request.call.body.get(PREFIX_BYTES..).unwrap_or_default();
+        let (id, removes) = match request.call.target.as_str() {
+            "/etcdserverpb.Cluster/MemberRemove" => {
+                (MemberRemoveRequest::decode(message).map(|it| it.id), true)
+            }
+            "/etcdserverpb.Cluster/MemberPromote" => {
+                (MemberPromoteRequest::decode(message).map(|it| it.id), false)
+            }
+            _ => return Ok(()),
+        };
+        let (intent, verb) = (&*request.intent, if removes { "remove" } else { "promote" });
+        let Some(member) = id.ok().and_then(|id| self.ledger.member(MemberId(id))) else {
+            return Err(Rule::MeantMember.broken(&format!("{intent:?} wants to {verb} no member")));
+        };
+        let machine = member.machine;
+        let is_meant = match intent {
+            Intent::Rejoin(at) => machine == *at,
+            Intent::Command(Command::Replace { name, to, gives_url }) => {
+                machine == *to || (removes || !gives_url) && member.name == *name
+            }
+            Intent::Command(Command::Retire(naming, machines)) => {
+                let is_named = machines.iter().any(|(name, _)| *name == member.name);
+                removes
+                    && (naming.retires(machines, machine) || *naming == Naming::Names && is_named)
+            }
+            Intent::Command(_) | Intent::Nothing => false,
+        };
+        let text = format!("{intent:?} wants to {verb} m{machine}");
+        self.trace.record(self.now, &text.as_str());
+        Rule::MeantMember.require(is_meant, || text)
+    }
+}

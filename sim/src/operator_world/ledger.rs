@@ -1,0 +1,292 @@
+//! The ground truth: which writes exist, and which of them each data directory has applied.
+//!
+//! Every write has a key of its own and nothing is compacted, so a state is a sequence of writes. All
+//! sequences must form a tree: a bootstrap adds a root, and a restore or a forced start adds a branch.
+//! Histories have mixed if a directory's sequence changes, if a write follows two different ones, or if a
+//! directory from before a restore or a forced start shares a later write with the result of that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::replica::Bootstrap;
+use quorra_core::store::State;
+use quorra_core::store::v3::Interval;
+
+use super::machine::address_of;
+use super::{MACHINES, SECOND};
+use crate::check::{Rule, Verdict, Violation};
+
+/// Names a write: the time at which a client sent it, which is also its key.
+pub(super) type WriteId = u64;
+
+pub(super) fn key_of(write: WriteId) -> Bytes {
+    write.to_string().into()
+}
+
+fn describe(write: WriteId) -> String {
+    format!("the write of {}.{:06} s", write / SECOND, write % SECOND / 1_000)
+}
+
+/// How many writes a state holds. An empty store has revision 1.
+fn writes_at(revision: i64) -> usize {
+    usize::try_from(revision - 1).unwrap_or(0)
+}
+
+fn write_in(state: &State, position: usize) -> Option<WriteId> {
+    let all = Interval::From(Bytes::from_static(b"\0"));
+    let change = state.v3().changes(&all, position as i64 + 2, 0).next()?;
+    std::str::from_utf8(change.record.key()).ok()?.parse().ok()
+}
+
+/// A write that some member has applied.
+#[derive(Debug)]
+struct Applied {
+    position: usize,
+    follows: Option<WriteId>,
+    /// Of the directories that applied it, the earliest [`Directory::since`], and that machine.
+    oldest: Option<(u64, usize)>,
+    /// The same for the latest [`Directory::branched`].
+    newest: Option<(u64, usize)>,
+}
+
+/// What is known of one machine's data directory.
+#[derive(Clone, Debug, Default)]
+struct Directory {
+    /// Every write that it has applied, in order.
+    writes: Vec<WriteId>,
+    /// When the restore or the forced start began that made it. It inherits earlier writes.
+    branched: Option<u64>,
+    /// Since when it belongs to its history: that time, or when it applied its first write.
+    since: Option<u64>,
+    /// With `--bootstrap-requires-all-members`: the listed machines that held data when its first
+    /// start began, and their `since`.
+    listed_with_data: Vec<(usize, u64)>,
+}
+
+/// A member that some member list has contained.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) machine: usize,
+    /// Empty until it has published one.
+    pub(super) name: String,
+    pub(super) is_voter: bool,
+    /// At least so many writes came before its addition.
+    joined_after: usize,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    applied: BTreeMap<WriteId, Applied>,
+    acknowledged: BTreeSet<WriteId>,
+    /// When each state was first restored, by its last write.
+    restores: BTreeMap<Option<WriteId>, u64>,
+    directories: [Directory; MACHINES],
+    members: BTreeMap<MemberId, Member>,
+    removed: BTreeSet<MemberId>,
+    /// The first cluster that was bootstrapped, and every ID with which an empty directory has started.
+    started: (Option<ClusterId>, BTreeSet<MemberId>),
+    /// There may be more than one history, or two directories have had the same member ID. Then
+    /// acknowledged writes can be lost, and "the member list" is ambiguous.
+    pub(super) has_split: bool,
+}
+
+impl Ledger {
+    pub(super) fn writes_held(&self, at: usize) -> usize {
+        self.directories[at].writes.len()
+    }
+
+    /// When the newest acknowledged write was sent.
+    pub(super) fn newest_acknowledged(&self) -> Option<u64> {
+        self.acknowledged.last().copied()
+    }
+
+    pub(super) fn member(&self, id: MemberId) -> Option<&Member> {
+        self.members.get(&id)
+    }
+
+    /// The members that no list has shown as removed.
+    pub(super) fn current_members(&self) -> impl Iterator<Item = (MemberId, &Member)> {
+        self.members.iter().filter(|(id, _)| !self.is_removed(**id)).map(|(id, it)| (*id, it))
+    }
+
+    pub(super) fn is_removed(&self, id: MemberId) -> bool {
+        self.removed.contains(&id)
+    }
+
+    pub(super) fn removed(&self) -> &BTreeSet<MemberId> {
+        &self.removed
+    }
+
+    /// Whether this machine has had a voter that is not one of these.
+    pub(super) fn has_had_voter(&self, at: usize, except: &BTreeSet<MemberId>) -> bool {
+        self.members.iter().any(|(id, it)| it.machine == at && it.is_voter && !except.contains(id))
+    }
+
+    pub(super) fn wiped(&mut self, at: usize) {
+        self.directories[at] = Directory::default();
+    }
+
+    pub(super) fn copied(&mut self, from: usize, to: usize) {
+        self.directories[to] = self.directories[from].clone();
+        self.has_split = true;
+    }
+
+    /// The directory is the result of a restore or a forced start that began at this time.
+    pub(super) fn branched(&mut self, at: usize, time: u64) {
+        let directory = &mut self.directories[at];
+        (directory.branched, directory.since) = (Some(time), Some(time));
+        directory.listed_with_data.clear();
+        self.has_split = true;
+    }
+
+    /// The directory was restored with this state. A later restore of the same state counts as part of
+    /// the first, because the hosts cannot tell the two apart.
+    pub(super) fn restored(&mut self, at: usize, time: u64, state: &State) {
+        let last = writes_at(state.revision()).checked_sub(1).and_then(|it| write_in(state, it));
+        let began = *self.restores.entry(last).or_insert(time);
+        self.branched(at, began);
+    }
+
+    /// An empty member begins its first start. It must not bootstrap beside the data of `guarded`.
+    pub(super) fn deciding(&mut self, at: usize, guarded: &[usize]) {
+        let holders = guarded.iter().filter(|other| self.writes_held(**other) > 0);
+        let holders = holders.filter_map(|other| Some((*other, self.directories[*other].since?)));
+        self.directories[at].listed_with_data = holders.collect();
+    }
+
+    pub(super) fn decided(&mut self, first: &Bootstrap) {
+        let (cluster, members) = &mut self.started;
+        self.has_split |= *cluster.get_or_insert(first.cluster) != first.cluster;
+        self.has_split |= !members.insert(first.member);
+    }
+
+    /// Checks the state of a running member. `seen` is how many writes this process has shown so far.
+    pub(super) fn observe(
+        &mut self,
+        now: u64,
+        at: usize,
+        state: &State,
+        seen: &mut usize,
+    ) -> Verdict {
+        self.note_members(state, *seen);
+        let count = writes_at(state.revision());
+        if count < *seen {
+            return Err(self.replaced(at, count));
+        }
+        // A write has one predecessor, so the last one that was seen stands for all before it.
+        for position in seen.saturating_sub(1)..count {
+            let write = write_in(state, position);
+            match (self.directories[at].writes.get(position), write) {
+                (None, Some(write)) => self.append(now, at, write)?,
+                (known, _) if known.is_some() && known.copied() == write => {}
+                _ => return Err(self.replaced(at, position)),
+            }
+        }
+        *seen = count;
+        Ok(())
+    }
+
+    /// Checks what can be recovered from a directory.
+    pub(super) fn check_recovered(&self, at: usize, state: &State) -> Verdict {
+        let mut writes = self.directories[at].writes.iter().enumerate();
+        let lost = writes.position(|(position, write)| write_in(state, position) != Some(*write));
+        lost.map_or(Ok(()), |position| Err(self.replaced(at, position)))
+    }
+
+    fn note_members(&mut self, state: &State, joined_after: usize) {
+        let membership = state.membership();
+        self.removed.extend(&membership.removed);
+        for (id, listed) in &membership.members {
+            let member = self.members.entry(*id).or_insert_with(|| {
+                let (machine, _) = address_of(&listed.peer_urls[0]).expect("members are machines");
+                Member { machine, name: String::new(), is_voter: false, joined_after }
+            });
+            member.is_voter |= !listed.is_learner;
+            if member.name.is_empty() {
+                member.name.clone_from(&listed.name);
+            }
+        }
+    }
+
+    /// A directory no longer holds the write that it had applied at this position.
+    fn replaced(&self, at: usize, position: usize) -> Violation {
+        let writes = &self.directories[at].writes;
+        let is_elsewhere = |(other, directory): (usize, &Directory)| {
+            other != at && directory.writes.starts_with(writes)
+        };
+        let has_copy = self.directories.iter().enumerate().any(is_elsewhere);
+        let rule = if has_copy { Rule::OneHistory } else { Rule::LastCopy };
+        let count = writes.len();
+        rule.broken(&format!("m{at} had applied {count} writes, and keeps only {position} of them"))
+    }
+
+    fn append(&mut self, now: u64, at: usize, write: WriteId) -> Verdict {
+        if self.directories[at].writes.is_empty() && !self.applied.contains_key(&write) {
+            self.check_bootstrap(at)?;
+        }
+        let directory = &mut self.directories[at];
+        let (position, follows) = (directory.writes.len(), directory.writes.last().copied());
+        directory.writes.push(write);
+        let since = *directory.since.get_or_insert(now);
+        let first = Applied { position, follows, oldest: None, newest: None };
+        let applied = self.applied.entry(write).or_insert(first);
+        Rule::OneHistory.require(applied.follows == follows, || {
+            format!("m{at} applies {} after other writes than another member", describe(write))
+        })?;
+        if directory.branched.is_some_and(|branched| write <= branched) {
+            return Ok(());
+        }
+        applied.oldest = applied.oldest.into_iter().chain([(since, at)]).min();
+        applied.newest = applied.newest.max(directory.branched.map(|time| (time, at)));
+        let Some(((since, old), (branched, new))) = applied.oldest.zip(applied.newest) else {
+            return Ok(());
+        };
+        Rule::OneHistory.require(since >= branched, || {
+            let write = describe(write);
+            format!(
+                "m{new} was restored or forced, m{old} holds older data, and both apply {write}"
+            )
+        })
+    }
+
+    /// This machine applies the first write of a new, empty cluster.
+    fn check_bootstrap(&self, at: usize) -> Verdict {
+        let mut listed = self.directories[at].listed_with_data.iter();
+        match listed.find(|(other, since)| self.directories[*other].since == Some(*since)) {
+            Some((other, _)) => Err(Rule::NoEmptyCluster
+                .broken(&format!("m{at} serves a new cluster, although m{other} holds data"))),
+            None => Ok(()),
+        }
+    }
+
+    /// A client was told that its write has this revision.
+    pub(super) fn acknowledge(&mut self, write: WriteId, revision: i64) -> Verdict {
+        self.acknowledged.insert(write);
+        let count = self.applied.get(&write).map(|applied| applied.position + 1);
+        Rule::Explained.require(count == Some(writes_at(revision)), || {
+            format!("{} is acknowledged at revision {revision}, which it has not", describe(write))
+        })
+    }
+
+    /// A member has served a read or a snapshot at this revision.
+    pub(super) fn check_served(&self, id: MemberId, revision: i64) -> Verdict {
+        let Some(Member { machine, joined_after, .. }) = self.members.get(&id) else {
+            return Ok(());
+        };
+        Rule::Joined.require(writes_at(revision) >= *joined_after, || {
+            format!("m{machine} joined after {joined_after} writes, and serves revision {revision}")
+        })
+    }
+
+    /// If there has been only one history, this machine must hold every write acknowledged before `time`.
+    pub(super) fn check_complete(&self, at: usize, time: u64) -> Verdict {
+        let writes = &self.directories[at].writes;
+        let is_held = |write: &&WriteId| writes.get(self.applied[write].position) == Some(write);
+        match self.acknowledged.range(..time).find(|write| !self.has_split && !is_held(write)) {
+            Some(lost) => Err(Rule::KeptWrite.broken(&format!("m{at} lacks {}", describe(*lost)))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! What the operator does while faults strike. The next action often begins before the last has ended.
+
+use super::commands::{Command, Naming};
+use super::machine::Listing;
+use super::{CLONE, Event, MACHINES, MILLISECOND, OperatorWorld, SECOND, procedures};
+use crate::chance::nanos;
+use crate::check::Verdict;
+use crate::restore;
+use crate::story::Kind;
+
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    WipeOne,
+    WipeMajority,
+    Move,
+    Mistype,
+    StartNamesake,
+    CopyDisk,
+    ScaleUp,
+    ScaleDown,
+    Force,
+    Restore,
+    ChangeVersion,
+}
+
+/// These keep one history, unless the flags allow a second bootstrap.
+const ROUTINE: [Action; 6] = [
+    Action::WipeOne,
+    Action::Move,
+    Action::Mistype,
+    Action::StartNamesake,
+    Action::ScaleUp,
+    Action::ScaleDown,
+];
+const DRASTIC: [Action; 5] =
+    [Action::WipeMajority, Action::WipeMajority, Action::CopyDisk, Action::Force, Action::Restore];
+
+impl OperatorWorld {
+    pub(super) async fn operate(&mut self) -> Verdict {
+        let mut actions = ROUTINE.to_vec();
+        if self.chance.per_mille(550) {
+            actions.extend(DRASTIC.iter().chain(&DRASTIC));
+        }
+        self.chance.shuffle(&mut actions);
+        actions.truncate(2 + self.chance.index(4));
+        if self.deployment.begins_with_previous_version {
+            actions.extend([Action::ChangeVersion; 3]);
+        }
+        self.deploy().await?;
+        let end = self.now + nanos(self.swarm.trouble);
+        while self.now < end {
+            let action = self.chance.pick(&actions);
+            self.note(Kind::Phase, format!("operator: {action:?}, with {:?}", self.wanted));
+            self.act(action).await?;
+            let longest = self.chance.pick(&[300 * MILLISECOND, 3 * SECOND, 8 * SECOND]);
+            self.pause(longest).await?;
+        }
+        Ok(())
+    }
+
+    async fn act(&mut self, action: Action) -> Verdict {
+        let victim = self.chance.pick(&self.wanted);
+        match action {
+            Action::WipeOne => self.wipe_one(victim).await,
+            Action::WipeMajority => self.wipe_majority().await,
+            Action::Move => self.move_member(victim).await,
+            Action::Mistype => self.mistype().await,
+            Action::StartNamesake => self.start_namesake(victim).await,
+            Action::CopyDisk => self.copy_disk(victim).await,
+            Action::ScaleUp => self.scale_up().await,
+            Action::ScaleDown => self.scale_down().await,
+            Action::Force => self.force_one(victim).await,
+            Action::Restore => self.restore().await,
+            Action::ChangeVersion => self.change_version().await,
+        }
+    }
+
+    pub(super) async fn pause(&mut self, longest: u64) -> Verdict {
+        let time = self.chance.between(0, longest);
+        self.wait(time).await
+    }
+
+    /// Starts the initial members. A minority of them may stay down.
+    async fn deploy(&mut self) -> Verdict {
+        let count = self.wanted.len();
+        let may_wait = !self.deployment.requires_all_members && self.chance.per_mille(400);
+        let unstarted = if may_wait { self.chance.index(count / 2 + 1) } else { 0 };
+        (0..count - unstarted).for_each(|at| self.enable(at, SECOND));
+        if self.chance.per_mille(900) {
+            self.wait_until(15 * SECOND, |world| world.ledger.writes_held(0) > 2).await?;
+        }
+        self.pause(2 * SECOND).await
+    }
+
+    /// The machines that are neither wanted nor known as members.
+    fn free_machines(&self) -> Vec<usize> {
+        let is_member = |at| self.ledger.current_members().any(|(_, it)| it.machine == at);
+        (0..CLONE).filter(|at| !self.wanted.contains(at) && !is_member(*at)).collect()
+    }
+
+    /// Takes a free machine into use under this name.
+    fn provision(&mut self, at: usize, name: String, listing: Listing) -> Verdict {
+        self.wipe(at)?;
+        (self.machines[at].name, self.machines[at].listing) = (name, listing);
+        Ok(())
+    }
+
+    /// Starts a command and a machine, in either order.
+    async fn in_any_order(&mut self, command: &Command, at: usize) -> Verdict {
+        self.enable(at, 2 * SECOND);
+        self.pause(SECOND).await?;
+        self.start_carelessly(command);
+        Ok(())
+    }
+
+    async fn wipe_one(&mut self, at: usize) -> Verdict {
+        self.wipe(at)?;
+        self.machines[at].listing = Listing::Wanted;
+        if self.deployment.rejoins_wiped && self.chance.per_mille(800) {
+            self.enable(at, 2 * SECOND);
+            return Ok(());
+        }
+        if self.chance.per_mille(800) {
+            self.machines[at].listing = Listing::Members;
+        }
+        self.pause(3 * SECOND).await?;
+        let (name, gives_url) = (self.machines[at].name.clone(), self.chance.per_mille(500));
+        self.in_any_order(&Command::Replace { name, to: at, gives_url }, at).await
+    }
+
+    /// A majority restarts empty, while the others run, are cut off or are down.
+    async fn wipe_majority(&mut self) -> Verdict {
+        let mut machines = self.wanted.clone();
+        self.chance.shuffle(&mut machines);
+        let (wiped, intact) = machines.split_at(machines.len() / 2 + 1);
+        match self.chance.index(4) {
+            0 => {}
+            1 => {
+                self.wires.network.separate(wiped, intact);
+                self.wires.network.separate(intact, wiped);
+            }
+            _ => intact.iter().for_each(|at| self.disable(*at)),
+        }
+        for at in wiped {
+            self.wipe(*at)?;
+            self.machines[*at].listing = Listing::Wanted;
+            self.enable(*at, SECOND);
+        }
+        self.pause(15 * SECOND).await?;
+        self.queue.push(self.now, Event::Heal);
+        intact.iter().for_each(|at| self.enable(*at, SECOND));
+        Ok(())
+    }
+
+    /// Replaces a member, running or not, by one on another machine.
+    async fn move_member(&mut self, from: usize) -> Verdict {
+        let Some(&to) = self.free_machines().last() else { return Ok(()) };
+        let name = self.machines[from].name.clone();
+        self.provision(to, name.clone(), Listing::Members)?;
+        self.wanted.iter_mut().filter(|at| **at == from).for_each(|at| *at = to);
+        if self.chance.per_mille(300) {
+            self.disable(from);
+        }
+        self.in_any_order(&Command::Replace { name, to, gives_url: true }, to).await
+    }
+
+    /// Adds a learner, and then replaces a member that does not exist.
+    async fn mistype(&mut self) -> Verdict {
+        let Some(&at) = self.free_machines().first() else { return Ok(()) };
+        self.provision(at, format!("learner{at}"), Listing::Members)?;
+        self.start_command(Command::Add { at, is_learner: true });
+        self.pause(SECOND).await?;
+        self.in_any_order(&Command::Typo("infar1".into()), at).await
+    }
+
+    /// Starts an empty machine with a member's flags and its own address, often while that restarts.
+    async fn start_namesake(&mut self, original: usize) -> Verdict {
+        let mut listed = self.named(&self.wanted);
+        if self.chance.per_mille(300) {
+            listed.iter_mut().filter(|(_, at)| *at == original).for_each(|(_, at)| *at = CLONE);
+        }
+        self.provision(CLONE, self.machines[original].name.clone(), Listing::Copied(listed))?;
+        self.enable(CLONE, SECOND);
+        if self.chance.per_mille(800) {
+            self.disable(original);
+        }
+        self.pause(10 * SECOND).await?;
+        self.enable(original, 0);
+        Ok(())
+    }
+
+    /// Starts a copy of a member's disk at another address, sooner or later.
+    async fn copy_disk(&mut self, original: usize) -> Verdict {
+        let Some(id) = self.machines[original].id else { return Ok(()) };
+        let listing = Listing::Copied(self.named(&self.wanted));
+        self.provision(CLONE, self.machines[original].name.clone(), listing)?;
+        self.machines[CLONE].disk = self.machines[original].disk.platter();
+        self.machines[CLONE].id = Some(id);
+        self.ledger.copied(original, CLONE);
+        self.pause(3 * SECOND).await?;
+        self.enable(CLONE, 0);
+        self.pause(5 * SECOND).await?;
+        self.disable(CLONE);
+        Ok(())
+    }
+
+    /// Adds two machines, which may stay pending. The others may restart meanwhile, as pods do.
+    async fn scale_up(&mut self) -> Verdict {
+        let (old, free) = (self.wanted.clone(), self.free_machines());
+        let restarts = self.chance.per_mille(400);
+        let new = free.into_iter().take(2.min(5 - old.len())).collect::<Vec<_>>();
+        self.wanted.extend(&new);
+        if restarts {
+            old.iter().for_each(|at| self.disable(*at));
+        }
+        for at in new {
+            let adds_itself = self.deployment.rejoins_wiped && self.chance.per_mille(700);
+            let listing = if adds_itself || restarts { Listing::Wanted } else { Listing::Members };
+            self.provision(at, format!("added{at}-{}", self.now / SECOND), listing)?;
+            if !adds_itself {
+                let is_learner = self.chance.per_mille(300);
+                self.start_carelessly(&Command::Add { at, is_learner });
+            }
+            if adds_itself || self.chance.per_mille(500) {
+                self.enable(at, 2 * SECOND);
+            }
+        }
+        self.pause(6 * SECOND).await?;
+        old.iter().for_each(|at| self.enable(*at, SECOND));
+        Ok(())
+    }
+
+    /// Retires the last machines. They are stopped before or after that.
+    async fn scale_down(&mut self) -> Verdict {
+        let staying = self.wanted.len().saturating_sub(1 + self.chance.index(2)).max(1);
+        let leaving = self.wanted.split_off(staying);
+        if leaving.is_empty() {
+            return Ok(());
+        }
+        if self.chance.per_mille(200) {
+            self.disable(leaving[0]);
+        }
+        let naming = self.chance.pick(&[Naming::Names, Naming::Pairs, Naming::Keep]);
+        let given = self.named(if naming == Naming::Keep { &self.wanted } else { &leaving });
+        let run = self.start_carelessly(&Command::Retire(naming, given));
+        self.wait_until(5 * SECOND, |world| world.runs[run].result.is_some()).await?;
+        if self.runs[run].result == Some(Ok(())) {
+            leaving.into_iter().for_each(|at| self.disable(at));
+        }
+        Ok(())
+    }
+
+    /// Forces a new cluster while the others are stopped, and later starts them with their old data.
+    async fn force_one(&mut self, at: usize) -> Verdict {
+        if self.ledger.writes_held(at) == 0 {
+            return Ok(());
+        }
+        (0..MACHINES).for_each(|at| self.disable(at));
+        self.force(at)?;
+        self.pause(4 * SECOND).await?;
+        self.wanted.clone().into_iter().for_each(|at| self.enable(at, 2 * SECOND));
+        Ok(())
+    }
+
+    /// Restores a snapshot on one machine after the other. One may be missed, and keep its old data.
+    async fn restore(&mut self) -> Verdict {
+        let Some(file) = self.snapshot.clone() else { return Ok(()) };
+        self.trace.count("restores");
+        let mut machines = self.wanted.clone();
+        self.chance.shuffle(&mut machines);
+        let missed = usize::from(machines.len() > 1 && self.chance.per_mille(600));
+        if self.chance.per_mille(600) {
+            (0..MACHINES).for_each(|at| self.disable(at));
+        }
+        let began = self.now;
+        machines[..missed].iter().for_each(|at| self.enable(*at, 4 * SECOND));
+        for at in machines.into_iter().skip(missed) {
+            self.wipe(at)?;
+            self.note(Kind::Member(at), format!("m{at} is restored from a snapshot"));
+            self.machines[at].listing = Listing::Wanted;
+            let first = procedures::initial_member(&self.flags(at));
+            let (_, state) = restore::onto(&mut self.machines[at].disk, file.clone(), &first)?;
+            self.machines[at].id = Some(first.member);
+            self.ledger.restored(at, began, &state);
+            self.enable(at, SECOND);
+            let longest = self.chance.pick(&[100 * MILLISECOND, 5 * SECOND]);
+            self.pause(longest).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! Upgrades, rollbacks and their finalization. The previous version is this code, limited to the format
+//! level that a cluster reaches by itself.
+
+use quorra_core::format::Level;
+
+use super::commands::Command;
+use super::{MACHINES, OperatorWorld, SECOND};
+use crate::check::{Rule, Verdict};
+use crate::disk::Crash;
+use crate::story::Kind;
+
+pub(super) const PREVIOUS: Level = Level::AUTOMATIC;
+
+impl OperatorWorld {
+    /// Whether the cluster ran the previous version, and the product promises a way back to that.
+    fn can_roll_back(&self) -> bool {
+        self.deployment.begins_with_previous_version
+            && !self.is_finalizing
+            && !self.ledger.has_split
+    }
+
+    /// Upgrades or rolls back one machine after the other, perhaps not all. Then it may finalize.
+    pub(super) async fn change_version(&mut self) -> Verdict {
+        if self.ledger.newest_acknowledged().is_none() {
+            return Ok(());
+        }
+        let is_upgraded = self.wanted.iter().any(|at| self.machines[*at].version > PREVIOUS);
+        let rolls_back = is_upgraded && self.can_roll_back() && self.chance.per_mille(600);
+        self.trace.count(if rolls_back { "rollbacks" } else { "upgrades" });
+        let first = self.chance.pick(&[0, 0, 1]);
+        for at in first..MACHINES {
+            if rolls_back && !self.can_roll_back() {
+                break;
+            }
+            if self.install(at, if rolls_back { PREVIOUS } else { Level::CURRENT }) {
+                self.pause(2 * SECOND).await?;
+            }
+        }
+        if self.machines.iter().all(|it| it.version > PREVIOUS) && self.chance.per_mille(400) {
+            self.is_finalizing = true;
+            self.start_carelessly(&Command::Finalize);
+        }
+        Ok(())
+    }
+
+    /// Installs a version. Returns whether a member was restarted for that.
+    pub(super) fn install(&mut self, at: usize, version: Level) -> bool {
+        let machine = &mut self.machines[at];
+        if std::mem::replace(&mut machine.version, version) == version || !machine.is_enabled {
+            return false;
+        }
+        self.note(Kind::Member(at), format!("m{at} gets the version of format level {version}"));
+        self.kill(at, Crash::Process);
+        true
+    }
+
+    /// Checks the format level that a member has applied.
+    pub(super) fn check_level(&self, at: usize, level: Level) -> Verdict {
+        Rule::FormatLevel.require(level <= PREVIOUS || !self.can_roll_back(), || {
+            format!("m{at} applies format level {level}, although the upgrade was not finalized")
+        })
+    }
+}
