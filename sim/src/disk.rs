@@ -22,6 +22,7 @@
 mod file;
 mod harm;
 pub(crate) mod records;
+mod set_aside;
 #[cfg(test)]
 mod tests;
 
@@ -151,6 +152,9 @@ pub struct Disk {
     may_have_lost: bool,
     /// Files were set aside, and the member has not fetched its data yet.
     pub(crate) is_repairing: bool,
+    set_aside: set_aside::SetAside,
+    /// So many starts end in the middle of what a self-repair writes.
+    pub(crate) repair_crashes: u64,
     /// See [`Self::take_struck`].
     struck: Vec<Fault>,
     /// See [`Self::most_found`].
@@ -174,6 +178,8 @@ impl Disk {
             has_suffered,
             may_have_lost: false,
             is_repairing: false,
+            set_aside: set_aside::SetAside::default(),
+            repair_crashes: 0,
             struck: Vec::new(),
             most_found: 0,
             chance,
@@ -272,6 +278,7 @@ impl Disk {
             op @ (DiskOp::Publish(file) | DiskOp::Remove(file) | DiskOp::SetAside(file)) => {
                 self.change_name(&op);
                 self.sync_directory(file);
+                self.close_set_aside();
                 None
             }
             DiskOp::Room(_) => None,
@@ -282,16 +289,18 @@ impl Disk {
     fn change_name(&mut self, op: &DiskOp) {
         match op {
             DiskOp::Publish(file) => {
+                self.is_repairing |= *file == File::Repair;
+                self.has_suffered |= *file == File::Repair;
                 let slot = self.files.entry(*file).or_default();
                 let mut image = slot.temporary.take().expect("it is possible");
                 image.sync();
                 slot.rename(Some(image));
             }
             DiskOp::Remove(file) | DiskOp::SetAside(file) => {
-                if matches!(op, DiskOp::SetAside(_)) {
-                    (self.is_repairing, self.has_suffered) = (true, true);
-                }
                 let slot = self.files.entry(*file).or_default();
+                if matches!(op, DiskOp::SetAside(_)) {
+                    self.set_aside.partial.extend(slot.published.clone().map(|it| (*file, it)));
+                }
                 slot.temporary = None;
                 slot.rename(None);
             }
@@ -436,6 +445,7 @@ impl Disk {
     /// What a starting process finds. It syncs every file and the directories first: only what a
     /// sync had failed for can be lost later.
     pub fn open(&mut self) -> Vec<Found> {
+        self.collect_outvoted();
         let mut found = Vec::new();
         for (file, slot) in &mut self.files {
             slot.named_before = None;
@@ -463,6 +473,12 @@ impl Disk {
         if std::mem::take(&mut self.condition.interrupts) {
             self.leave_behind(&[(Ticket(0), ops)]);
             self.struck.push(Fault::RecoveryCrash);
+            return false;
+        }
+        if self.repair_crashes > 0 && ops.contains(&DiskOp::Remove(File::Repair)) {
+            self.repair_crashes -= 1;
+            self.leave_behind(&[(Ticket(0), ops)]);
+            self.struck.push(Fault::RepairCrash);
             return false;
         }
         let written: Vec<File> = ops.into_iter().filter_map(|op| self.perform(op)).collect();

@@ -60,6 +60,8 @@ pub enum Fault {
     EmptiedDirectory,
     /// A member ends, and its next start does so in the middle of what recovery writes.
     RecoveryCrash,
+    /// A bit flips, and the next starts end at any step of the self-repair.
+    RepairCrash,
     /// A member that runs an old version is stopped, and started with the current one.
     Upgrade,
     /// A member is at its memory limit for a while.
@@ -161,8 +163,8 @@ impl Part {
 }
 
 /// Faults that are drawn aside, and only where others strike as well.
-const FAULTS_OF_STARTS: [Fault; 3] =
-    [Fault::RolledBackDirectory, Fault::EmptiedDirectory, Fault::RecoveryCrash];
+const FAULTS_OF_STARTS: [Fault; 4] =
+    [Fault::RolledBackDirectory, Fault::EmptiedDirectory, Fault::RecoveryCrash, Fault::RepairCrash];
 
 /// The faults that are drawn first.
 pub const FAULTS: [Fault; 18] = [

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorra_core::identity::ClusterId;
 use quorra_core::plant::Bug;
 use quorra_core::raft::{Entry, Index};
 use quorra_core::replica::Replica;
@@ -9,7 +10,7 @@ use quorra_core::store::State;
 use quorra_core::store::command::{Body, Command};
 
 use super::models::decode;
-use super::{Rule, Verdict};
+use super::{Rule, Verdict, Violation};
 
 /// Raft's configuration is a copy of the membership.
 pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
@@ -27,8 +28,23 @@ pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) ->
         return Ok(());
     }
     check_lease_checkpoints(replica, ledger, applied)?;
+    let source = replay(replica.membership().cluster, ledger, applied)?;
+    replica.state().difference(&source).map_or(Ok(()), |part| {
+        Err(Rule::Checkpoint.broken(&format!(
+            "the state of {} at entry {applied} differs from a replay of the log in its {part}",
+            replica.id()
+        )))
+    })
+}
+
+/// The state after the committed log up to `applied`.
+pub(super) fn replay(
+    cluster: ClusterId,
+    ledger: &BTreeMap<Index, Entry>,
+    applied: Index,
+) -> Result<State, Violation> {
     let mut source = State::new(1_000);
-    source.found_cluster(replica.membership().cluster);
+    source.found_cluster(cluster);
     for (index, entry) in ledger.range(..=applied) {
         let is_applied = source.apply(entry).is_ok();
         Rule::SameEntries.require(is_applied, || format!("entry {index} is not a command"))?;
@@ -36,12 +52,7 @@ pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) ->
             source.work();
         }
     }
-    replica.state().difference(&source).map_or(Ok(()), |part| {
-        Err(Rule::Checkpoint.broken(&format!(
-            "the state of {} at entry {applied} differs from a replay of the log in its {part}",
-            replica.id()
-        )))
-    })
+    Ok(source)
 }
 
 /// Each lease has the remaining time that its newest checkpoint in the log gives.

@@ -22,6 +22,7 @@ pub mod real_time;
 pub(crate) mod refusals;
 pub mod replay;
 mod rule;
+pub(crate) mod salvage;
 pub mod search;
 pub(crate) mod services;
 pub mod size;

@@ -25,6 +25,8 @@ pub enum Rule {
     DurableApply,
     Restart,
     Starts,
+    SetAside,
+    Salvage,
     Checkpoint,
     Backup,
     FormatLevel,
@@ -84,6 +86,8 @@ impl Rule {
             Self::DurableApply => "A member applies an entry only after syncing it.",
             Self::Restart => "A restart keeps the term, the vote and the entries that were synced.",
             Self::Starts => "A member starts, unless damage leaves its identity or vote in doubt.",
+            Self::SetAside => "What could be exported before a repair can be exported after it.",
+            Self::Salvage => "A salvage of damaged files is the state at a committed entry.",
             Self::Checkpoint => {
                 "A state that is loaded from a snapshot equals the one that was saved."
             }

@@ -210,7 +210,8 @@ pub(crate) fn recover(
     } else {
         (!found.is_empty()).then(|| without_flags(options.raft.id))
     };
-    let mut recovery = Recovery::start(options, found, bootstrap, now);
+    let mut recovery = Recovery::start(options, found, bootstrap, now)
+        .with_set_aside(disk.set_aside_numbers().len());
     recovery = if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() };
     let mut bytes: Option<Bytes> = None;
     loop {
@@ -218,7 +219,8 @@ pub(crate) fn recover(
             RecoveryStep::Read(read) => bytes = disk.read(read).ok(),
             RecoveryStep::Write(ops) if disk.write_at_start(ops.clone()) => {}
             RecoveryStep::Write(_) => return Err(StartError::Disk),
-            RecoveryStep::Ready(replica) => {
+            RecoveryStep::Ready(mut replica) => {
+                replica.note_set_aside(disk.set_aside_numbers());
                 assert!(!disk.lacks_log(), "a member has started although its log was deleted");
                 disk.has_run = true;
                 return Ok(replica);

@@ -105,6 +105,7 @@ impl CoreWorld {
             if self.chance.per_mille(500) {
                 nemesis::put_back(self, loser, Fault::RolledBackDirectory, copy)?;
             } else {
+                self.members[loser].disk.make_room_for_repair();
                 self.members[loser].disk.flip_old_bit();
                 disks::note_damage(self, loser);
                 behind.iter().for_each(|seat| self.crash(*seat, Crash::Process));
@@ -125,6 +126,7 @@ impl CoreWorld {
         self.operate(seat, Workload::read_all(true), |operation| Waiting::Witness { operation });
         self.come_to_rest("a follower was read")?;
         self.crash(seat, Crash::Power);
+        self.members[seat].disk.make_room_for_repair();
         self.members[seat].disk.flip_old_bit();
         disks::note_damage(self, seat);
         for is_last in [false, true].into_iter().skip(self.chance.index(2)) {

@@ -151,7 +151,7 @@ impl Disk {
     }
 
     /// Damages a file at rest, if that holds anything.
-    fn rot(&mut self) {
+    pub(super) fn rot(&mut self) {
         let files = self.files.values_mut().filter_map(|slot| slot.published.as_mut());
         let mut images: Vec<&mut Image> = files.collect();
         if images.is_empty() {

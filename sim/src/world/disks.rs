@@ -129,6 +129,18 @@ pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
     note_damage(world, seat)
 }
 
+/// A member needs a self-repair, and crashes in the middle of it up to three times.
+pub(super) fn interrupt_repair(world: &mut impl World, seat: usize) {
+    if world.can_spare(seat) {
+        world.crash(seat, Crash::Power);
+        let (stage, member) = world.at(seat);
+        member.disk.flip_old_bit();
+        member.disk.repair_crashes = stage.chance.between(1, 3);
+        note_damage(world, seat);
+        world.start_within(seat, 1_000);
+    }
+}
+
 /// Counts and reports what has just happened to a disk. Returns whether it is damaged.
 pub(crate) fn note_damage(world: &mut impl World, seat: usize) -> bool {
     for fault in world.at(seat).1.disk.take_struck() {

@@ -40,6 +40,7 @@ pub(crate) fn end(world: &mut impl World) {
     for seat in 0..world.replicas().count() {
         let (stage, member) = world.at(seat);
         member.disk.condition = Condition::good((Duration::ZERO, Duration::from_millis(2)));
+        member.disk.repair_crashes = 0;
         member.handicap.map(std::mem::take);
         if stage.swarm.draws(Fault::MemoryLimit) {
             world.signal(seat, Signal::Memory { is_short: false });
@@ -133,6 +134,10 @@ fn strike(world: &mut impl World, fault: Fault, victim: usize, running: &[usize]
             member.disk.condition.interrupts = true;
             let time = stage.now + nanos(SHORT);
             world.schedule(time, Planned::Start(victim));
+            return false;
+        }
+        Fault::RepairCrash => {
+            disks::interrupt_repair(world, victim);
             return false;
         }
         Fault::BitRot => return disks::damage(world, victim),

@@ -5,7 +5,7 @@ use quorra_core::replica::{Options, Replica, StopReason};
 
 use super::idle::Activity;
 use super::{Planned, Signal, Step, World, applied, disks, nemesis};
-use crate::check::{Rule, Verdict, Violation, derived};
+use crate::check::{Rule, Verdict, Violation, derived, salvage};
 use crate::core_world::member::{self, Standing};
 use crate::coverage::Rare;
 use crate::disk::Crash;
@@ -48,11 +48,15 @@ pub(crate) fn recover(
         stage.trace.sometimes(Rare::RepairInterrupted);
     }
     let was_damaged = disk.is_damaged();
-    let mut replica =
-        match member::recover(disk, options, (bootstrap, false), member.clock.read(stage.now)) {
-            Ok(replica) => replica,
-            Err(refusal) => return disks::on_refusal(world, seat, refusal).map(|()| None),
-        };
+    let ledger = stage.consensus.ledger();
+    let intact = was_damaged.then(|| salvage::before_start(seat, disk, ledger)).transpose()?;
+    let recovered =
+        member::recover(disk, options, (bootstrap, false), member.clock.read(stage.now));
+    intact.map_or(Ok(()), |intact| salvage::after_start(seat, disk, intact, ledger))?;
+    let mut replica = match recovered {
+        Ok(replica) => replica,
+        Err(refusal) => return disks::on_refusal(world, seat, refusal).map(|()| None),
+    };
     stage.versions.start(seat, &mut replica);
     let (applied, repairs) = (applied(&replica), replica.is_repairing());
     let last = replica.raft().last().index.0;

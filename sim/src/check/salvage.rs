@@ -1,0 +1,52 @@
+//! Damaged files still yield a state that the cluster has had, and a repair does not change that.
+
+use std::collections::BTreeMap;
+
+use quorra_core::plant::Bug;
+use quorra_core::raft::{Entry, Index};
+use quorra_core::replica::RecoveryError;
+use quorra_core::salvage::Salvaged;
+
+use super::{Rule, Verdict, Violation, derived};
+use crate::disk::Disk;
+
+type Ledger = BTreeMap<Index, Entry>;
+
+/// Before a start on a damaged disk. Returns the index up to which its own files can be salvaged.
+pub(crate) fn before_start(seat: usize, disk: &Disk, ledger: &Ledger) -> Result<Index, Violation> {
+    check(seat, disk.with_more_damage().salvage_own(), ledger)?;
+    check(seat, disk.salvage_own(), ledger)
+}
+
+/// After that start, however far it came, the same can be salvaged from some files of the disk.
+pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledger) -> Verdict {
+    let mut after = check(seat, disk.salvage_own(), ledger)?;
+    if let Some(salvaged) = disk.salvage_set_aside() {
+        after = after.max(check(seat, salvaged, ledger)?);
+    }
+    Rule::SetAside.require(after >= before, || {
+        format!("m{seat} could export entry {before} before its start, and now only entry {after}")
+    })
+}
+
+/// Compares a salvaged state with a replay of the committed log, and returns its index.
+fn check(
+    seat: usize,
+    salvaged: Result<Salvaged, RecoveryError>,
+    ledger: &Ledger,
+) -> Result<Index, Violation> {
+    let Salvaged { state, at, .. } = salvaged
+        .map_err(|error| Rule::Salvage.broken(&format!("the salvage of m{seat} fails: {error}")))?;
+    // A member can record that an entry is committed, and crash before any member applies it.
+    let is_known = ledger.range(..=at.index).count() as u64 == at.index.0;
+    if is_known && !Bug::DivergentApply.is_planted() {
+        let source = derived::replay(state.membership().cluster, ledger, at.index)?;
+        if let Some(part) = state.difference(&source) {
+            return Err(Rule::Salvage.broken(&format!(
+                "the salvage of m{seat} at entry {} differs from a replay of the log in its {part}",
+                at.index
+            )));
+        }
+    }
+    Ok(at.index)
+}

@@ -1,0 +1,101 @@
+//! The states that repairs have set aside, kept as the server's data directory keeps them.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use quorra_core::disk::{DiskRead, File};
+use quorra_core::limits::SET_ASIDE_STATES_MAX;
+use quorra_core::replica::RecoveryError;
+use quorra_core::salvage::{Salvaged, salvage};
+use quorra_core::wal::Found;
+
+use super::Disk;
+use super::file::Image;
+
+type Files = BTreeMap<File, Image>;
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SetAside {
+    /// Complete states, by their numbers.
+    states: BTreeMap<u64, Files>,
+    /// What a self-repair has moved so far.
+    pub(super) partial: Files,
+}
+
+impl SetAside {
+    fn close(&mut self) {
+        if !self.partial.is_empty() {
+            let number = self.states.keys().next_back().map_or(1, |highest| highest + 1);
+            self.states.insert(number, mem::take(&mut self.partial));
+        }
+    }
+}
+
+impl Disk {
+    fn has(&self, file: File) -> bool {
+        self.files.get(&file).is_some_and(|slot| slot.published.is_some())
+    }
+
+    /// Completes the state that a self-repair has set aside, once its mark has moved.
+    pub(super) fn close_set_aside(&mut self) {
+        if !self.has(File::Mark) {
+            self.set_aside.close();
+        }
+    }
+
+    /// A start does not list an outvoted state among the member's own files.
+    pub(super) fn collect_outvoted(&mut self) {
+        for (file, slot) in self.files.extract_if(.., |file, _| matches!(file, File::Outvoted(_))) {
+            if let (File::Outvoted(number), Some(image)) = (file, slot.published) {
+                let replaced = self.set_aside.states.insert(number, [(file, image)].into());
+                assert!(replaced.is_none(), "a set-aside state is never overwritten");
+            }
+        }
+    }
+
+    /// The numbers of the states that a start finds.
+    pub(crate) fn set_aside_numbers(&self) -> Vec<u64> {
+        self.set_aside.states.keys().copied().collect()
+    }
+
+    /// An operator deletes the oldest state if there is no room for another.
+    pub(crate) fn make_room_for_repair(&mut self) {
+        if self.set_aside.states.len() >= SET_ASIDE_STATES_MAX {
+            self.set_aside.states.pop_first();
+        }
+    }
+
+    /// What `snapshot save --salvage` makes of the member's own files, after the worst power cut.
+    pub(crate) fn salvage_own(&self) -> Result<Salvaged, RecoveryError> {
+        let own = self.files.iter().filter(|(file, _)| !matches!(file, File::Outvoted(_)));
+        let own = own.filter_map(|(file, slot)| Some((file, slot.published.as_ref()?)));
+        let moved = self.set_aside.partial.iter().filter(|_| self.has(File::Mark));
+        salvage_files(moved.chain(own))
+    }
+
+    /// The same of the newest state that a self-repair has set aside, if there is one.
+    pub(crate) fn salvage_set_aside(&self) -> Option<Result<Salvaged, RecoveryError>> {
+        let states = self.set_aside.states.values().chain([&self.set_aside.partial]);
+        let newest = states.rev().find(|files| files.contains_key(&File::Mark))?;
+        Some(salvage_files(newest.iter()))
+    }
+
+    /// A copy with more damage.
+    pub(crate) fn with_more_damage(&self) -> Self {
+        let mut copy = Self { chance: self.chance.clone().fork(), ..self.platter() };
+        for _ in 0..copy.chance.between(1, 4) {
+            copy.rot();
+        }
+        copy
+    }
+}
+
+fn salvage_files<'a>(
+    files: impl Iterator<Item = (&'a File, &'a Image)>,
+) -> Result<Salvaged, RecoveryError> {
+    let files: Files = files.map(|(file, image)| (*file, image.platter())).collect();
+    let found = files.iter().map(|(file, image)| Found { file: *file, length: image.length() });
+    let read = |read: DiskRead| Some(files.get(&read.file)?.read(read.offset, read.length));
+    salvage(&Vec::from_iter(found), 1_000, read)
+}
