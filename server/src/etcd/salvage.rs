@@ -58,7 +58,7 @@ pub fn salvage(
             (last, is_end_lost) = (candidate.salvaged.last, candidate.salvaged.is_end_lost);
         }
         notes.extend(candidate.damage());
-        if best.as_ref().is_none_or(|best| best.salvaged.at.index <= candidate.salvaged.at.index) {
+        if best.as_ref().is_none_or(|best| best.salvaged.at <= candidate.salvaged.at) {
             best = Some(candidate);
         }
     }
@@ -99,8 +99,9 @@ impl Candidate {
     fn summary(&self, last: Index, is_end_lost: bool) -> Vec<String> {
         let (index, state) = (self.salvaged.at.index, &self.salvaged.state);
         let mut lines = vec![format!(
-            "Salvaged from {}: the state at Raft index {index}, with v3 revision {}.",
+            "Salvaged from {}: the state at Raft index {index} of term {}, with v3 revision {}.",
             self.files.directory.display(),
+            self.salvaged.at.term.0,
             state.revision()
         )];
         if self.unconfirmed_entries > 0 {
@@ -119,7 +120,7 @@ impl Candidate {
         });
         if state.membership().members.len() > 1 {
             let advice = "Another member may have more. Salvage each, and restore the snapshot \
-                          with the highest Raft index.";
+                          with the highest term, and then the highest Raft index.";
             lines.push(advice.into());
         }
         lines
