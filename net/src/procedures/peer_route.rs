@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use quorra_core::peer_key::PeerKey;
+
 use super::cluster::Change;
 use super::error::Cause;
-use super::peers::CODE;
+use super::peers::{CODE, rejoin_proof};
 use super::{CallError, Cluster, Environment};
 use crate::grpc::Status;
 
@@ -17,6 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct PeerRoute {
     /// The peer URLs with TLS at which members of the cluster have answered.
     pub(super) peers: Vec<String>,
+    /// From `--peer-secret-file`.
+    pub(super) secret: Option<PeerKey>,
     /// Allows adding a learner at the URLs of the member that was removed.
     ticket: Option<String>,
 }
@@ -53,7 +57,10 @@ impl PeerRoute {
         target: &str,
         refusal: &CallError,
     ) -> Result<String, CallError> {
-        let (target, mut error) = (format!("/rejoin/{target}"), refusal.clone());
+        let path = target.split_once('?').map_or(target, |(path, _)| path);
+        let proof =
+            self.secret.as_ref().map(|key| rejoin_proof(key, path) + "/").unwrap_or_default();
+        let (target, mut error) = (format!("/rejoin/{proof}{target}"), refusal.clone());
         for peer in self.peers.chunks(1) {
             match environment.ask_peers(peer, "POST", &target, TIMEOUT).await.pop() {
                 Some(Ok(answer)) if answer.status == 200 => {

@@ -70,6 +70,11 @@ pub(crate) fn members_proof(key: &PeerKey, sender: MemberId, query: &[u8], list:
     hex(&key.prove(&[b"member list", &sender.0.to_le_bytes(), query, list]))
 }
 
+/// Shows that the sender of a request to this path below `/rejoin/` knows the peer secret.
+pub(crate) fn rejoin_proof(key: &PeerKey, path: &str) -> String {
+    hex(&key.prove(&[b"rejoin", path.as_bytes()]))
+}
+
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").expect("a string grows");

@@ -157,6 +157,7 @@ fn connect<'a, E: Environment>(
             heard.answers[*url].running().is_some_and(|it| it.cluster == running.cluster);
         is_member && is_secure(url) && newcomer.trust.has_peer_certificate
     };
+    route.secret.clone_from(&newcomer.trust.peer_key);
     route.peers = peers.iter().filter(is_usable).cloned().collect();
     let voters = running.members.iter().filter(|it| !it.is_learner);
     let mut voters: Vec<_> = voters.filter(|it| it.peer_urls != newcomer.peer_urls).collect();

@@ -2,7 +2,8 @@
 //!
 //! The caller must have a verified peer certificate, and may change only members on the hosts that
 //! this certificate names. To add a learner it needs a ticket, which it gets only while a member at
-//! the same URLs is listed. So a host that was removed for good cannot come back.
+//! the same URLs is listed. So a host that was removed for good cannot come back. A member that is
+//! connected is never removed. With a peer secret, each path begins with `/rejoin/PROOF/`.
 //!
 //! ```text
 //! /rejoin/ticket/ID        the ticket for that member's peer URLs
@@ -12,6 +13,7 @@
 //! ```
 
 use quorra_core::identity::MemberId;
+use quorra_core::peer_key::PeerKey;
 use quorra_core::replica::{Credential, Failure, Reply, Request as Question, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member, MembershipError};
@@ -23,7 +25,7 @@ use crate::api::{Begun, Exchange, Outcome, View, peer_urls, respond};
 use crate::go::http::method_not_allowed;
 use crate::grpc::{Code, Status};
 use crate::http::{Method, Request, Response};
-use crate::procedures::{CODE, hex, host_of};
+use crate::procedures::{CODE, hex, host_of, rejoin_proof};
 use crate::tls::Identity;
 
 const NANOSECONDS: i64 = 1_000_000_000;
@@ -31,11 +33,27 @@ const NANOSECONDS: i64 = 1_000_000_000;
 const TICKET_PERIOD: i64 = 3600 * NANOSECONDS;
 
 /// Begins a request; `rest` is what follows `/rejoin/`.
-pub(in crate::api) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
+/// `secret` is that of `--peer-secret-file`.
+pub(in crate::api) fn begin(
+    request: &Request,
+    rest: &[u8],
+    secret: Option<&PeerKey>,
+    view: View<'_>,
+) -> Begun {
     if request.method != Method::Post {
         return respond(method_not_allowed("POST"));
     }
-    route(request, &String::from_utf8_lossy(rest), view).unwrap_or_else(|it| respond(refusal(it)))
+    let rest = String::from_utf8_lossy(rest);
+    let path = proved(&rest, secret).ok_or_else(|| Denial::NotPermitted.into());
+    path.and_then(|path| route(request, path, view)).unwrap_or_else(|it| respond(refusal(it)))
+}
+
+/// The path after the proof of the peer secret. None if a proof is needed, and is wrong or missing.
+fn proved<'a>(rest: &'a str, secret: Option<&PeerKey>) -> Option<&'a str> {
+    let Some(secret) = secret else { return Some(rest) };
+    let (shown, path) = rest.split_once('/')?;
+    let expected = secret.prove(&[rejoin_proof(secret, path).as_bytes()]);
+    secret.accepts(&[shown.as_bytes()], &expected).then_some(path)
 }
 
 fn route(request: &Request, rest: &str, view: View<'_>) -> Result<Begun, Status> {
@@ -53,12 +71,20 @@ fn route(request: &Request, rest: &str, view: View<'_>) -> Result<Begun, Status>
         let member = view.replica.membership().members.get(&id).ok_or_else(missing)?;
         names_all(identity, &member.peer_urls).then_some(member).ok_or_else(denied)
     };
+    let absent = |id: &str| {
+        let member = owned(id)?;
+        let is_connected = view.statistics.peers.get(&member.id).is_some_and(|peer| peer.is_up);
+        match is_connected || member.id == view.replica.id() {
+            true => Err(Status::new(Code::Unavailable, "that member is running")),
+            false => Ok(member),
+        }
+    };
     let change = match rest.split_once('/').ok_or_else(denied)? {
         ("ticket", id) => {
-            let urls = peer_urls::checked(&owned(id)?.peer_urls).map_err(|_| denied())?;
+            let urls = peer_urls::checked(&absent(id)?.peer_urls).map_err(|_| denied())?;
             return Ok(respond(Response::new(200, ticket(&urls, period))));
         }
-        ("remove", id) => Change::Remove(owned(id)?.id),
+        ("remove", id) => Change::Remove(absent(id)?.id),
         ("promote", id) => Change::Promote(owned(id)?.id),
         ("add", shown) => {
             let query = String::from_utf8_lossy(request.query.as_deref().unwrap_or_default());
@@ -116,6 +142,16 @@ impl Exchange for Changing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn with_a_peer_secret_each_request_must_prove_it() {
+        let secret = PeerKey::of_text(b"secret");
+        let proof = rejoin_proof(&secret, "remove/1");
+        assert_eq!(proved(&format!("{proof}/remove/1"), Some(&secret)), Some("remove/1"));
+        assert_eq!(proved(&format!("{proof}/remove/2"), Some(&secret)), None);
+        assert_eq!(proved("remove/1", Some(&secret)), None);
+        assert_eq!(proved("remove/1", None), Some("remove/1"));
+    }
 
     #[test]
     fn a_certificate_covers_only_the_hosts_that_it_names() {
