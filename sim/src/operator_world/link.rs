@@ -112,7 +112,7 @@ impl Link {
         let (target, body) = (format!("/{method}"), with_prefix(request));
         let call = Call { method: "POST", target, media: GRPC, authorization: None, body };
         let Response { fields, mut body, .. } = self.exchange(url, call, limit).await?;
-        let code = field(&fields, "grpc-status").unwrap_or(Code::Unknown.digits());
+        let code = field(&fields, "grpc-status").unwrap_or_else(|| Code::Unknown.digits());
         let message = field(&fields, "grpc-message").unwrap_or_default();
         Status::read(code.as_bytes(), message.as_bytes()).map_err(Failure::Refused)?;
         Ok(std::iter::from_fn(|| take_message(&mut body)).collect())

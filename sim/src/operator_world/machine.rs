@@ -333,7 +333,7 @@ impl OperatorWorld {
         if flags.rejoins_wiped && may_be_learner {
             let link = self.calls.link(at, Intent::Rejoin(at));
             machine.node.spawn(move || async move {
-                procedures::promote(&link, &flags, cluster, id).await
+                procedures::promote(&link, &flags, cluster, id).await;
             });
         }
         self.wake(at, self.now);

@@ -157,7 +157,7 @@ impl OperatorWorld {
             Action::Job(id, job) => self.tell(at, incarnation, Input::Job(id, job.simulated())),
             Action::Measure => self.tell(at, incarnation, Input::Measured(Box::default())),
             Action::Notice(notice) => {
-                self.trace.record(self.now, &Step::Notice { seat: at, notice })
+                self.trace.record(self.now, &Step::Notice { seat: at, notice });
             }
             Action::Log(_, line) => {
                 self.trace.record(self.now, &Traffic::Logged { seat: at, line: &line });

@@ -118,7 +118,7 @@ fn the_bytes_of_version_1_stay() {
     let key = PeerKey::new(&[0xab; KEY_BYTES]).expect("it has the length of a key");
     let alarm = |kind| Alarm { kind, member: MemberId(9) };
     let permission = Permission::new(Access::Write, "a".into(), "b".into());
-    let rows: [(Body, &str); 35] = [
+    let rows = [
         (Body::V3(kv::Write::Compact { revision: 300, physical: true }), "0ed80401"),
         (Body::Alarm(alarm::Change::Raise(alarm(alarm::Kind::NoSpace))), "0f000900000000000000"),
         (Body::Alarm(alarm::Change::Disarm(alarm(alarm::Kind::Corrupt))), "10010900000000000000"),
@@ -253,6 +253,10 @@ fn the_bytes_of_version_1_stay() {
             "210900000000000000016e0108687474703a2f2f70000103",
         ),
         (Body::Membership(Change::Promote(MemberId(9))), "0b0900000000000000"),
+        (
+            Body::Fork { id: crate::history::HistoryId(9), last: crate::raft::Index(7) },
+            "40090000000000000000000000000000000700000000000000",
+        ),
     ];
     let front = "010201000000000000030000000000000005040000000000000600000000000000";
     for (body, golden) in rows {
