@@ -254,7 +254,7 @@ fn the_bytes_of_version_1_stay() {
         ),
         (Body::Membership(Change::Promote(MemberId(9))), "0b0900000000000000"),
         (
-            Body::Fork { id: crate::history::HistoryId(9), last: crate::raft::Index(7) },
+            Body::Fork { id: HistoryId(9), last: Index(7) },
             "40090000000000000000000000000000000700000000000000",
         ),
     ];
