@@ -252,9 +252,11 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
 
 fn report_removal(data_dir: &DataDir) {
     log::error!(
-        "this member has been permanently removed from its cluster, and its data cannot be used \
-         again. To rejoin, delete the data directory ({}). Then start with --rejoin-wiped, or \
-         run \"quorractl member add\" and start with --initial-cluster-state=existing",
+        "this member has been permanently removed from its cluster. If another member was started \
+         with --force-new-cluster, this one may hold writes that the new cluster lacks: export them \
+         first with \"quorractl snapshot save --data-dir\". To rejoin, delete the data directory \
+         ({}). Then start with --rejoin-wiped, or run \"quorractl member add\" and start with \
+         --initial-cluster-state=existing",
         data_dir.deletion_command()
     );
 }

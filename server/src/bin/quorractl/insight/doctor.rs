@@ -63,10 +63,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 
 /// Asks every member, and every endpoint that was given.
 fn examine(source: &Source) -> Result<Value, Failure> {
-    let mut survey = Survey::of(source)?;
+    let take_survey = || Survey::of(source).map(Survey::with_foreign_members);
+    let mut survey = take_survey()?;
     if !survey.foreign.is_empty() {
         std::thread::sleep(MEMBERSHIP_CHANGE_TIME);
-        survey = Survey::of(source)?;
+        survey = take_survey()?;
     }
     let answers = survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?;
     let mut report = merge(&answers);

@@ -22,7 +22,7 @@ pub(super) struct Survey {
     sources: Vec<Result<Source, String>>,
     /// Where `overview` comes from.
     pub(super) endpoint: Endpoint,
-    /// The given endpoints that belong to another cluster, each with its own overview.
+    /// The endpoints that belong to another cluster, each with its own overview.
     pub(super) foreign: Vec<(Endpoint, Value)>,
     /// Why each of the given endpoints that did not answer failed.
     pub(super) unanswered: Vec<String>,
@@ -91,6 +91,22 @@ impl Survey {
         let unanswered = answers.iter().filter_map(|it| it.as_ref().err()).map(reason).collect();
         let endpoint = first.clone();
         Ok(Self { overview, sources, endpoint, foreign, unanswered })
+    }
+
+    /// Asks the members that were learned from the given endpoints which cluster they belong to.
+    pub(super) fn with_foreign_members(mut self) -> Self {
+        let answers = at_once(&mut self.sources, |source| {
+            let source = source.as_mut().ok()?;
+            let told = source.call_within("quorra/overview", &json!({}), ANSWER_TIME).ok()?;
+            Some((source.answering().1.clone(), told))
+        });
+        for (endpoint, told) in answers.into_iter().flatten() {
+            let is_known = self.foreign.iter().any(|(known, _)| known.url == endpoint.url);
+            if !is_known && are_apart(&self.overview, &told) {
+                self.foreign.push((endpoint, told));
+            }
+        }
+        self
     }
 
     /// What the members answer, and the names of those that do not, each with the reason. Fails if
