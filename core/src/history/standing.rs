@@ -8,6 +8,8 @@
 //! | initial member without a history | the same | if both began with the same state |
 //! | the same, began empty | has a history | if that began empty |
 //! | the same, was restored | has a history | if that began with the same state, and either its key is in the member's log or a quorum reports it |
+//! | has data of an older version, and no key | the same, or has a history that an older version began | yes |
+//! | the same | initial member | if that began empty, and has not proposed a key of its own |
 //! | joins or repairs itself | any | yes: it has nothing to lose |
 //!
 //! The fourth row keeps out a host that a restore missed. The restored members do not hear it, so it
@@ -97,7 +99,7 @@ impl Root {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Stage {
-    /// It joins, repairs itself, or has data from before histories had IDs.
+    /// It joins or repairs itself.
     #[default]
     Open,
     /// An initial member that has not applied a cluster key yet.
@@ -116,6 +118,11 @@ pub enum Stage {
         /// Differs from the root's after `--force-new-cluster`. None while the member catches up for
         /// the first time, because it may replay entries from before that.
         id: Option<HistoryId>,
+    },
+    /// It has data of a version before 0.3.0, and has not applied a cluster key yet.
+    Upgraded {
+        /// The first key in its log, which may not be committed.
+        proposed: Option<Root>,
     },
 }
 
@@ -153,10 +160,20 @@ impl Standing {
     /// Why two members must not talk, if so. Both reach the same result.
     #[must_use]
     pub fn conflict(&self, other: &Self) -> Option<Conflict> {
-        use Stage::{Initial, Member, Open};
+        use Stage::{Initial, Member, Open, Upgraded};
         match (self.stage, other.stage) {
             _ if Bug::HistoriesMix.is_planted() => None,
-            (Open, _) | (_, Open) => None,
+            (Open, _) | (_, Open) | (Upgraded { .. }, Upgraded { .. }) => None,
+            (_, Upgraded { .. }) => other.conflict(self),
+            (Upgraded { proposed }, Member { root, .. }) => {
+                (root.beginning.is_some() && proposed != Some(root)).then_some(Conflict::Separate)
+            }
+            (Upgraded { proposed: own }, Initial { foundation, proposed, .. }) => {
+                let is_new = proposed.is_some_and(|it| it.beginning.is_some());
+                let is_shared = own.is_some() && own == proposed;
+                (!is_shared && (is_new || foundation != Foundation::EMPTY))
+                    .then_some(Conflict::Separate)
+            }
             (Initial { foundation: one, .. }, Initial { foundation: another, .. }) => {
                 (one != another).then_some(Conflict::Separate)
             }
@@ -183,10 +200,16 @@ impl Standing {
     #[must_use]
     pub fn foundation(&self) -> Option<Foundation> {
         match self.stage {
-            Stage::Open => None,
+            Stage::Open | Stage::Upgraded { .. } => None,
             Stage::Initial { foundation, .. } => Some(foundation),
             Stage::Member { root, .. } => root.beginning.map(|(foundation, _)| foundation),
         }
+    }
+
+    /// Whether its history is known to have begun with a restore.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.foundation().is_some_and(|it| it != Foundation::EMPTY)
     }
 
     /// Whether the stage will not change any more.
@@ -207,6 +230,7 @@ impl fmt::Display for Standing {
                 return write!(f, "a restored state (revision {revision}, hash {hash:x})");
             }
             Stage::Open => f.write_str("data without a history ID")?,
+            Stage::Upgraded { .. } => f.write_str("data of a version before 0.3.0")?,
             Stage::Member { root, id } => {
                 let began = match root.beginning {
                     _ if id.is_some_and(|id| id != root.id) => "begun by --force-new-cluster, ",
@@ -255,7 +279,16 @@ mod tests {
         let (restored, again) = (root("d", SAVED, 2), root("e", SAVED, 2));
         let upgraded = Root::of(&PeerKey::of_text(b"f"));
         let forced = Stage::Member { root: first, id: Some(HistoryId(1)) };
+        let keyless = Stage::Upgraded { proposed: None };
         let rows = [
+            (keyless, keyless, None),
+            (keyless, member(upgraded), None),
+            (keyless, member(first), Some(Separate)),
+            (keyless, member(restored), Some(Separate)),
+            (keyless, initial(empty, None, None), None),
+            (keyless, initial(empty, Some(first), None), Some(Separate)),
+            (keyless, initial(SAVED, None, None), Some(Separate)),
+            (Stage::Upgraded { proposed: Some(first) }, member(first), None),
             (member(first), member(first), None),
             (member(first), member(second), Some(Separate)),
             (member(first), forced, Some(Forked)),

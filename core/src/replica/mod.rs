@@ -80,6 +80,7 @@ use life::compactor::Compactor;
 use life::duties::Duties;
 use life::ending::Farewells;
 use life::learners::Promoter;
+use life::lineage::Beginning;
 use life::origin::Life;
 use life::peers::Peers;
 use life::repair::Repair;
@@ -89,7 +90,6 @@ use snapshots::inbound::Installed;
 use storage::Storage;
 
 use crate::disk::{DiskFailure, Lane, Ticket};
-use crate::history::Foundation;
 use crate::identity::MemberId;
 use crate::limits;
 use crate::plant::Bug;
@@ -124,8 +124,7 @@ pub struct Replica {
     compactor: Compactor,
     /// None once the log holds a command that was made in it.
     life: Option<Life>,
-    /// The state that an initial member began with, if this start knows it.
-    foundation: Option<Foundation>,
+    beginning: Beginning,
     repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
@@ -192,7 +191,7 @@ impl Replica {
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
-            foundation: parts.foundation,
+            beginning: parts.beginning,
             repair,
             clock,
             reports: Reports::default(),

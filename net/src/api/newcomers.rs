@@ -5,7 +5,7 @@ use quorra_core::replica::Bootstrap;
 
 use super::View;
 use crate::http::{Body, Request, Response};
-use crate::procedures::{APPLIED, CLUSTER, PROOF, STARTED, members_proof};
+use crate::procedures::{APPLIED, CLUSTER, PROOF, RESTORED, STARTED, members_proof};
 
 /// Adds the fields that `procedures::Answer` reads. `key` is that of `--peer-secret-file`.
 pub(super) fn annotated(
@@ -22,6 +22,9 @@ pub(super) fn annotated(
     // A leader's entries have later terms than the initial ones, and a restored state is a base.
     if raft.last().term > Bootstrap::FOUNDED_BEHIND.term || raft.base().index.0 > 0 {
         response = response.with(STARTED, "true");
+    }
+    if replica.standing().is_restored() {
+        response = response.with(RESTORED, "true");
     }
     if let (Some(key), Some(query), Body::Full(list)) = (key, &request.query, &response.body) {
         let proof = members_proof(key, replica.id(), query, list);

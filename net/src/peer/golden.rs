@@ -205,6 +205,7 @@ fn encoded() -> Vec<(String, BytesMut)> {
         ("Open", Stage::Open),
         ("Initial", Stage::Initial { foundation, proposed: Some(root), confirmed: id }),
         ("Member", Stage::Member { root, id }),
+        ("Upgraded", Stage::Upgraded { proposed: None }),
     ];
     for (name, stage) in stages {
         let (rejection, mut out) =

@@ -152,11 +152,12 @@ impl Links {
         }
     }
 
-    /// Members have published their names.
+    /// Members have published their names and client URLs.
     pub fn set_names(&mut self, membership: &Membership) {
         for (id, member) in &mut self.membership.members {
             if let Some(published) = membership.members.get(id) {
                 member.name.clone_from(&published.name);
+                member.client_urls.clone_from(&published.client_urls);
             }
         }
     }

@@ -179,6 +179,7 @@ pub(super) fn clusters(newcomer: &Newcomer, answers: &BTreeMap<String, Answer>) 
         };
         let mut newest = of_cluster().max_by_key(rank)?.clone();
         newest.has_started = of_cluster().any(|list| list.has_started);
+        newest.was_restored = of_cluster().any(|list| list.was_restored);
         // One peer that knows of a member's start is enough.
         for known in of_cluster().flat_map(|list| &list.members) {
             let same = newest.members.iter_mut().find(|it| it.id == known.id && !has_published(it));
@@ -239,7 +240,9 @@ impl Round<'_> {
                 self.describe(|_, answer| !is_witness(answer))
             )));
         }
-        let is_initial = (running.cluster, own.id) == (self.intended.cluster, self.intended.member);
+        // `snapshot restore` derives the same IDs from the flags as a bootstrap does.
+        let is_initial = !running.was_restored
+            && (running.cluster, own.id) == (self.intended.cluster, self.intended.member);
         match (newcomer.is_existing, is_initial) {
             (true, _) => Some(self.join(std::slice::from_ref(running), identify)),
             (false, true) => Some(Decision::Bootstrap(self.intended.clone())),
@@ -291,10 +294,13 @@ impl Round<'_> {
                 Some(own) if has_published(own) && is_related => {
                     return newcomer.already_bootstrapped(own.id);
                 }
-                Some(_) if !is_same && newcomer.is_restored(running) => {
+                Some(_)
+                    if is_related && running.was_restored
+                        || !is_same && newcomer.is_restored(running) =>
+                {
                     return Decision::Refuse(
                         "the other members were restored from a backup, and this one has no data. Run \
-                         the same \"quorractl restore\" here, or start it with \
+                         the same restore command here, or start it with \
                          --initial-cluster-state=existing"
                             .into(),
                     );

@@ -29,7 +29,7 @@ pub use self::cluster::{Cluster, Survey};
 pub use self::decision::{Decision, Newcomer, decide, founder, restored_id};
 pub use self::error::{CallError, Error};
 pub(crate) use self::peers::{
-    APPLIED, CLUSTER, CODE, PROOF, STARTED, hex, members_proof, rejoin_proof,
+    APPLIED, CLUSTER, CODE, PROOF, RESTORED, STARTED, hex, members_proof, rejoin_proof,
 };
 pub use self::peers::{Answer, HttpAnswer, Running, empty_answer};
 pub use self::plan::{Plan, Step};

@@ -12,10 +12,12 @@ pub(crate) const CLUSTER: &str = "X-Etcd-Cluster-Id";
 pub(crate) const CODE: &str = "X-Quorra-Code";
 /// `CLUSTER/MEMBER`: the sender has no data, and would bootstrap with these IDs.
 const EMPTY: &str = "X-Quorra-Empty";
-/// The index up to which the member list is applied. Versions before 0.3.0 send none of these three.
+/// The index up to which the member list is applied. Versions before 0.3.0 send none of these four.
 pub(crate) const APPLIED: &str = "X-Quorra-Applied";
 /// Present if the sender has had a leader, or was restored.
 pub(crate) const STARTED: &str = "X-Quorra-Started";
+/// Present if the sender's history began with a restore.
+pub(crate) const RESTORED: &str = "X-Quorra-Restored";
 /// See [`members_proof`].
 pub(crate) const PROOF: &str = "X-Quorra-Proof";
 
@@ -117,6 +119,7 @@ impl Answer {
                 let mut running = Running::new(cluster, members);
                 running.applied = answer.header(APPLIED).and_then(|it| it.parse().ok());
                 running.has_started |= answer.header(STARTED).is_some();
+                running.was_restored = answer.header(RESTORED).is_some();
                 Some(Self::Member(running))
             }
             404 => {
@@ -150,6 +153,8 @@ pub struct Running {
     pub applied: Option<u64>,
     /// Whether the cluster may hold data: it has had a leader, or was restored.
     pub has_started: bool,
+    /// Whether the member has said that its history began with a restore.
+    pub was_restored: bool,
 }
 
 impl Running {
@@ -157,7 +162,7 @@ impl Running {
     #[must_use]
     pub fn new(cluster: ClusterId, members: Vec<Member>) -> Self {
         let has_started = members.iter().any(has_published);
-        Self { cluster, members, applied: None, has_started }
+        Self { cluster, members, applied: None, has_started, was_restored: false }
     }
 }
 

@@ -83,7 +83,15 @@ fn the_first_start_follows_from_all_answers() {
     let silent = || Answer::Unknown("connection refused".into());
     let own = |started| holding("abc", started, "token");
     let behind = || Answer::Behind(newcomer("").intended().cluster);
+    let restored = || {
+        let Answer::Member(running) = own("") else { unreachable!() };
+        Answer::Member(Running { was_restored: true, has_started: true, ..running })
+    };
     let rows = [
+        ("", restored(), silent(), "refuse"),
+        ("all", restored(), restored(), "refuse"),
+        ("rejoin", restored(), restored(), "join"),
+        ("existing", restored(), silent(), "join"),
         ("", silent(), silent(), "bootstrap"),
         ("", own("ab"), silent(), "bootstrap"),
         ("", holding("abc", "abc", "old"), silent(), "bootstrap"),

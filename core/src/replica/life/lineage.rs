@@ -1,25 +1,40 @@
 //! What a replica knows about its [history](crate::history).
 
+use crate::format::Level;
 use crate::history::{Foundation, Root, Stage, Standing};
 use crate::peer_key::PeerKey;
 use crate::raft::{EntryKind, Index};
 use crate::replica::Replica;
 use crate::store::command::{Body, Command};
 
+/// How a member's data began. That identifies its history until it has applied a cluster key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Beginning {
+    /// It is an initial member of a bootstrap or a restore.
+    Known(Foundation),
+    /// It has served under a version before 0.3.0, which draws no key if it has a peer secret.
+    OlderVersion,
+    /// It joins, or repairs itself.
+    Unknown,
+}
+
 impl Replica {
     /// What this member tells its peers about its data.
     #[must_use]
     pub fn standing(&self) -> Standing {
         let state = self.state();
-        let stage = match (state.cluster_key(), self.foundation) {
+        let stage = match (state.cluster_key(), self.beginning) {
             (Some(key), _) => {
                 let id = state.history().filter(|_| self.life.is_none()).map(|it| it.id);
                 Stage::Member { root: Root::of(key), id }
             }
-            (None, Some(foundation)) => {
+            (None, Beginning::Known(foundation)) => {
                 Stage::Initial { foundation, proposed: self.proposed_key(), confirmed: None }
             }
-            (None, None) => Stage::Open,
+            (None, Beginning::OlderVersion) if self.is_upgrading() => {
+                Stage::Upgraded { proposed: self.proposed_key() }
+            }
+            (None, _) => Stage::Open,
         };
         Standing::new(stage, state.revision(), self.machine.applied().index.0)
     }
@@ -27,8 +42,14 @@ impl Replica {
     /// The cluster key that a leader proposes, given a random one.
     #[must_use]
     pub fn first_key(&self, random: PeerKey) -> PeerKey {
-        let stamp = |foundation: Foundation| Root::stamp(&random, foundation, self.raft.term());
-        self.foundation.map(stamp).unwrap_or(random)
+        match self.beginning {
+            Beginning::Known(foundation) => Root::stamp(&random, foundation, self.raft.term()),
+            Beginning::OlderVersion | Beginning::Unknown => random,
+        }
+    }
+
+    fn is_upgrading(&self) -> bool {
+        self.state().level() < Level::Three && self.levels.supported() >= Level::Three
     }
 
     /// The first cluster key among the entries that are not applied yet.

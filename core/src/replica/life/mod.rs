@@ -8,7 +8,7 @@ pub(super) mod ending;
 mod joining;
 pub(super) mod learners;
 pub(super) mod levels;
-mod lineage;
+pub(super) mod lineage;
 pub(super) mod origin;
 pub(super) mod peers;
 pub(super) mod recovery;

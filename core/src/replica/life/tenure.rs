@@ -4,7 +4,7 @@
 //! overwrite them with zeros when they run. So a member that is rolled back forgets its tenure.
 //!
 //! ```text
-//! tenure   format level (1)  provenance (1)  running time in seconds (8)  CRC (4)
+//! tenure   format level (1)  provenance (1)  native (1)  running time in seconds (8)  CRC (4)
 //! ```
 
 use alloc::vec::Vec;
@@ -34,15 +34,18 @@ pub(crate) enum Provenance {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tenure {
     pub(crate) provenance: Provenance,
+    /// No older version has ever run on this data directory.
+    pub(crate) is_native: bool,
     /// Counted by the monotonic clock, so neither downtime nor a wrong wall clock adds to it.
     pub(crate) running_time: Duration,
 }
 
 impl Tenure {
-    pub(crate) const BYTES: usize = 14;
+    pub(crate) const BYTES: usize = 15;
 
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut out = Vec::from([Level::CURRENT.number(), self.provenance as u8]);
+        out.put_flag(self.is_native);
         out.put_u64(self.running_time.as_secs());
         out.put_u32(crc32c(&out));
         out
@@ -52,10 +55,12 @@ impl Tenure {
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let mut reader = Reader::new(bytes.clone());
         let (level, provenance) = (reader.u8().ok()?, reader.u8().ok()?);
+        let is_native = reader.flag().ok()?;
         let running_time = Duration::from_secs(reader.u64().ok()?);
         let is_intact = reader.u32().ok()? == crc32c(&bytes[..Self::BYTES - 4]);
         let all = [Provenance::Unknown, Provenance::New, Provenance::Upgraded];
         let provenance = all.into_iter().find(|it| *it as u8 == provenance)?;
-        (is_intact && level == Level::CURRENT.number()).then_some(Self { provenance, running_time })
+        let tenure = Self { provenance, is_native, running_time };
+        (is_intact && level == Level::CURRENT.number()).then_some(tenure)
     }
 }

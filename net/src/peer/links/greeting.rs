@@ -15,6 +15,9 @@ use crate::peer::codes::Coded;
 use crate::peer::frame::Kind;
 use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 
+const MAY_BE_MISSED: &str = "this cluster was restored, and the member runs a version before 0.3.0, \
+    which cannot show that it was restored too. Restore and start it with this version";
+
 impl Links {
     pub(super) fn refuse(&mut self, now: Instant, connection: ConnectionId, refusal: Rejection) {
         self.answer(now, connection, Kind::Refused, &refusal);
@@ -132,12 +135,17 @@ impl Links {
         let id = hello.from;
         // The version is checked last: a removed member of an old version must learn of its removal.
         let version = self.connections.get(&connection).map(|found| found.version);
-        if let Some(refusal) = refusal.or_else(|| self.versions.refuse(version?)) {
+        let refusal = refusal.or_else(|| self.versions.refuse(version?));
+        let demand = self.demand_standing(connection, id).filter(|_| refusal.is_none());
+        if let Some(refusal) = refusal.or(demand) {
+            let reason = match demand {
+                Some(_) => MAY_BE_MISSED.into(),
+                None => self.keys.describe(refusal),
+            };
             let text = format!(
-                "refused a connection from member {} of cluster {}: {}",
+                "refused a connection from member {} of cluster {}: {reason}",
                 self.label(id),
                 hello.cluster,
-                self.keys.describe(refusal)
             );
             // Another history is reported once, when this member calls that peer.
             if !matches!(refusal, Rejection::History(_)) {
@@ -217,9 +225,11 @@ impl Links {
         let is_proven = self.keys.examine(id, &found.hello, welcome)?;
         found.open = true;
         found.proven = welcome.has_proof();
+        // The mark of a host that a restore missed is about another history.
+        let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.foreign = None;
-        if is_proven || (!self.keys.are_known() && !peer.newcomer) {
+        if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());
         }
         if let Some(outgoing) = peer.outgoing.get_mut(&lane) {

@@ -16,7 +16,7 @@ use super::attempt::Attempt;
 use super::channel::Role;
 use super::{Links, Order};
 use crate::machine::ConnectionId;
-use crate::peer::handshake::Hello;
+use crate::peer::handshake::{Hello, Rejection};
 
 impl Links {
     /// Sets what this member holds. Peers that turn out to have another history are disconnected.
@@ -31,10 +31,11 @@ impl Links {
         if !has_changed {
             return;
         }
-        // What a peer said as an initial member may be outdated, but a history is kept for good.
+        // What a peer said as an initial member may be outdated, but its data is kept for good.
         let is_foreign = |connection: ConnectionId| {
             let theirs = self.standing_of(connection);
-            theirs.is_some_and(|it| matches!(it.stage, Stage::Member { .. }))
+            theirs
+                .is_some_and(|it| matches!(it.stage, Stage::Member { .. } | Stage::Upgraded { .. }))
                 && matches!(self.conflict(connection), Some(Conflict::Separate | Conflict::Forked))
         };
         let foreign = self.connections.iter().filter_map(|(connection, found)| match found.role {
@@ -69,6 +70,27 @@ impl Links {
     /// Why the member that opened this connection must not talk to this one, if so.
     pub(super) fn conflict(&self, connection: ConnectionId) -> Option<Conflict> {
         self.standing.conflict(&self.standing_of(connection)?)
+    }
+
+    /// Whether this history began with a restore, and the voter has not started in it yet. Its host
+    /// may be one that the restore missed.
+    pub(super) fn may_be_missed(&self, id: MemberId) -> bool {
+        let member = self.membership.members.get(&id);
+        self.standing.is_restored()
+            && member.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
+    }
+
+    /// A caller that does not say what it holds cannot be told from a host that a restore missed. It
+    /// is asked for the protocol version that says it.
+    pub(super) fn demand_standing(
+        &self,
+        connection: ConnectionId,
+        id: MemberId,
+    ) -> Option<Rejection> {
+        let supported = self.versions.supported;
+        let is_unknown = self.may_be_missed(id) && self.standing_of(connection).is_none();
+        (is_unknown && supported >= Level::Three)
+            .then(|| Rejection::Version(supported.number().into()))
     }
 
     /// A peer has refused a connection because it holds this.

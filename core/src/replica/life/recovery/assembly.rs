@@ -10,6 +10,7 @@ use crate::history::Foundation;
 use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Position};
 use crate::replica::Replica;
+use crate::replica::life::lineage::Beginning;
 use crate::replica::life::origin::{self, FIRST_TERM, Life, Origin};
 use crate::replica::life::tenure::{Provenance, Tenure};
 use crate::replica::snapshots::outbound::Published;
@@ -29,8 +30,7 @@ pub(crate) struct Parts {
     pub(crate) superseded: Vec<File>,
     /// None once the log holds a command of it.
     pub(crate) life: Option<Life>,
-    /// The state that an initial member began with, if that is still known.
-    pub(crate) foundation: Option<Foundation>,
+    pub(crate) beginning: Beginning,
     /// A self-repair is not complete.
     pub(crate) is_repairing: bool,
     pub(crate) tenure: Tenure,
@@ -46,7 +46,8 @@ impl Recovery {
             (None, Some(_)) if !has_checkpoint => Provenance::New,
             (None, _) => Provenance::Upgraded,
         };
-        Tenure { provenance, ..Tenure::default() }
+        let is_native = self.origin.is_some() || self.restored.is_some();
+        Tenure { provenance, is_native, ..Tenure::default() }
     }
 
     /// Puts the replica together. The log of a founder that holds nothing yet is given its first
@@ -67,9 +68,14 @@ impl Recovery {
             return Err(RecoveryError::Repairing);
         }
         let is_bootstrapped = self.origin.as_ref().is_some_and(Origin::is_founder);
-        let foundation = match published {
-            Some(_) => self.restored,
-            None => is_bootstrapped.then_some(Foundation::EMPTY),
+        let tenure = self.tenure(published.is_some());
+        let beginning = match published {
+            _ if !tenure.is_native && life.is_none() => Beginning::OlderVersion,
+            Some(_) => self.restored.map_or(Beginning::Unknown, Beginning::Known),
+            None if is_bootstrapped || tenure.provenance == Provenance::New => {
+                Beginning::Known(Foundation::EMPTY)
+            }
+            None => Beginning::Unknown,
         };
         let identity = wal.identity();
         state.found_cluster(identity.cluster);
@@ -130,9 +136,9 @@ impl Recovery {
             published,
             superseded,
             life,
-            foundation,
+            beginning,
             is_repairing,
-            tenure: self.tenure(published.is_some()),
+            tenure,
         };
         let replica = Replica::assemble(self.options.clone(), parts, first, self.now);
         Ok(RecoveryStep::Ready(Box::new(replica)))
