@@ -39,6 +39,11 @@ pub(crate) enum Operation {
 }
 
 impl Versions {
+    /// Whether upgraded members record their running time, to finalize by themselves.
+    pub(crate) fn is_counting_down(&self) -> bool {
+        self.finalize_after.is_some() && self.in_use < Level::CURRENT
+    }
+
     /// Old and new versions at random if `mixed`, else only the current one.
     pub(crate) fn draw(seats: usize, mixed: bool, mut chance: Chance) -> Self {
         let oldest = if mixed { chance.pick(&[Level::One, Level::Two]) } else { Level::CURRENT };

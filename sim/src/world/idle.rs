@@ -40,6 +40,7 @@ pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
         if replica.state().v2().next_deadline().is_some()
             || stage.swarm.knobs.auto_compaction != AutoCompaction::Off
             || member.disk.is_damaged()
+            || stage.versions.is_counting_down()
         {
             return Vec::new();
         }

@@ -64,6 +64,8 @@ pub(crate) enum Signal {
 /// The state that this module keeps in a world.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
+    /// While the scene of `slow_disks` lasts, the end of an earlier fault makes no disk fast.
+    pub(crate) keeps_disks_slow: bool,
     pub(crate) durability: Durability,
     /// The seat whose directory may go back in time: the cluster cannot count on its vote.
     pub(crate) rolled_back: Option<usize>,
@@ -270,7 +272,9 @@ pub(crate) fn happen(world: &mut impl World, event: Planned) -> Verdict {
         Planned::Heal => world.stage().network.heal(),
         Planned::DiskWell(seat) => {
             let (stage, member) = world.at(seat);
-            member.disk.condition.heal(stage.swarm.disk_latency);
+            if !stage.shared.keeps_disks_slow {
+                member.disk.condition.heal(stage.swarm.disk_latency);
+            }
         }
         Planned::ClockRight(seat) => {
             let (stage, member) = world.at(seat);

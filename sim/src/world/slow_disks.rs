@@ -57,6 +57,7 @@ impl Scene {
         let raft = member.replica?.raft();
         let (term, last) = (raft.term(), raft.last().index);
         stage.trace.record(stage.now, &Step::Phase("all disks are slow"));
+        stage.shared.keeps_disks_slow = true;
         let now = stage.now;
         let deadline = now + PATIENCE_SYNCS * nanos(slow_down(world));
         let running = world.running();
@@ -87,6 +88,7 @@ impl Scene {
 
     /// Makes the disks fast again.
     pub(crate) fn end(self, world: &mut impl World) -> Verdict {
+        world.stage().shared.keeps_disks_slow = false;
         set_latency(world, (Duration::ZERO, Duration::from_millis(2)));
         Rule::SlowDisks.require(self.has_committed(world), || {
             format!("no write was committed in the time of {PATIENCE_SYNCS} fsyncs")
