@@ -102,7 +102,9 @@ impl Survey {
         });
         for (endpoint, told) in answers.into_iter().flatten() {
             let is_known = self.foreign.iter().any(|(known, _)| known.url == endpoint.url);
-            if !is_known && are_apart(&self.overview, &told) {
+            // A follower's member list may lag, and a member without data has none.
+            let leads = !members(&told).is_empty() && told["leader"] == told["answers"];
+            if leads && !is_known && are_apart(&self.overview, &told) {
                 self.foreign.push((endpoint, told));
             }
         }
