@@ -24,7 +24,13 @@ pub(crate) fn submit(world: &mut impl World, seat: usize, batch: (Lane, Ticket, 
     if lane == Lane::Log {
         stage.shared.durability.submitted(member.id, ticket, &operations);
     }
-    stage.shared.seen.entry(seat).or_default().activity.disk_batches += 1;
+    let activity = &mut stage.shared.seen.entry(seat).or_default().activity;
+    activity.disk_batches += 1;
+    for operation in &operations {
+        if let DiskOp::Publish(File::Checkpoint(index)) = operation {
+            activity.checkpoint = *index;
+        }
+    }
     member.disk.submit(lane, ticket, operations);
     if stage.plant == Some(Plant::AckBeforeSync) && lane == Lane::Log {
         world.signal(seat, Signal::Disk(lane, ticket, None));

@@ -19,6 +19,8 @@ const TURNS_MAX: u64 = 400;
 pub(crate) struct Activity {
     pub(super) turns: u64,
     pub(super) disk_batches: u64,
+    /// The index of the last checkpoint that it published.
+    pub(super) checkpoint: u64,
 }
 
 /// A running member at one moment.
@@ -68,7 +70,8 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
         let turns = activity.turns - rested.activity.turns;
         Rule::Idle
             .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;
-        if settled.log == *log {
+        // A checkpoint that failed during the faults is taken again much later.
+        if settled.log == *log && settled.activity.checkpoint == activity.checkpoint {
             let (stage, member) = world.at(*seat);
             let batches = activity.disk_batches - rested.activity.disk_batches;
             Rule::Idle.require(batches == 0, || format!("m{seat} still writes to its disk"))?;
