@@ -210,8 +210,9 @@ fn a_followers_clients_change_members_one_after_the_other() {
     assert_eq!(change(&mut cluster, follower, Change::Update(MemberId(9), urls)), Ok(4));
 }
 
+/// It cannot know which entries after its commit index were acknowledged.
 #[test]
-fn the_last_of_a_lost_cluster_keeps_what_was_committed_and_nothing_else() {
+fn the_last_of_a_lost_cluster_keeps_its_whole_log() {
     let mut cluster = Cluster::started(3);
     let last = cluster.leader().expect("it was started");
     put_revision(&cluster.call(last, put("kept", b"1")));
@@ -227,7 +228,7 @@ fn the_last_of_a_lost_cluster_keeps_what_was_committed_and_nothing_else() {
     for _ in 0..2 {
         cluster.wait(|cluster| cluster.leader() == Some(last));
         assert_eq!(value_of(&cluster.call(last, range("kept", false))), Some(b"1".to_vec()));
-        assert_eq!(value_of(&cluster.call(last, range("uncommitted", false))), None);
+        assert_eq!(value_of(&cluster.call(last, range("uncommitted", false))), Some(b"2".to_vec()));
         let replica = cluster.nodes[&last].replica.as_ref().expect("it runs");
         assert_eq!(replica.membership().members.keys().collect::<Vec<_>>(), [&last]);
         assert!(others.iter().all(|other| replica.membership().removed.contains(other)));

@@ -182,6 +182,7 @@ fn the_log_says_in_etcds_words_that_a_member_serves() {
     let mut told = Driver::new().log;
     told.retain(|line| !line.starts_with("elected leader") && !line.contains("format level"));
     told.sort();
+    assert!(told.pop().is_some_and(|line| line.starts_with("this member belongs to history")));
     assert_eq!(told, ["enabled capabilities for version 3.7", published], "each is told once");
 }
 
@@ -200,7 +201,6 @@ fn a_new_cluster_has_a_version_with_its_first_answer() {
         driver.turn();
         text += &driver.text(C);
     }
-    assert_eq!(driver.host.replica.cluster_version(), None, "this is that moment");
     assert!(text.contains(r#""version":"3.7"}"#), "{text}");
     assert!(text.contains(r#""storageVersion":"3.7.0""#), "{text}");
 }

@@ -376,7 +376,8 @@ fn the_last_of_a_lost_cluster_begins_again_alone() {
     let members = last.json("/v2/members").expect("it serves");
     let id = id_of(&last, &last.name);
     cluster.members.iter_mut().for_each(Member::kill);
-    Api::V3.put(&last, "lost/1", "x").expect_err("nobody is left to agree");
+    // A write that fails this way may be in the log, and a forced start keeps the whole log.
+    Api::V3.put(&last, "undecided/1", "x").expect_err("nobody is left to agree");
     last.terminate();
     let mut last = last.with(&["--force-new-cluster"]);
     last.start();
@@ -386,7 +387,6 @@ fn the_last_of_a_lost_cluster_begins_again_alone() {
     assert_eq!(alone["members"].as_array().map(Vec::len), Some(1), "{alone}");
     let kept = Api::V3.local_pairs(&last, "kept/").expect("it serves");
     assert_eq!(kept.get("kept/3").map(String::as_str), Some("v3"));
-    assert_eq!(Api::V3.local_pairs(&last, "lost/").map(|lost| lost.len()), Some(0));
     Api::V2.put(&last, "again", "x").expect("it needs nobody");
     // The others come back. They were a majority once, elected a leader and served, with the same ids: now they
     // learn that they belong to it no more.
@@ -478,7 +478,11 @@ fn wiped_members_that_must_hear_from_all_wait_for_the_last_copy() {
     }
     cluster.members[2].start();
     for wiped in &cluster.members[..2] {
-        wiped.wait_for_line(&["is waiting", "no endpoint has quorum"]);
+        // The reason depends on how much of its log the survivor knows to be committed.
+        let reasons = ["no endpoint has quorum", "too few members confirm"];
+        wait_for("it to say why it waits", || {
+            reasons.iter().any(|reason| wiped.log().contains(reason)).then_some(())
+        });
         assert!(wiped.is_running() && has_no_log(wiped));
     }
 }

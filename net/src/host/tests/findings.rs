@@ -204,8 +204,8 @@ fn series_show_the_load_and_the_disk() {
     cluster.run(2 * SECOND);
     let window = cluster.nodes[cluster.leader()].host.statistics.series.window(0, 0);
     let peak = |figure| window.values(figure).fold(0.0, f64::max);
-    // Three members have published themselves, and the cluster its version: each takes an index of v2.
-    assert_eq!(window.values(Figure::Changes).sum::<f64>().round(), 40.0 + 4.0);
+    // The series begins once the member has caught up, which is after the cluster's own first writes.
+    assert_eq!(window.values(Figure::Changes).sum::<f64>().round(), 40.0);
     assert_eq!((peak(Figure::Keys), peak(Figure::ChangesFailed)), (40.0, 0.0));
     for figure in [Figure::Sync, Figure::SyncMedian, Figure::Answer, Figure::AnswerMedian] {
         assert!((12.0..110.0).contains(&peak(figure)), "{figure:?}: {} ms", peak(figure));
