@@ -99,7 +99,7 @@ impl Root {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Stage {
-    /// It joins or repairs itself.
+    /// It joins, repairs itself, or has nothing to lose.
     #[default]
     Open,
     /// An initial member that has not applied a cluster key yet.

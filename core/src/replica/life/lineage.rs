@@ -31,7 +31,8 @@ impl Replica {
             (None, Beginning::Known(foundation)) => {
                 Stage::Initial { foundation, proposed: self.proposed_key(), confirmed: None }
             }
-            (None, Beginning::OlderVersion) if self.is_upgrading() => {
+            // Without data it may be an initial member of a cluster that this version leads.
+            (None, Beginning::OlderVersion) if self.is_upgrading() && !state.is_unused() => {
                 Stage::Upgraded { proposed: self.proposed_key() }
             }
             (None, _) => Stage::Open,
