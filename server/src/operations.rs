@@ -2,7 +2,7 @@
 
 use quorra_core::replica::{Bootstrap, Replica};
 
-use crate::backup::{Target, Worker};
+use crate::backup::Worker;
 use crate::data_dir::Paths;
 use crate::flags::Config;
 use crate::live_import::{Client, Importer, Room, preflight};
@@ -22,7 +22,7 @@ impl<'a> Operations<'a> {
     /// Checks keys, certificates and credentials. An unreachable backup target does not stop a start.
     pub(crate) fn read(config: &'a Config) -> Result<Self, String> {
         if let Some(backup) = &config.backup {
-            Target::new(&backup.location, backup.key_file.as_deref())?;
+            backup.check()?;
         }
         Ok(Self { config, source: config.import.as_ref().map(Client::new).transpose()? })
     }

@@ -1,37 +1,67 @@
 //! A backup target in a directory.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 
 use quorra_core::backup::TEMPORARY_SUFFIX;
 use rustix::fs::{Advice, fadvise};
 
-use super::target::{Fill, Storage};
+use super::storage::{Fill, Storage};
 
 /// A file is synced in steps of this size. One large sync would delay a WAL on the same disk.
 const SYNC_BYTES: usize = 1 << 20;
 
-/// It is never created here: if it is missing, its volume may not be mounted.
+/// Only `prepare` creates it: if it is missing later, its volume may not be mounted.
 pub(super) struct Directory(pub(super) PathBuf);
 
+impl Directory {
+    fn names(&self) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for entry in fs::read_dir(&self.0).map_err(with_advice)? {
+            let name = entry.map_err(io::Error::other)?.file_name().into_string();
+            names.extend(name.ok().filter(|name| name.starts_with("quorra-")));
+        }
+        Ok(names)
+    }
+}
+
+/// Root cannot read the backup on an NFS export with `root_squash`.
+fn with_advice(error: io::Error) -> io::Error {
+    let advice = "Only the user that wrote a backup can read it, so run as that user";
+    match error.kind() {
+        kind @ ErrorKind::PermissionDenied => io::Error::new(kind, format!("{error}. {advice}")),
+        _ => error,
+    }
+}
+
 impl Storage for Directory {
+    fn prepare(&self) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)
+    }
+
     fn list(&self) -> io::Result<BTreeMap<String, u64>> {
-        let mut sizes = BTreeMap::new();
-        for entry in fs::read_dir(&self.0)? {
-            let entry = entry?;
-            // Retention may delete a file meanwhile.
-            if let (Ok(name), Ok(metadata)) = (entry.file_name().into_string(), entry.metadata()) {
-                sizes.insert(name, metadata.len());
+        let (mut sizes, mut vanished) = (BTreeMap::new(), BTreeSet::new());
+        for name in self.names()? {
+            match fs::metadata(self.0.join(&name)) {
+                Ok(metadata) => drop(sizes.insert(name, metadata.len())),
+                Err(error) if error.kind() == ErrorKind::NotFound => drop(vanished.insert(name)),
+                Err(error) => return Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
             }
+        }
+        // Retention may have deleted a file meanwhile, but then it is no longer listed.
+        if !vanished.is_empty()
+            && let Some(name) = self.names()?.intersection(&vanished).next()
+        {
+            return Err(io::Error::other(format!("{name} is listed, but cannot be accessed")));
         }
         Ok(sizes)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + '_>> {
-        Ok(Box::new(File::open(self.0.join(name))?))
+        Ok(Box::new(File::open(self.0.join(name)).map_err(with_advice)?))
     }
 
     fn create(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {

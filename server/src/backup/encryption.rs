@@ -5,19 +5,44 @@ use std::path::Path;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
 
-/// The first key encrypts, and all of them decrypt, so that a key can be rotated.
-pub(super) struct Keys(Vec<Key>);
+/// The error of [`Keys::decrypt`] if no private key matches.
+pub(super) const WRONG_KEY: &str =
+    "no key in --backup-key-file decrypts it: its private key is missing, or its header is damaged";
 
-type Key = (Box<dyn Recipient + Send>, Box<dyn Identity + Send>);
+/// A file of private and public keys. The keys on its first line encrypt. Those below it are kept
+/// from before a rotation. Every private key decrypts.
+pub(super) struct Keys {
+    current: Vec<Key>,
+    old: Vec<Key>,
+}
 
-/// A key of `age-keygen`, with or without `-pq`.
-fn parse_key(line: &str) -> Option<Key> {
-    match line.parse::<x25519::Identity>() {
-        Ok(key) => Some((Box::new(key.to_public()), Box::new(key))),
-        Err(_) => line
-            .parse()
-            .ok()
-            .map(|key: pq::Identity| -> Key { (Box::new(key.to_public()), Box::new(key)) }),
+struct Key {
+    /// `age1...`
+    public: String,
+    recipient: Box<dyn Recipient + Send>,
+    identity: Option<Box<dyn Identity + Send>>,
+}
+
+impl Key {
+    /// A private or public key of `age-keygen`, with or without `-pq`.
+    #[expect(deprecated, reason = "X25519 is what age-keygen creates by default")]
+    fn parse(word: &str) -> Option<Self> {
+        if let Ok(key) = word.parse::<x25519::Identity>() {
+            Some(Self::new(key.to_public(), Some(Box::new(key))))
+        } else if let Ok(key) = word.parse::<pq::Identity>() {
+            Some(Self::new(key.to_public(), Some(Box::new(key))))
+        } else if let Ok(key) = word.parse::<x25519::Recipient>() {
+            Some(Self::new(key, None))
+        } else {
+            word.parse::<pq::Recipient>().ok().map(|key| Self::new(key, None))
+        }
+    }
+
+    fn new(
+        recipient: impl Recipient + ToString + Send + 'static,
+        identity: Option<Box<dyn Identity + Send>>,
+    ) -> Self {
+        Self { public: recipient.to_string(), recipient: Box::new(recipient), identity }
     }
 }
 
@@ -30,35 +55,80 @@ impl Keys {
 
     fn parse(text: &str) -> Result<Self, String> {
         let advice = "Create the file with \"age-keygen -o FILE\"";
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
-        let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-        let keys = lines.map(|(line, number)| {
-            parse_key(line)
-                .ok_or_else(|| format!("line {number} is not an AGE-SECRET-KEY. {advice}"))
-        });
-        let keys: Vec<_> = keys.collect::<Result<_, _>>()?;
-        if keys.is_empty() { Err(format!("it holds no key. {advice}")) } else { Ok(Self(keys)) }
+        let mut keys = Self { current: Vec::new(), old: Vec::new() };
+        for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+            let list = if keys.current.is_empty() { &mut keys.current } else { &mut keys.old };
+            for word in line.split_whitespace().take_while(|word| !word.starts_with('#')) {
+                list.push(Key::parse(word).ok_or_else(|| {
+                    format!(
+                        "line {number} is not an AGE-SECRET-KEY or an age1 public key. {advice}"
+                    )
+                })?);
+            }
+        }
+        if keys.current.is_empty() {
+            return Err(format!("it holds no key. {advice}"));
+        }
+        keys.encrypt(&mut io::empty(), &mut io::sink())
+            .map_err(|_| "the keys on its first line must all be post-quantum, or none of them")?;
+        Ok(keys)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Key> {
+        self.current.iter().chain(&self.old)
+    }
+
+    /// Whether it can decrypt what it encrypts.
+    pub(super) fn can_decrypt(&self) -> bool {
+        let recipients = self.recipients();
+        self.all().any(|key| key.identity.is_some() && recipients.contains(&key.public))
+    }
+
+    /// The public keys that it encrypts to, sorted.
+    pub(super) fn recipients(&self) -> Vec<String> {
+        sorted(self.current.iter())
+    }
+
+    /// The public keys of all keys in the file, sorted.
+    pub(super) fn known(&self) -> Vec<String> {
+        sorted(self.all())
+    }
+
+    /// Logs which keys encrypt, because `age -R` would use every line of the same file.
+    pub(super) fn log(&self) {
+        let recipients = self.recipients();
+        log::info!(
+            recipients = recipients.join(" ").as_str(),
+            old_keys = self.known().len() - recipients.len(),
+            has_private_key = self.can_decrypt();
+            "the backup is encrypted to the first line of --backup-key-file"
+        );
     }
 
     pub(super) fn encrypt(&self, plain: &mut impl Read, out: &mut dyn Write) -> io::Result<()> {
         let encryptor =
-            Encryptor::with_recipients(self.0.iter().take(1).map(|(key, _)| &**key as _));
+            Encryptor::with_recipients(self.current.iter().map(|key| &*key.recipient as _));
         let mut out = encryptor.map_err(io::Error::other)?.wrap_output(out)?;
         io::copy(plain, &mut out)?;
         out.finish().map(drop)
     }
 
     pub(super) fn decrypt<'a>(&self, file: impl Read + 'a) -> Result<Box<dyn Read + 'a>, String> {
-        let keys = self.0.iter().map(|(_, key)| &**key as _);
+        let keys = self.all().filter_map(|key| Some(key.identity.as_deref()? as _));
         match Decryptor::new(file).and_then(|decryptor| decryptor.decrypt(keys)) {
             Ok(plain) => Ok(Box::new(plain)),
-            Err(DecryptError::NoMatchingKeys) => {
-                Err("no key in --backup-key-file decrypts it, or its header is damaged".into())
-            }
+            Err(DecryptError::NoMatchingKeys) => Err(WRONG_KEY.into()),
             Err(DecryptError::Io(error)) => Err(error.to_string()),
             Err(_) => Err("its encryption header is damaged".into()),
         }
     }
+}
+
+fn sorted<'a>(keys: impl Iterator<Item = &'a Key>) -> Vec<String> {
+    let mut names = Vec::from_iter(keys.map(|key| key.public.clone()));
+    names.sort();
+    names.dedup();
+    names
 }
 
 #[cfg(test)]
@@ -67,18 +137,44 @@ mod tests {
 
     use super::*;
 
+    fn keys(text: &str) -> Keys {
+        Keys::parse(text).expect("it holds keys")
+    }
+
+    fn round_trip(writer: &str, reader: &str) -> Result<String, String> {
+        let mut file = Vec::new();
+        keys(writer).encrypt(&mut &b"secret"[..], &mut file).expect("a vector takes all");
+        keys(reader).decrypt(&file[..]).map(|it| io::read_to_string(it).expect("it is intact"))
+    }
+
     #[test]
-    fn a_rotated_key_still_decrypts() {
+    fn a_rotated_key_still_decrypts_and_no_longer_encrypts() {
         let [old, new] =
             [(); 2].map(|()| pq::Identity::generate().to_string().expose_secret().to_owned());
-        let keys = |text: &str| Keys::parse(text).expect("it holds keys");
-        let mut file = Vec::new();
-        keys(&old).encrypt(&mut &b"secret"[..], &mut file).expect("a vector takes all");
-        assert!(keys(&new).decrypt(&file[..]).is_err());
-        let both = keys(&format!("\u{feff}# created: today\r\n{new}\r\n\r\n {old}"));
-        let plain = both.decrypt(&file[..]).map(io::read_to_string);
-        assert_eq!(plain.expect("a key fits").expect("it is intact"), "secret");
+        let both = format!("\u{feff}# created: today\r\n{new}\r\n\r\n {old}");
+        assert_eq!(round_trip(&old, &new), Err(WRONG_KEY.into()));
+        assert_eq!(round_trip(&old, &both), Ok("secret".into()));
+        assert_eq!(round_trip(&both, &old), Err(WRONG_KEY.into()));
+        assert_eq!(keys(&both).recipients(), keys(&new).known());
+        assert!(keys(&both).known().contains(&keys(&old).recipients()[0]));
         let error = Keys::parse(&old[..40]).err().expect("it is cut off");
         assert!(error.starts_with("line 1 ") && !error.contains(&old[20..40]));
+    }
+
+    #[test]
+    #[allow(deprecated, reason = "X25519 is what age-keygen creates by default")]
+    fn a_public_key_only_encrypts() {
+        let [(private, public), (other, other_public)] = [(); 2].map(|()| {
+            let key = x25519::Identity::generate();
+            (key.to_string().expose_secret().to_owned(), key.to_public().to_string())
+        });
+        assert_eq!(round_trip(&public, &private), Ok("secret".into()));
+        assert_eq!(round_trip(&public, &public), Err(WRONG_KEY.into()));
+        assert_eq!(round_trip(&format!("{public} {other_public}"), &other), Ok("secret".into()));
+        assert!(!keys(&format!("{public}\n{other}")).can_decrypt());
+        assert!(keys(&format!("{public}\n{private}")).can_decrypt());
+        assert!(
+            Keys::parse(&format!("{public} {}", pq::Identity::generate().to_public())).is_err()
+        );
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! What is stored, and when, is decided in [`quorra_core::backup`]. This module only moves bytes.
 
+mod bucket;
 mod directory;
 mod encryption;
 mod explanation;
+mod location;
 mod restore;
-mod s3;
-mod s3_settings;
+mod storage;
 mod target;
 mod worker;
 
@@ -16,8 +17,10 @@ use std::path::PathBuf;
 use quorra_core::backup::{Policy, Retention};
 
 pub use self::explanation::{describe_hole, start_time, timestamp};
+pub use self::location::Location;
 pub use self::restore::{Member, Point, Wanted};
-pub use self::target::{Location, Target};
+pub use self::storage::Access;
+pub use self::target::Target;
 pub(crate) use self::worker::Worker;
 
 /// The `--backup-*` flags.
@@ -25,10 +28,23 @@ pub(crate) use self::worker::Worker;
 pub struct Settings {
     /// `--backup-to`
     pub location: Location,
+    /// How credentials may be obtained.
+    pub access: Access,
     /// `--backup-key-file`
     pub key_file: Option<PathBuf>,
     /// The schedule.
     pub policy: Policy,
     /// `--backup-keep`
     pub retention: Retention,
+}
+
+impl Settings {
+    /// Checks the provider's variables and the key file, without touching the target or credentials.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        storage::connect(&self.location, &self.access)?;
+        if let Some(path) = &self.key_file {
+            encryption::Keys::read(path)?.log();
+        }
+        Ok(())
+    }
 }

@@ -2,95 +2,20 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use quorra_core::backup::{self, Catalog, Piece, Source};
 
-use super::directory::Directory;
+use super::Location;
 use super::encryption::Keys;
-use super::s3::S3;
+use super::storage::{Access, Storage, connect};
 
 /// How much of a piece is passed on at a time.
 const READ_BYTES: u64 = 1 << 20;
 
 type OnProgress = Box<dyn FnMut(&Piece, u64) + Send>;
-
-/// Where a target is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Location {
-    /// A local or mounted directory.
-    Directory(PathBuf),
-    /// Objects in a bucket.
-    S3 {
-        /// The bucket's name.
-        bucket: String,
-        /// Empty, or it ends with a slash.
-        prefix: String,
-    },
-}
-
-impl Location {
-    /// Parses `file:///DIR`, `s3://BUCKET/PREFIX` or a path.
-    ///
-    /// # Errors
-    /// What is wrong. It does not quote the text, which may hold a password.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        match text.split_once("://") {
-            Some(("s3", rest)) => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
-                if bucket.is_empty() || !bucket.chars().all(is_plain) || prefix.contains('?') {
-                    return Err("expected s3://BUCKET/PREFIX. The endpoint and the credentials \
-                                belong in AWS_ENDPOINT_URL and the other AWS_* variables"
-                        .into());
-                }
-                let parts = prefix.split('/').filter(|part| !part.is_empty());
-                if parts.clone().any(|part| part == "." || part == "..") {
-                    return Err("an S3 prefix cannot contain . or .. between slashes".into());
-                }
-                Ok(Self::S3 {
-                    bucket: bucket.into(),
-                    prefix: parts.flat_map(|it| [it, "/"]).collect(),
-                })
-            }
-            Some(("file", path)) if path.starts_with('/') => Ok(Self::Directory(path.into())),
-            None if !text.is_empty() && !text.starts_with("s3:") && !text.starts_with("file:") => {
-                Ok(Self::Directory(text.into()))
-            }
-            _ => {
-                Err("expected file:///DIRECTORY (with three slashes) or s3://BUCKET/PREFIX".into())
-            }
-        }
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Directory(path) if path.is_absolute() => write!(f, "file://{}", path.display()),
-            Self::Directory(path) => path.display().fmt(f),
-            Self::S3 { bucket, prefix } => {
-                write!(f, "s3://{bucket}/{}", prefix.trim_end_matches('/'))
-            }
-        }
-    }
-}
-
-/// A flat set of files.
-pub(super) trait Storage: Send {
-    /// The size of each file, by its name.
-    fn list(&self) -> io::Result<BTreeMap<String, u64>>;
-    fn open(&self, name: &str) -> io::Result<Box<dyn Read + '_>>;
-    /// Creates or replaces a file with what `fill` writes. It appears whole, or not at all.
-    fn create(&self, name: &str, fill: Fill<'_>) -> io::Result<()>;
-    /// It is no error if the file does not exist.
-    fn delete(&self, name: &str) -> io::Result<()>;
-}
-
-pub(super) type Fill<'a> = &'a mut dyn FnMut(&mut dyn Write) -> io::Result<()>;
 
 /// See the module.
 pub struct Target {
@@ -108,10 +33,19 @@ impl Target {
     /// # Errors
     /// If the key file or the settings for S3 are invalid.
     pub fn new(location: &Location, key_file: Option<&Path>) -> Result<Self, String> {
-        let storage: Box<dyn Storage> = match location {
-            Location::Directory(path) => Box::new(Directory(path.clone())),
-            Location::S3 { bucket, prefix } => Box::new(S3::new(bucket, prefix)?),
-        };
+        Self::with_access(location, key_file, &Access::default())
+    }
+
+    /// The same, with a choice of how credentials may be obtained.
+    ///
+    /// # Errors
+    /// See [`Self::new`].
+    pub fn with_access(
+        location: &Location,
+        key_file: Option<&Path>,
+        access: &Access,
+    ) -> Result<Self, String> {
+        let storage = connect(location, access)?;
         let keys = key_file.map(Keys::read).transpose()?;
         Ok(Self { storage, keys, is_unreachable: false, on_progress: Box::new(|_, _| {}) })
     }
@@ -130,6 +64,10 @@ impl Target {
         let sizes =
             self.storage.list().map_err(|error| format!("cannot list the backup: {error}"))?;
         Ok((Catalog::of(sizes.keys().map(String::as_str)), sizes))
+    }
+
+    pub(super) fn prepare(&self) -> io::Result<()> {
+        self.storage.prepare()
     }
 
     pub(super) fn delete(&self, name: &str) -> Result<(), String> {
@@ -212,33 +150,5 @@ struct Watched<'a>(Box<dyn Read + 'a>, &'a Cell<bool>);
 impl Read for Watched<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).inspect_err(|_| self.1.set(true))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn locations_are_parsed_and_errors_quote_no_password() {
-        for (text, shown) in [
-            ("file:///var/backups", "file:///var/backups"),
-            ("/var/backups", "file:///var/backups"),
-            ("s3://bucket", "s3://bucket/"),
-            ("s3://bucket//a/b/", "s3://bucket/a/b"),
-        ] {
-            assert_eq!(Location::parse(text).expect(text).to_string(), shown);
-        }
-        for text in [
-            "",
-            "file://var",
-            "s3:/b",
-            "s3://key:secret@b",
-            "s3://b/../a",
-            "gs://b",
-            "s3://b/a?secret",
-        ] {
-            assert!(!Location::parse(text).expect_err(text).contains("secret"));
-        }
     }
 }

@@ -1,15 +1,13 @@
 //! The two threads that perform a leader's backup tasks: one for the log, one for full backups.
 
-use std::fs::DirBuilder;
 use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use quorra_core::backup::{Done, Piece, Retention, Task};
 use quorra_core::limits::CHECKPOINT_CHUNK_BYTES;
 use quorra_core::replica::{JobId, JobResult};
 
-use super::{Location, Settings, Target};
+use super::{Settings, Target};
 use crate::courier::Courier;
 use crate::data_dir::Paths;
 
@@ -28,13 +26,12 @@ impl Worker {
         paths: &Paths,
         courier: &Courier,
     ) -> Result<Self, String> {
-        if let Location::Directory(path) = &settings.location
-            && let Err(error) = DirBuilder::new().recursive(true).mode(0o700).create(path)
-        {
-            log::warn!("cannot create the backup directory {}: {error}", path.display());
-        }
         let start = |name: &str| -> Result<_, String> {
-            let target = Target::new(&settings.location, settings.key_file.as_deref())?;
+            let target = Target::with_access(
+                &settings.location,
+                settings.key_file.as_deref(),
+                &settings.access,
+            )?;
             let thread = Thread { target, paths: paths.clone(), retention: settings.retention };
             let ((sender, tasks), courier) = (channel(), courier.clone());
             let builder = std::thread::Builder::new().name(name.into());
@@ -65,6 +62,9 @@ impl Thread {
     fn run(mut self, tasks: &Receiver<(JobId, Task)>, courier: &Courier) {
         // On Linux this affects only the calling thread.
         let _denied = rustix::process::setpriority_process(None, NICENESS);
+        if let Err(error) = self.target.prepare() {
+            log::warn!("cannot create the backup directory: {error}");
+        }
         let mut is_failing = false;
         while let Ok((id, task)) = tasks.recv() {
             let outcome = self.perform(task);

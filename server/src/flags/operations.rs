@@ -52,6 +52,12 @@ pub(super) fn backup(
         return Ok(None);
     }
     let location = Location::parse(&url).map_err(|reason| format!("--backup-to: {reason}"))?;
+    if matches!(&location, Location::Directory(path) if path.is_relative()) {
+        warnings.push(format!(
+            "--backup-to={location} is a local directory below the working directory. For a \
+             bucket, begin it with s3://, gs:// or az://."
+        ));
+    }
     let interval = |name| {
         let interval =
             Some(values.duration(name)).filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
@@ -71,6 +77,9 @@ pub(super) fn backup(
     })?;
     Ok(Some(backup::Settings {
         location,
+        access: backup::Access {
+            use_metadata_service: values.boolean("backup-use-metadata-service"),
+        },
         key_file: path(values, "backup-key-file"),
         policy,
         retention,

@@ -69,6 +69,13 @@ fn a_key_s_past_is_shown_and_taken_back() {
     say(&["undo", "/other"]);
     assert_eq!(say(&["get", "/other"]), "", "it was not there before its last change");
 
+    let copied = history.lines().nth(1).and_then(|line| line.trim().split("  ").nth(1));
+    let copied = copied.expect("the time of revision 4");
+    let plan = say(&["undo", "/app/a", "--to-time", copied, "--dry-run"]);
+    assert!(plan.contains(&format!("Revision 4 was current at {copied} UTC")), "{plan}");
+    assert!(plan.contains(&format!("Reading --to-time as {}", &copied[..19])), "{plan}");
+    assert!(said(&endpoints, "undo /app/a --to-time=", 1).contains("--to-time is empty"));
+
     let past = parsed(&say(&["history", "/app/new", "-w", "json"]));
     let millis = past["versions"][1]["time"].as_str().and_then(|time| time.parse().ok());
     let time = UNIX_EPOCH + Duration::from_millis(millis.expect("the time of its put"));

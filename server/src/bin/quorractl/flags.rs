@@ -263,6 +263,11 @@ impl<'a> Flags<'a> {
         self.matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
+    /// A flag's value, even if it is empty. The subcommand need not have that flag.
+    pub(crate) fn given_text(&self, name: &str) -> Option<&'a str> {
+        self.matches.try_get_one::<String>(name).ok()?.map(String::as_str)
+    }
+
     /// All values of a flag that can stand more than once.
     pub(crate) fn texts(&self, name: &str) -> Vec<&'a str> {
         let values = self.matches.get_many::<String>(name);

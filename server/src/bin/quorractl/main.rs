@@ -169,6 +169,7 @@ fn perform(
         return Ok(write!(out, "{help}")?);
     }
     let flags = Flags::new(matches, environment);
+    restore_point::check(&flags)?;
     let verb = *path.first().expect("without a verb there is help");
     match verb {
         "completion" => completion::run(&flags, self::command(api), out),

@@ -1,16 +1,18 @@
 //! The flags that select a point in a backup, and the progress line while it is read.
 
+mod time;
+
 use std::io::IsTerminal;
-use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
+use std::path::{Path, PathBuf};
 
 use clap::Arg;
-use quorra::backup::{Location, Wanted};
+use jiff::tz::{Offset, TimeZone};
+use quorra::backup::{Access, Location, Wanted};
 use quorra_core::backup::{Goal, Piece};
 use quorra_core::time::WallTime;
 
 use crate::failure::Failure;
-use crate::flags::{Flags, valued};
+use crate::flags::{Flags, boolean, valued};
 use crate::go;
 
 pub(crate) fn key_file_flag() -> Arg {
@@ -34,7 +36,32 @@ pub(crate) fn key_file(flags: &Flags<'_>) -> Option<PathBuf> {
     })
 }
 
+pub(crate) fn metadata_flag() -> Arg {
+    boolean(
+        "backup-use-metadata-service",
+        "If no credentials for the bucket are configured, request them from the cloud's metadata \
+         service [default: $ETCD_BACKUP_USE_METADATA_SERVICE].",
+    )
+}
+
+/// Reads [`metadata_flag`], or else the member's variable.
+pub(crate) fn access(flags: &Flags<'_>) -> Result<Access, Failure> {
+    let name = "BACKUP_USE_METADATA_SERVICE";
+    let given = flags.bool_or("backup-use-metadata-service", name).map_err(Failure::usage)?;
+    let mut access = Access::default();
+    access.use_metadata_service = match (given, std::env::var(format!("ETCD_{name}"))) {
+        (None, Ok(text)) if !text.is_empty() => go::parse_bool(&text)
+            .map_err(|_| Failure::usage(format!("ETCD_{name} must be true or false")))?,
+        (given, _) => given.unwrap_or_default(),
+    };
+    Ok(access)
+}
+
 pub(crate) fn location(text: &str) -> Result<Location, Failure> {
+    // The name of a snapshot file may look like HOST:PATH.
+    if Path::new(text).is_file() {
+        return Ok(Location::Directory(text.into()));
+    }
     Location::parse(text)
         .map_err(|reason| Failure::usage(format!("the backup's location is invalid: {reason}")))
 }
@@ -44,28 +71,43 @@ pub(crate) fn wanted(source: &str, goal: Goal, flags: &Flags<'_>) -> Result<Want
     Ok(Wanted { source: location(source)?, key_file, series, goal, on_progress: show_progress })
 }
 
-/// The value of a flag as a time in RFC 3339. Without an offset it is in UTC.
-pub(crate) fn time(flag: &str, text: &str) -> Result<WallTime, Failure> {
-    parse_time(text).ok_or_else(|| {
-        Failure::usage(format!(
-            "--{flag} must be a time such as 2026-03-01T12:30:00Z or 2026-03-01T13:30:00+01:00"
-        ))
-    })
+/// Checks the flags that select a point, for any subcommand that has them, and prints to stderr how
+/// a time is read.
+pub(crate) fn check(flags: &Flags<'_>) -> Result<(), Failure> {
+    // An empty value usually comes from a shell variable that is not set. The default would then
+    // restore something other than what was meant.
+    for flag in ["at-time", "to-time", "series", "from-backup"] {
+        if flags.given_text(flag) == Some("") {
+            return Err(Failure::usage(format!(
+                "--{flag} is empty. Give it a value, or leave it out"
+            )));
+        }
+    }
+    for flag in ["at-time", "to-time"] {
+        let Some(text) = flags.given_text(flag) else { continue };
+        let time::Time { timestamp, has_zone, .. } = parse_time(flag, text)?;
+        if flags.text_or("write-out", &["WRITE_OUT"]) != Some("json") {
+            eprintln!("Reading --{flag} as {} UTC.", timestamp.strftime("%F %T%.f"));
+        }
+        let local = timestamp.to_zoned(TimeZone::system());
+        if !has_zone && local.offset() != Offset::UTC {
+            let offset = local.strftime("%:z");
+            eprintln!(
+                "Warning: --{flag} has no time zone, so it is UTC. For this host's zone, append {offset}."
+            );
+        }
+    }
+    Ok(())
 }
 
-fn parse_time(text: &str) -> Option<WallTime> {
-    let text = text.trim().trim_end_matches(" UTC");
-    let (local, east_minutes) = match text.split_at_checked(text.len().saturating_sub(6))? {
-        (local, offset) if offset.starts_with(['+', '-']) && local.contains(':') => {
-            let (hours, minutes) = offset[1..].split_once(':')?;
-            let minutes =
-                i64::from(hours.parse::<u8>().ok()?) * 60 + i64::from(minutes.parse::<u8>().ok()?);
-            (local.trim_end(), if offset.starts_with('-') { -minutes } else { minutes })
-        }
-        _ => (text, 0),
-    };
-    let since = humantime::parse_rfc3339_weak(local).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    i64::try_from(since.as_nanos()).ok()?.checked_sub(east_minutes * 60_000_000_000).map(WallTime)
+/// The last instant that the value of a flag includes.
+pub(crate) fn time(flag: &str, text: &str) -> Result<WallTime, Failure> {
+    Ok(parse_time(flag, text)?.last)
+}
+
+fn parse_time(flag: &str, text: &str) -> Result<time::Time, Failure> {
+    time::parse(text, &TimeZone::system())
+        .map_err(|reason| Failure::usage(format!("--{flag} {text:?} is invalid: {reason}")))
 }
 
 /// Replaces the progress line on a terminal. An empty text clears it.
@@ -78,29 +120,4 @@ pub(crate) fn show(text: &str) {
 pub(crate) fn show_progress(piece: &Piece, bytes: u64) {
     let kind = if piece.taken().is_some() { "full backup at" } else { "log up to" };
     show(&format!("Reading the {kind} entry {}: {}", piece.end.index, go::humanize(bytes)));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_may_have_an_offset() {
-        let noon = Some(WallTime(12 * 3_600 * 1_000_000_000));
-        for text in
-            ["T12:00:00Z", " 12:00:00", " 12:00:00 UTC", "T13:30:00+01:30", "T07:00:00.0-05:00"]
-        {
-            assert_eq!(parse_time(&format!("1970-01-01{text}")), noon, "{text}");
-        }
-        for wrong in [
-            "",
-            "yesterday",
-            "2026-03-01",
-            "2026-03-01T12:30:00+1",
-            "9999-01-01T00:00:00Z",
-            "é12:00",
-        ] {
-            assert_eq!(parse_time(wrong), None, "{wrong}");
-        }
-    }
 }

@@ -195,9 +195,13 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          it for one start only, after quorum is lost for good. Never use it while the other \
          members still have quorum: it creates a second cluster, and both accept writes."),
     (BACKUP, "backup-to", "URL", Text, "",
-        "Back up continuously to file:///DIRECTORY or s3://BUCKET/PREFIX. The leader does it, so \
-         give every member the same backup flags. S3 is configured by the usual AWS_* variables and \
-         files."),
+        "Back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
+         az://CONTAINER/PREFIX. The leader does it, so give every member the same backup flags. A \
+         bucket is configured by its provider's usual variables and files."),
+    (BACKUP, "backup-use-metadata-service", "BOOL", Bool, "false",
+        "If no credentials for the bucket are configured, request them from the cloud's metadata \
+         service. Instance roles, EKS Pod Identity, GKE Workload Identity and Azure managed \
+         identities need this."),
     (BACKUP, "backup-every", "DURATION", Duration, "1h",
         "Time between two full backups."),
     (BACKUP, "backup-log-every", "DURATION", Duration, "10s",
@@ -211,7 +215,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          and continues with a full backup."),
     (BACKUP, "backup-key-file", "FILE", Text, "",
         "Encrypt the backup with the first key in this file, which 'age-keygen -o FILE' creates. \
-         Without a copy of the file, the backup cannot be restored."),
+         Its public key is enough. Without the private key, the backup cannot be restored."),
     (IMPORT, "import-from", "URLS", Text, "",
         "Client URLs of a running etcd cluster, separated by commas. A new cluster copies its v3 \
          data and follows it, and rejects writes until 'quorractl import finish'. Give every member \

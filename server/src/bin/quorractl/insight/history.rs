@@ -48,7 +48,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if versions.is_empty() {
         return Ok(writeln!(out, "The key {} has no history.", go::quote(key.as_bytes()))?);
     }
-    writeln!(out, "{:>12}  {:<20}  {:<16}  {:>9}", "REVISION", "TIME (UTC)", "AUTHOR", "BYTES")?;
+    writeln!(out, "{:>12}  {:<23}  {:<16}  {:>9}", "REVISION", "TIME (UTC)", "AUTHOR", "BYTES")?;
     for version in versions {
         writeln!(out, "{}", line(version).trim_end())?;
     }
@@ -93,26 +93,13 @@ fn line(version: &Value) -> String {
     let value = go::quote(&decoded(&version["value"]));
     let value = if version["value"].is_string() { value } else { String::new() };
     let (revision, time) = (number(&version["mod_revision"]), utc(number(&version["time"])));
-    format!("{revision:>12}  {time:<20}  {by:<16}  {size:>9}  {value}")
+    format!("{revision:>12}  {time:<23}  {by:<16}  {size:>9}  {value}")
 }
 
 /// Milliseconds since 1970 as a date and a time of day.
 pub(super) fn utc(millis: i64) -> String {
-    if millis <= 0 {
-        return "-".to_owned();
-    }
-    let (days, seconds) = (millis / 86_400_000, millis / 1_000 % 86_400);
-    // Of the Gregorian calendar, whose years are taken to begin in March (H. Hinnant, "days from civil").
-    let day = days + 719_468;
-    let (era, of_era) = (day / 146_097, day % 146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let march = (5 * of_year + 2) / 153;
-    let date = of_year - (153 * march + 2) / 5 + 1;
-    let month = if march < 10 { march + 3 } else { march - 9 };
-    let year = year + era * 400 + i64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{date:02} {hour:02}:{minute:02}:{second:02}")
+    let time = jiff::Timestamp::from_millisecond(millis).ok().filter(|_| millis > 0);
+    time.map_or_else(|| "-".to_owned(), |time| time.strftime("%F %T%.3f").to_string())
 }
 
 #[cfg(test)]
@@ -122,9 +109,9 @@ mod tests {
     #[test]
     fn times_are_told_in_utc() {
         let rows = [
-            (1_700_000_000_123, "2023-11-14 22:13:20"),
-            (951_782_400_000, "2000-02-29 00:00:00"),
-            (4_102_444_799_000, "2099-12-31 23:59:59"),
+            (1_700_000_000_123, "2023-11-14 22:13:20.123"),
+            (951_782_400_000, "2000-02-29 00:00:00.000"),
+            (4_102_444_799_000, "2099-12-31 23:59:59.000"),
             (0, "-"),
         ];
         for (millis, expected) in rows {
@@ -135,7 +122,7 @@ mod tests {
     #[test]
     fn a_version_is_a_line() {
         let version = json!({ "mod_revision": "7", "time": "1700000000000", "by": "ann", "size": "2", "value": "aGk=" });
-        let expected = "           7  2023-11-14 22:13:20   ann                       2  \"hi\"";
+        let expected = "           7  2023-11-14 22:13:20.000  ann                       2  \"hi\"";
         assert_eq!(line(&version), expected);
         assert!(!line(&json!({ "by": "\x1b[2J" })).contains('\x1b'));
         let gone = json!({ "mod_revision": "8", "deleted": true, "by_cluster": true });

@@ -18,7 +18,7 @@ use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
 use crate::go;
-use crate::restore_point::{self, key_file_flag, show, show_progress};
+use crate::restore_point::{self, key_file_flag, metadata_flag, show, show_progress};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How long `backup now` looks for a leader that backs up.
@@ -36,8 +36,11 @@ pub(super) fn command() -> Command {
             verb("backup now", now, "")
                 .arg(boolean("dry-run", "Print the target, and start nothing.")),
             verb("backup list", "List the times that can be restored from a backup.", "[SOURCE]")
+                .arg(metadata_flag())
                 .after_help(ABOUT_SOURCE),
-            verb("backup verify", verify, "[SOURCE]").arg(key_file_flag()).after_help(ABOUT_SOURCE),
+            verb("backup verify", verify, "[SOURCE]")
+                .args([key_file_flag(), metadata_flag()])
+                .after_help(ABOUT_SOURCE),
         ])
 }
 
@@ -52,7 +55,11 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         _ => return Err(failed(BAD_ARGUMENTS, "this subcommand takes at most one backup")),
     };
     let key_file = (path[1] == "verify").then(|| restore_point::key_file(flags)).flatten();
-    let target = Target::new(&restore_point::location(&source)?, key_file.as_deref());
+    let target = Target::with_access(
+        &restore_point::location(&source)?,
+        key_file.as_deref(),
+        &restore_point::access(flags)?,
+    );
     let named = |reason| failed(ERROR, format!("{source}: {reason}"));
     let mut target = target.map_err(named)?;
     let (catalog, sizes) = target.list().map_err(named)?;
