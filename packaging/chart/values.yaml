@@ -26,18 +26,33 @@ storage:
   className: ""
 
 backup:
-  # Where to back up continuously: s3://BUCKET/PREFIX, or a directory below /backups. Empty means no backups.
+  # Where to back up continuously: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory below
+  # /backups. Empty means no backups.
   to: ""
-  # Name of a secret whose key "credentials" holds an AWS credentials file.
+  # Name of a secret whose key "credentials" holds an AWS credentials file, or the JSON key of a Google service account.
   credentialsSecret: ""
+  # Name of a secret whose keys become environment variables, such as AZURE_STORAGE_KEY.
+  envSecret: ""
+  # Request credentials from the cloud's metadata service. EKS Pod Identity, GKE Workload Identity and node roles need it.
+  useMetadataService: false
   # Name of a ReadWriteMany volume claim, which is mounted at /backups.
   claim: ""
-  # Name of a secret whose key "key" holds the output of age-keygen. If it is set, the backup is encrypted.
+  # Name of a secret whose key "key" holds an age key, which encrypts the backup. Only a restore needs the private key.
   keySecret: ""
   # A backup or a snapshot file, in the same form as "to". A new cluster starts with its data.
   restoreFrom: ""
   # The point to restore, such as "2026-03-01T12:30:00Z". Empty means the end of the backup.
   restoreAtTime: ""
+  # The series to restore, as "quorractl backup list" names it. It is needed if several clusters wrote to restoreFrom.
+  restoreSeries: ""
+
+# The service account of the members' pods, for workload identity. It needs no permissions in Kubernetes.
+serviceAccount:
+  create: false
+  # Empty means the StatefulSet's name if the account is created, and otherwise the namespace's default account.
+  name: ""
+  # For an account that is created. For example, eks.amazonaws.com/role-arn.
+  annotations: {}
 
 # What a pod with an empty volume does if it finds no running cluster.
 #   ""          It bootstraps a cluster only when all pods have answered that they are empty too.
@@ -58,6 +73,7 @@ clusterDomain: cluster.local
 # These go into the members' pods as they are. A member's memory limit follows that of its container.
 resources: {}
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # Empty means that members prefer separate nodes.

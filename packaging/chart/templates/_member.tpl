@@ -20,6 +20,9 @@
 resources: {{ toJson .Values.resources }}
 envFrom:
   - configMapRef: {name: {{ $name }}-bootstrap}
+  {{- with .Values.backup.envSecret }}
+  - secretRef: {name: {{ quote . }}}
+  {{- end }}
 env:
   - name: ETCD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -50,6 +53,10 @@ env:
   {{- end }}
   {{- if .Values.backup.credentialsSecret }}
   - {name: AWS_SHARED_CREDENTIALS_FILE, value: /secrets/s3/credentials}
+  - {name: GOOGLE_APPLICATION_CREDENTIALS, value: /secrets/s3/credentials}
+  {{- end }}
+  {{- if .Values.backup.useMetadataService }}
+  - {name: ETCD_BACKUP_USE_METADATA_SERVICE, value: "true"}
   {{- end }}
   {{- if .Values.backup.keySecret }}
   - {name: ETCD_BACKUP_KEY_FILE, value: /secrets/backup/key}

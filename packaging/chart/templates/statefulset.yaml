@@ -14,9 +14,14 @@ spec:
     matchLabels: {{- include "quorra.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "quorra.selector" . | nindent 8 }}
+      labels: {{ merge (include "quorra.selector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge (deepCopy .Values.podAnnotations) (dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381") | toJson }}
     spec:
+      {{- with .Values.serviceAccount }}
+      {{- if or .create .name }}
+      serviceAccountName: {{ .name | default $name | quote }}
+      {{- end }}
+      {{- end }}
       {{- include "quorra.pod" . | nindent 6 }}
         {{- with .Values.backup.claim }}
         - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
@@ -47,6 +52,9 @@ spec:
             - restore
             - $(RESTORE_FROM)
             - --if-new
+            {{- with $.Values.backup.restoreSeries }}
+            - {{ print "--series=" . | quote }}
+            {{- end }}
             {{- with $.Values.backup.restoreAtTime }}
             - {{ print "--at-time=" . | quote }}
             {{- end }}
