@@ -11,7 +11,7 @@
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
 //! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory; the commands and the checkpoint chunk of a live import |
-//! | 3 | 0.3.0 | members report their readiness to finalize an upgrade; what [`PROTECTIONS`] lists |
+//! | 3 | 0.3.0 | members report their readiness to finalize an upgrade, and their part in the backup; what [`PROTECTIONS`] lists |
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!
@@ -57,6 +57,7 @@ pub const PROTECTIONS: &[(Level, &str)] = &[
     // One row for each, as a clause that can follow "after finalizing, ".
     (Level::Three, "an import has a random ID, and keeps watching its source after the switch"),
     (Level::Three, "a history records its parent and the point where it left it"),
+    (Level::Three, "the cluster remembers its backup target and key when all members restart"),
 ];
 
 /// A format level that this version supports.

@@ -137,6 +137,10 @@ pub const DISCOVERY_TOKEN_BYTES_MAX: u64 = 1 << 20;
 pub const DISCOVERY_REGISTRY_BYTES_MAX: u64 = 64 << 20;
 /// A log piece of a backup is closed when it holds this much.
 pub const BACKUP_PIECE_BYTES: usize = 4 << 20;
+/// The highest average rate at which a leader reads its backup to verify it.
+pub const BACKUP_VERIFY_BYTES_PER_SECOND: u64 = 16 << 20;
+/// How long a member that stops may take to upload the rest of its log.
+pub const BACKUP_STOP_SECONDS: u64 = 5;
 /// A step of a live import is closed, at the end of a revision, when it holds this much.
 pub const IMPORT_STEP_BYTES: usize = 512 << 10;
 /// How long imported leases do not expire while the source of a finished import is silent.

@@ -68,6 +68,16 @@ bugs! {
     IncompleteVoter,
     /// A leader backs up entries that are not committed yet.
     UncommittedBackup,
+    /// Retention takes every series with the same cluster ID for its own.
+    BackupByClusterId,
+    /// Retention measures ages with the wall clock.
+    WallClockRetention,
+    /// A leader backs up with whichever key it has, or with none.
+    BackupKeyIsLocal,
+    /// A restore ends before a piece that it cannot read, as if that did not exist.
+    UnreadableIsAbsent,
+    /// A restore to the time of a write leaves that write out.
+    RestoreTimeOffByOne,
     /// A new leader does not give leases their full time.
     ShortLeases,
     /// A member that leads again goes on with the times that it had for leases.

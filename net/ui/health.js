@@ -2,7 +2,7 @@
 
 import { axisTop, nearest, path, points, timeTicks } from './chart.js';
 import { findings, urgency } from './cluster.js';
-import { bytes, choice, clock, command, copies, count, every, h, name, s, set, visible } from './dom.js';
+import { bytes, choice, clock, command, copies, count, every, h, name, s, set, visible, when } from './dom.js';
 import { call } from './server.js';
 import { timeline } from './timeline.js';
 import { escaped, keyOf } from './values.js';
@@ -132,10 +132,12 @@ export async function health(page) {
     every(5000, signal, draw),
     findings(signal, wrong, (found) => [found.length ? h('ol.findings', found.map(item)) : h('p.soft', 'There are no findings.')])]);
   const facts = h('dl.facts');
-  page.told = ({ members = [], answers, leader, term = 0, revision = 0 }) => {
+  page.told = ({ members = [], answers, leader, term = 0, revision = 0, backup }) => {
     const { disk, memory, memory_limit: limit } = members.find((one) => one.name === answers) ?? {};
     facts.replaceChildren(...[['Leader', visible(leader || 'none')], ['Term', count(term)], ['Revision', count(revision)], ['Storage quota', disk !== undefined && `${Math.floor(disk)} % used`],
-      ['Memory', memory !== undefined && `${bytes(memory)} of ${bytes(limit)}`]]
+      ['Memory', memory !== undefined && `${bytes(memory)} of ${bytes(limit)}`],
+      ['Restorable', backup && (backup.until ? `${backup.from ? `${when(Number(backup.from))} to` : 'until'} ${when(Number(backup.until))}` : 'unknown')],
+      ['Backup verified', backup && (backup.verified ? when(Number(backup.verified)) : 'not yet')]]
       .flatMap(([what, is]) => (is ? h('div', h('dt', what), h('dd', is)) : [])));
   };
   page.told(now);

@@ -38,7 +38,7 @@ impl<'a> Operations<'a> {
     pub(crate) fn enable(&self, replica: &mut Replica) -> Result<(), String> {
         replica.finalize_upgrade_after(self.config.upgrade_finalize_after);
         if let Some(backup) = &self.config.backup {
-            replica.enable_backups(backup.policy.clone());
+            replica.enable_backups_with(backup.policy.clone(), backup.safeguards());
         }
         let state = replica.state();
         match &self.source {

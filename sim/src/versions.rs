@@ -131,7 +131,8 @@ impl Versions {
     /// Checks a message before it is sent. The sender may not know of a rollback yet, but from level 2
     /// on a member skips a report that it does not know.
     pub(crate) fn check_message(&self, from: usize, to: usize, message: &Message) -> Verdict {
-        let is_skipped = self.has_rolled_back && matches!(message, Message::Readiness(_));
+        let is_skipped =
+            self.has_rolled_back && matches!(message, Message::Readiness(_) | Message::Backup(_));
         let needed = if is_skipped { Level::Two } else { message.level() };
         Rule::FormatLevel.require(needed <= self.supported[to], || {
             format!("m{from} sends m{to} a message of a format level that it does not support")

@@ -1,31 +1,31 @@
 //! What a target holds, judged by the names of its files.
 
 use alloc::collections::BTreeSet;
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::fmt;
 
+use super::note::{EXPIRED, Extent, Fact, Heartbeat, Label, Note};
 use super::piece::{MARKER_SUFFIX, TEMPORARY_SUFFIX};
-use super::{Content, Goal, Piece, Point, RestoreError, Series};
-use crate::identity::ClusterId;
+use super::{Content, Listing, Piece, Point, Series};
+use crate::history::HistoryId;
 use crate::raft::Index;
 use crate::time::WallTime;
 
-/// The pieces in a target. Files with other names are ignored.
+/// The pieces and notes in a target. Files with other names are ignored.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     /// Log pieces and verified full backups, by series and then by their end.
     pieces: Vec<Piece>,
-    /// Temporary files, full backups without a marker, and markers without a full backup.
-    pub(super) unfinished: Vec<(Piece, String)>,
-}
-
-/// Where a series ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tip {
-    /// The piece that reaches furthest.
-    pub piece: Piece,
-    /// When the newest full backup of the series was taken.
-    pub last_full: WallTime,
+    /// Sorted.
+    notes: Vec<Note>,
+    /// Full backups without a marker.
+    pub(super) unmarked: Vec<Piece>,
+    /// Full backups of which only the marker is left.
+    pub(super) vanished: Vec<Piece>,
+    /// Temporary files, each with its series and the last entry that it is about.
+    pub(super) temporary: Vec<(Series, Index, String)>,
 }
 
 /// A range of a series in which every entry can be restored.
@@ -48,31 +48,74 @@ pub struct Hole {
     pub last: Index,
 }
 
+impl fmt::Display for Hole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, last) = (self.after.index.0.saturating_add(1), self.last.0);
+        match first {
+            1 => write!(
+                f,
+                "the full backup before entry {}, or its .verified file, is missing",
+                last.saturating_add(1)
+            ),
+            _ => write!(f, "the log piece with the entries {first} to {last} is missing"),
+        }
+    }
+}
+
+/// The series of a temporary file, and the last entry that it is about.
+fn parse_temporary(name: &str) -> Option<(Series, Index)> {
+    let (stem, _) = name.strip_suffix(TEMPORARY_SUFFIX)?.rsplit_once('.')?;
+    if let Some(piece) = Piece::parse(stem.strip_suffix(MARKER_SUFFIX).unwrap_or(stem)) {
+        return Some((piece.series, piece.end.index));
+    }
+    Note::parse(stem).map(|note| match note.fact {
+        Fact::Heartbeat(Heartbeat { index, .. }) | Fact::Clock(index, _) => (note.series, index),
+        Fact::Label(_) | Fact::Floor(_) => (note.series, Index(0)),
+    })
+}
+
 impl Catalog {
     /// From a listing in any order.
     pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let names = BTreeSet::from_iter(names);
         let mut catalog = Self::default();
         for name in &names {
-            if let Some((stem, _)) =
-                name.strip_suffix(TEMPORARY_SUFFIX).and_then(|it| it.rsplit_once('.'))
-            {
-                let piece = Piece::parse(stem.strip_suffix(MARKER_SUFFIX).unwrap_or(stem));
-                catalog.unfinished.extend(piece.map(|piece| (piece, String::from(*name))));
-                continue;
-            }
+            let temporary = parse_temporary(name);
+            catalog.temporary.extend(temporary.map(|(series, at)| (series, at, (*name).into())));
+            catalog.notes.extend(Note::parse(name));
             let marked = name.strip_suffix(MARKER_SUFFIX);
             let Some(piece) = Piece::parse(marked.unwrap_or(name)) else { continue };
             match (piece.content, marked) {
                 (Content::Log { .. }, None) => catalog.pieces.push(piece),
                 (Content::Log { .. }, Some(_)) => {}
                 (_, None) if names.contains(&*piece.marker()) => catalog.pieces.push(piece),
+                (_, None) => catalog.unmarked.push(piece),
                 (_, Some(full)) if names.contains(full) => {}
-                _ => catalog.unfinished.push((piece, String::from(*name))),
+                (_, Some(_)) => catalog.vanished.push(piece),
             }
         }
         catalog.pieces.sort_unstable();
+        catalog.notes.sort_unstable();
         catalog
+    }
+
+    /// From a target's listing.
+    #[must_use]
+    pub fn of_listing(files: &Listing) -> Self {
+        Self::of(files.keys().map(String::as_str))
+    }
+
+    /// The same catalog without some pieces.
+    pub(super) fn without(&self, is_left_out: impl Fn(&Piece) -> bool) -> Self {
+        let mut catalog = self.clone();
+        catalog.pieces.retain(|piece| !is_left_out(piece));
+        catalog
+    }
+
+    /// Whether a piece counts.
+    #[must_use]
+    pub fn has(&self, piece: &Piece) -> bool {
+        self.pieces.binary_search(piece).is_ok()
     }
 
     /// All pieces that count.
@@ -83,10 +126,84 @@ impl Catalog {
 
     /// Forgets the series that `keeps` rejects.
     pub fn retain(&mut self, keeps: impl Fn(&Series) -> bool) {
-        self.pieces.retain(|piece| keeps(&piece.series));
+        for pieces in [&mut self.pieces, &mut self.unmarked, &mut self.vanished] {
+            pieces.retain(|piece| keeps(&piece.series));
+        }
+        self.notes.retain(|note| keeps(&note.series));
+        self.temporary.retain(|(series, ..)| keeps(series));
     }
 
-    /// All series, oldest first.
+    /// The series that any file belongs to, including those without a piece.
+    #[must_use]
+    pub fn all_series(&self) -> BTreeSet<Series> {
+        let others = self.unmarked.iter().chain(&self.vanished).map(|piece| piece.series);
+        self.series().chain(others).chain(self.notes.iter().map(|note| note.series)).collect()
+    }
+
+    /// All files of a series, in an order in which they can be deleted. Until the last step, what is
+    /// left still names its history, and is not taken for the whole series.
+    #[must_use]
+    pub fn files_of(&self, series: Series) -> Vec<String> {
+        let is_own = |piece: &&Piece| piece.series == series;
+        let temporary = self.temporary.iter().filter(|it| it.0 == series).map(|it| it.2.clone());
+        let pieces = self.pieces_of(series).iter().flat_map(|piece| {
+            piece.taken().map(|_| piece.marker()).into_iter().chain([piece.to_string()])
+        });
+        temporary
+            .chain(self.unmarked.iter().filter(is_own).map(Piece::to_string))
+            .chain(pieces)
+            .chain(self.vanished.iter().filter(is_own).map(Piece::marker))
+            .chain(self.notes_of(series).iter().rev().map(Note::to_string))
+            .collect()
+    }
+
+    pub(super) fn notes_of(&self, series: Series) -> &[Note] {
+        let start = self.notes.partition_point(|note| note.series < series);
+        &self.notes[start..self.notes.partition_point(|note| note.series <= series)]
+    }
+
+    pub(super) fn label(&self, series: Series) -> Option<Label> {
+        match self.notes_of(series).first()?.fact {
+            Fact::Label(label) => Some(label),
+            _ => None,
+        }
+    }
+
+    /// The history of a series, and its parent. None if the series does not name them.
+    #[must_use]
+    pub fn history(&self, series: Series) -> Option<(HistoryId, Option<HistoryId>)> {
+        self.label(series).map(|it| (it.branch.history, it.parent.map(|parent| parent.history)))
+    }
+
+    /// Oldest first.
+    pub(super) fn heartbeats(&self, series: Series) -> impl DoubleEndedIterator<Item = Heartbeat> {
+        self.notes_of(series).iter().filter_map(Note::heartbeat)
+    }
+
+    pub(super) fn floor(&self, series: Series) -> Option<Index> {
+        self.notes_of(series).iter().rev().find_map(|note| match note.fact {
+            Fact::Floor(index) => Some(index),
+            _ => None,
+        })
+    }
+
+    /// How far a series has come, by any of its files. Its pieces may no longer reach that far.
+    pub(super) fn extent(&self, series: Series) -> Extent {
+        let others = self.unmarked.iter().chain(&self.vanished).filter(|it| it.series == series);
+        let pieces = self.pieces_of(series).iter().chain(others);
+        let pieces = pieces.map(|it| Extent { index: it.end.index, term: it.end.term, uptime: 0 });
+        let heartbeats = self.heartbeats(series);
+        let heartbeats =
+            heartbeats.map(|Heartbeat { index, term, uptime, .. }| Extent { index, term, uptime });
+        let floor = self.floor(series).filter(|floor| *floor != EXPIRED).unwrap_or_default();
+        pieces.chain(heartbeats).fold(Extent { index: floor, ..Extent::default() }, Extent::join)
+    }
+
+    pub(super) fn oldest_full(&self) -> Option<Piece> {
+        self.pieces.iter().filter(|it| it.taken().is_some()).copied().min_by_key(Piece::start_time)
+    }
+
+    /// The series that have pieces, by the time at which they began.
     pub fn series(&self) -> impl Iterator<Item = Series> {
         self.pieces.chunk_by(|a, b| a.series == b.series).map(|pieces| pieces[0].series)
     }
@@ -111,23 +228,20 @@ impl Catalog {
     ) -> impl DoubleEndedIterator<Item = (Index, &Piece)> {
         let pieces = self.pieces_of(series);
         let later = &pieces[pieces.partition_point(|piece| piece.end.index <= index)..];
-        later.iter().filter_map(|piece| match piece.content {
-            Content::Log { after } => Some((after, piece)),
-            Content::Full { .. } => None,
-        })
+        later.iter().filter_map(|piece| Some((piece.log_start()?, piece)))
     }
 
-    /// The end of the cluster's most recent series, unless a piece that leads there is missing.
-    #[must_use]
-    pub fn tip(&self, cluster: ClusterId) -> Option<Tip> {
-        let own = self.series().filter(|series| series.cluster == cluster);
-        let last = own.filter_map(|series| self.pieces_of(series).last());
-        let series = last.max_by_key(|piece| (piece.end.time, piece.end.index))?.series;
-        let last_full = self.fulls(series).filter_map(Piece::taken).max()?;
+    /// The piece after which a series continues, unless a piece that leads there is missing.
+    pub(super) fn tip_of(&self, series: Series) -> Option<Piece> {
+        let floor = self.floor(series).unwrap_or_default();
         // The log may lag behind the newest full backup, and is continued from its own end.
-        let newest_log = self.logs_after(series, Index(0)).next_back().map(|(_, piece)| piece);
-        let piece = *newest_log.or_else(|| self.fulls(series).next_back())?;
-        self.reaches(series, piece.end.index).then_some(Tip { piece, last_full })
+        let newest_log = self.logs_after(series, floor).next_back().map(|(_, piece)| piece);
+        let first_full = || self.fulls(series).find(|full| full.end.index >= floor);
+        let piece = match self.floor(series) {
+            Some(_) => newest_log.or_else(first_full),
+            None => newest_log.or_else(|| self.fulls(series).next_back()),
+        };
+        piece.copied().filter(|piece| self.reaches(series, piece.end.index))
     }
 
     /// Whether a series has all pieces that restore this entry or a later one.
@@ -154,19 +268,43 @@ impl Catalog {
             }
             spans.push(Span { first: *full, end, until: end.time.max(taken) });
         }
+        if let Some((span, heartbeat)) = spans.last_mut().zip(self.heartbeats(series).next_back())
+            && heartbeat.stamp == span.end.time
+        {
+            span.until = span.until.max(heartbeat.time);
+        }
         spans
     }
 
-    /// The first entries that are missing after a point, if a later piece shows that there are any.
-    pub(super) fn hole_after(&self, series: Series, after: Point) -> Option<Hole> {
-        let starts = self.logs_after(series, after.index).map(|(start, _)| start);
-        let fulls = self.fulls(series).map(|full| full.end.index);
-        let last = starts.chain(fulls).filter(|index| *index > after.index).min()?;
-        Some(Hole { after, last })
+    /// What is missing from a series although retention keeps it, each as a clause.
+    #[must_use]
+    pub fn losses(&self, series: Series) -> Vec<String> {
+        self.losses_until(series, Index(u64::MAX))
     }
 
-    /// The log pieces that a series has lost. Retention leaves no such holes. A former leader's upload
-    /// that arrives after its neighbours were deleted shows as one, until it is deleted too.
+    /// The same, without the entries after `last`, which may have been uploaded during the listing.
+    pub(super) fn losses_until(&self, series: Series, last: Index) -> Vec<String> {
+        let vanished = self.vanished.iter().filter(|full| full.series == series);
+        let mut losses = Vec::from_iter(vanished.map(|full| format!("{full} is missing")));
+        let mut ends =
+            self.logs_after(series, Index(0)).map(|(_, piece)| piece.end.index).peekable();
+        let heartbeat = self.heartbeats(series).map(|heartbeat| heartbeat.index).max();
+        // Version 0.2.0 notes no floor, but keeps no log piece without a full backup before its end.
+        let floor = self.floor(series).or_else(|| ends.peek().copied()).or(heartbeat);
+        let Some(floor) = floor.filter(|floor| *floor != EXPIRED) else { return losses };
+        let last = ends.chain(heartbeat).fold(floor, Index::max).min(last);
+        let spans = self.spans(series);
+        if !spans.iter().any(|span| (span.first.end.index..=span.end.index).contains(&floor)) {
+            losses.push(Hole { after: Point::default(), last: floor }.to_string());
+        }
+        for span in spans.iter().filter(|span| (floor..last).contains(&span.end.index)) {
+            let starts = self.logs_after(series, span.end.index).map(|(start, _)| start);
+            losses.push(Hole { after: span.end, last: starts.min().unwrap_or(last) }.to_string());
+        }
+        losses
+    }
+
+    /// The gaps between the log pieces of a series. [`Self::losses`] also considers its two ends.
     #[must_use]
     pub fn holes(&self, series: Series) -> Vec<Hole> {
         let logs = Vec::from_iter(self.logs_after(series, Index(0)));
@@ -188,49 +326,15 @@ impl Catalog {
     /// No revision in the target is higher: an entry adds at most one.
     #[must_use]
     pub fn revision_bound(&self) -> i64 {
-        self.series().map(|series| self.revision_bound_of(series)).max().unwrap_or(0)
+        let unmarked = self.unmarked.iter().chain(&self.vanished).filter_map(Piece::revision);
+        let bounds = self.series().filter_map(|series| self.revision_bound_of(series));
+        bounds.chain(unmarked).max().unwrap_or(0)
     }
 
-    fn revision_bound_of(&self, series: Series) -> i64 {
-        let last = self.pieces_of(series).last().map_or(0, |piece| piece.end.index.0);
-        match self.fulls(series).next_back() {
-            Some(Piece { end, content: Content::Full { revision, .. }, .. }) => {
-                revision.saturating_add_unsigned(last - end.index.0)
-            }
-            _ => 0,
-        }
-    }
-
-    /// The series that was current at a goal.
-    ///
-    /// # Errors
-    /// If no full backup is old enough, or two clusters wrote to the target at that time.
-    pub fn choose(&self, goal: Goal) -> Result<Series, RestoreError> {
-        let end = |series| self.pieces_of(series).last().map(|it| it.end.time).unwrap_or_default();
-        let reached = |series| match goal {
-            Goal::Time(time) => end(series).min(time),
-            Goal::Latest | Goal::Revision(_) => end(series),
-        };
-        // Among equals the oldest wins, because a later one started from a state that is older still.
-        let rank = |series: &Series| {
-            let may_have = match goal {
-                Goal::Revision(revision) => self.revision_bound_of(*series) >= revision,
-                Goal::Latest | Goal::Time(_) => true,
-            };
-            (may_have, reached(*series), core::cmp::Reverse(series.begun))
-        };
-        let usable =
-            || self.series().filter(|series| self.fulls(*series).any(|it| goal.follows(it)));
-        let Some(chosen) = usable().max_by_key(rank) else {
-            let fulls = self.pieces.iter().filter(|piece| piece.taken().is_some());
-            return Err(RestoreError::TooEarly(fulls.min_by_key(|piece| piece.end.time).copied()));
-        };
-        let overlaps = |other: &Series| {
-            other.cluster != chosen.cluster
-                && other.begun.max(chosen.begun) < end(*other).min(reached(chosen))
-        };
-        usable()
-            .find(overlaps)
-            .map_or(Ok(chosen), |other| Err(RestoreError::Ambiguous(chosen, other)))
+    /// None without a full backup.
+    pub(super) fn revision_bound_of(&self, series: Series) -> Option<i64> {
+        let full = self.fulls(series).next_back()?;
+        let entries = self.extent(series).index.0 - full.end.index.0;
+        Some(full.revision()?.saturating_add_unsigned(entries))
     }
 }

@@ -1,38 +1,65 @@
 //! Continuous backup: what is stored in a backup target, what can be restored from it, and what may
-//! be deleted. The leader's schedule is in `replica::backups`, and drivers do the I/O.
+//! be deleted. The schedule is in `replica::backups`. A driver provides a [`Store`], and calls
+//! [`perform`] for each task and [`Request::restore`] for a restore.
 //!
-//! A target is a flat set of immutable files, called [pieces](Piece). A *full backup* is a
-//! checkpoint file, and a *log piece* holds a run of committed entries. A *series* is one history
-//! without gaps: it starts with a full backup, and each log piece continues an earlier piece.
+//! A target is a flat set of immutable files. A *full backup* is a checkpoint file, and a *log piece*
+//! holds a run of committed entries. Both are [pieces](Piece). A *series* has no gaps: it starts with
+//! a full backup, and each log piece continues an earlier piece.
 //!
 //! ```text
 //! series A   full --log--log--log-- full --log--log
 //! series B                                            (gap)   full --log--log
 //! ```
 //!
-//! A new leader continues the newest series if its own log contains the last entry of that series.
-//! Otherwise it starts a new one. So histories never mix, even after a cluster was rolled back or
-//! bootstrapped again under the same ID.
+//! A file's name says all that a [`Catalog`] needs, and determines its content. There is no index
+//! that two leaders could overwrite. Empty files (`note.rs`) add what the names of pieces lack.
 //!
-//! A piece's name says all that a [`Catalog`] needs, and determines its content. There is no index
-//! that two leaders could overwrite.
+//! # Rules
+//!
+//! - **Lineage.** Each series names its [history](crate::history) and that history's parent. A leader
+//!   continues a series only if its own log contains the last entry, and deletes only within its own
+//!   history. A restore refuses if it could mean more than one history (`choice.rs`).
+//! - **No wall clock decides order or deletion.** The log index orders pieces, and monotonic time ages
+//!   them (`retention.rs`). A time is refused where the timestamps jump (`timeline.rs`).
+//! - **The whole cluster knows the backup**: its key, its progress, and who could take over (`report.rs`).
+//! - **Unreadable is not missing.** A [`Fault`] tells them apart, and neither makes a restore fall
+//!   back to older data.
 
+pub(crate) mod audit;
 mod catalog;
+mod choice;
+mod lineage;
 pub mod log_piece;
+pub(crate) mod note;
 mod piece;
+mod reading;
+mod released;
+mod report;
 mod restore;
 mod retention;
+mod store;
+pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
+mod timeline;
+pub(crate) mod work;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 
 use bytes::Bytes;
 
-pub use catalog::{Catalog, Hole, Span, Tip};
+pub use catalog::{Catalog, Hole, Span};
+pub use choice::{Overview, Recovered, Request};
 pub use piece::{Content, Piece, Point, Series, TEMPORARY_SUFFIX};
-pub use restore::{Damaged, Goal, RestoreError, Restored, Source, load, restore, verify};
+pub use reading::verify_all;
+pub use released::{Source, Tip, load, restore, verify};
+pub use report::{Fitness, Health, Progress, Record, Report};
+pub use restore::{Damaged, Goal, Refusal, RestoreError, Restored};
 pub use retention::Retention;
+pub(crate) use store::KeyId;
+pub use store::{Fault, Fetch, KeyRing, Listing, Parts, Store, Take, list};
+pub use work::{Performed, Work, perform};
 
 use crate::disk::File;
 use crate::identity::ClusterId;
@@ -54,8 +81,28 @@ pub struct Policy {
     pub piece_bytes: usize,
 }
 
-/// What a leader asks its driver to do with the target. At most one of the first three, and one of the
-/// last two, is under way in a term.
+/// The `--backup-*` flags that decide what is kept, and how it is protected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Safeguards {
+    /// What is kept.
+    pub retention: Retention,
+    /// The longest time between two verifications of all kept pieces.
+    pub verify_interval: Duration,
+    /// Whether a backup that was encrypted may continue without a key.
+    pub allows_plaintext: bool,
+}
+
+impl Default for Safeguards {
+    fn default() -> Self {
+        let day = Duration::from_secs(24 * 3_600);
+        let retention = Retention { window: day, days: 7, weeks: 5 };
+        Self { retention, verify_interval: day, allows_plaintext: false }
+    }
+}
+
+/// What a member asks its driver to do with the target. The driver passes it to [`perform`]. Members
+/// ask only for [`Task::Perform`]: the other variants were published by version 0.2.0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Find the cluster's [tip](Catalog::tip), and verify its piece unless that is a full backup.
@@ -75,6 +122,8 @@ pub enum Task {
     },
     /// Delete the pieces that are [obsolete](Catalog::obsolete), now that this full backup is stored.
     Prune(Piece),
+    /// Any step of the backup.
+    Perform(Box<Work>),
 }
 
 /// The result of a [`Task`].
@@ -90,4 +139,6 @@ pub enum Done {
     Pruned,
     /// The reason, for operators.
     Failed(String),
+    /// What [`perform`] returns.
+    Performed(Box<Performed>),
 }

@@ -11,6 +11,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use core::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::codec::DecodeError;
 use crate::identity::ClusterId;
 use crate::raft::{Entry, Index, Term};
@@ -42,13 +44,22 @@ impl Point {
     }
 }
 
-/// Names one history without gaps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Names a part of a history that was backed up without gaps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Series {
     /// When its first full backup was asked for.
     pub begun: WallTime,
     /// The cluster that wrote it.
     pub cluster: ClusterId,
+}
+
+impl Series {
+    /// Takes the first three fields of a file's name.
+    pub(super) fn parse<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
+        fields.next().filter(|field| *field == "quorra")?;
+        let cluster = ClusterId(u64::from_str_radix(fields.next()?, 16).ok()?);
+        Some(Self { cluster, begun: WallTime(fields.next()?.parse::<u64>().ok()?.cast_signed()) })
+    }
 }
 
 impl fmt::Display for Series {
@@ -111,9 +122,28 @@ impl Piece {
         }
     }
 
-    /// It holds the writes up to this time.
-    pub(super) fn made(&self) -> WallTime {
-        self.taken().map_or(self.end.time, |taken| taken.max(self.end.time))
+    /// Its v3 revision, if it is a full backup.
+    #[must_use]
+    pub fn revision(&self) -> Option<i64> {
+        match self.content {
+            Content::Full { revision, .. } => Some(revision),
+            Content::Log { .. } => None,
+        }
+    }
+
+    /// The index before its first entry, if it is a log piece.
+    pub(super) fn log_start(&self) -> Option<Index> {
+        match self.content {
+            Content::Log { after } => Some(after),
+            Content::Full { .. } => None,
+        }
+    }
+
+    /// The oldest time that its end restores. A piece that precedes the cluster's first command has
+    /// no time of its own, and counts from the start of its series.
+    #[must_use]
+    pub fn start_time(&self) -> WallTime {
+        if self.end.time.0 > 0 { self.end.time } else { self.series.begun }
     }
 
     /// The name of the empty file that says that this full backup was read back and verified.
@@ -125,10 +155,8 @@ impl Piece {
     /// None unless the name is exactly that of a piece.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        let (stem, _) = name.strip_prefix("quorra-")?.split_once('.')?;
-        let mut fields = stem.split('-');
-        let cluster = ClusterId(u64::from_str_radix(fields.next()?, 16).ok()?);
-        let begun = WallTime(fields.next()?.parse::<u64>().ok()?.cast_signed());
+        let mut fields = name.split_once('.')?.0.split('-');
+        let series = Series::parse(&mut fields)?;
         let is_full = fields.next()? == "full";
         let mut number = || fields.next()?.parse::<u64>().ok();
         let (index, term) = (Index(number()?), Term(number()?));
@@ -141,7 +169,7 @@ impl Piece {
             false => Content::Log { after: Some(Index(number()?)).filter(|it| *it < index)? },
         };
         let is_encrypted = name.ends_with(ENCRYPTED_SUFFIX);
-        let piece = Self { series: Series { begun, cluster }, end, content, is_encrypted };
+        let piece = Self { series, end, content, is_encrypted };
         (piece.to_string() == name).then_some(piece)
     }
 }

@@ -1,21 +1,20 @@
-//! Rebuilds the state at a restore point from a full backup and the log after it.
+//! Rebuilds the state at a point of one history, from a full backup and the log after it.
 
 use alloc::boxed::Box;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use bytes::{Bytes, BytesMut};
-
-use super::{Catalog, Content, Hole, Piece, Point, Series, log_piece};
-use crate::codec::DecodeError;
-use crate::limits;
+use super::reading::{read_full, read_log};
+use super::store::Backoff;
+use super::timeline::Timeline;
+use super::{Fault, Fetch, Hole, Overview, Piece, Point, Series};
+use crate::plant::Bug;
 use crate::raft::{Entry, Index};
 use crate::store::State;
-use crate::store::checkpoint::{Loader, Verifier};
 use crate::time::WallTime;
 
-/// No log piece is larger: it is closed after the read that fills it.
-const LOG_BYTES_MAX: usize = 4 * limits::UNCOMMITTED_BYTES_MAX;
+/// At most so many revisions are offered instead of a time. Each takes a replay.
+const OFFERS_MAX: usize = 4;
 
 /// The restore point that is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,30 +25,6 @@ pub enum Goal {
     Time(WallTime),
     /// The state right after the write that made this v3 revision.
     Revision(i64),
-}
-
-impl Goal {
-    /// Whether a restore can start from this full backup.
-    pub(super) fn follows(self, full: &Piece) -> bool {
-        match (self, full.content) {
-            (Self::Time(time), _) => full.end.time <= time,
-            (Self::Revision(wanted), Content::Full { revision, .. }) => revision <= wanted,
-            _ => true,
-        }
-    }
-}
-
-/// Where pieces are read from.
-pub trait Source {
-    /// Passes the decrypted bytes of a piece to `take`, in parts of any size.
-    ///
-    /// # Errors
-    /// Why the piece cannot be read, or the first error of `take`.
-    fn read(
-        &mut self,
-        piece: &Piece,
-        take: &mut dyn FnMut(Bytes) -> Result<(), String>,
-    ) -> Result<(), String>;
 }
 
 /// A piece that cannot be used.
@@ -74,7 +49,7 @@ pub struct Restored {
     pub damaged: Vec<Damaged>,
 }
 
-/// Why a goal cannot be restored.
+/// Why the pieces in a target do not give a goal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreError {
     /// It lies before this full backup, which is the oldest; none if there is no full backup.
@@ -92,117 +67,214 @@ pub enum RestoreError {
     },
 }
 
-fn reason(error: DecodeError) -> String {
-    error.rule.into()
+/// Why a restore is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The target cannot be listed.
+    Unlisted(Fault),
+    /// A piece that is needed cannot be read or decrypted. It may well be intact.
+    Unreadable(Damaged),
+    /// The target has no series of the given name.
+    NoSuchSeries,
+    /// More than one history could be meant. These are their series.
+    Ambiguous(Vec<Overview>),
+    /// Two clusters have written different entries to one series. This piece is one of them.
+    Mixed(Piece),
+    /// The timestamps jump around the wanted time. These points and revisions could be meant.
+    ClockJump(Vec<(Point, i64)>),
+    /// The backup ends before the wanted time.
+    Uncovered {
+        /// It holds every write until then.
+        until: WallTime,
+        /// Its last revision.
+        revision: i64,
+    },
+    /// Pieces are missing or damaged.
+    Incomplete(RestoreError),
 }
 
-/// Checks a piece by the code that a restore uses, without keeping its keys and values.
-///
-/// # Errors
-/// Why it cannot be restored.
-pub fn verify(piece: &Piece, source: &mut dyn Source) -> Result<(), String> {
-    if piece.taken().is_none() {
-        return read_log(piece, source).map(drop);
-    }
-    let mut verifier = Verifier::new();
-    source.read(piece, &mut |bytes| verifier.feed(bytes).map_err(reason))?;
-    let (at, remains) = verifier.finish().map_err(reason)?;
-    check_name(piece, Point { index: at.index, term: at.term, time: remains.stamp() })
-}
-
-/// Loads a full backup.
-///
-/// # Errors
-/// Why it cannot be restored.
-pub fn load(piece: &Piece, source: &mut dyn Source) -> Result<State, String> {
-    let mut loader = Loader::new(limits::SLICE_KEYS);
-    source.read(piece, &mut |bytes| loader.feed(bytes).map_err(reason))?;
-    let (at, mut state) = loader.finish().map_err(reason)?;
-    check_name(piece, Point { index: at.index, term: at.term, time: state.stamp() })?;
-    state.finish_work();
-    Ok(state)
-}
-
-fn check_name(piece: &Piece, found: Point) -> Result<(), String> {
-    if found == piece.end { Ok(()) } else { Err("its content does not match its name".into()) }
-}
-
-fn read_log(piece: &Piece, source: &mut dyn Source) -> Result<(Point, Vec<Entry>), String> {
-    let mut all = BytesMut::new();
-    source.read(piece, &mut |bytes| {
-        all.extend_from_slice(&bytes);
-        if all.len() > LOG_BYTES_MAX { Err("it is too large".into()) } else { Ok(()) }
-    })?;
-    log_piece::decode(piece, &all.freeze()).map_err(reason)
-}
-
-/// Restores a goal from a series. An older full backup stands in for a damaged one, and overlapping
-/// log pieces stand in for each other.
-///
-/// # Errors
-/// See [`RestoreError`].
-pub fn restore(
-    catalog: &Catalog,
-    series: Series,
-    goal: Goal,
-    source: &mut dyn Source,
-) -> Result<Restored, RestoreError> {
-    let mut damaged = Vec::new();
-    let loaded = catalog.fulls(series).rev().filter(|full| goal.follows(full)).find_map(|full| {
-        let failed = |reason| damaged.push(Damaged { piece: *full, reason });
-        Some((full, load(full, source).map_err(failed).ok()?))
-    });
-    let Some((full, state)) = loaded else {
-        return Err(RestoreError::Unreached { last: None, damaged, hole: None });
-    };
-    let mut replay = Replay { state, point: full.end, goal, has_arrived: false };
-    replay.has_arrived = goal == Goal::Revision(replay.state.revision());
-    let mut is_cut = false;
-    for (after, piece) in catalog.logs_after(series, full.end.index) {
-        if !replay.has_arrived && (after..piece.end.index).contains(&replay.point.index) {
-            let applied = read_log(piece, source).and_then(|read| replay.apply(read));
-            is_cut = applied.is_err();
-            damaged.extend(applied.err().map(|reason| Damaged { piece: *piece, reason }));
-        }
-    }
-    let Replay { state, point, has_arrived, .. } = replay;
-    let complete_until = point.time.max(full.made());
-    let is_exact = has_arrived || matches!(goal, Goal::Time(time) if time <= complete_until);
-    let end = catalog.pieces_of(series).last().map_or(Index(0), |piece| piece.end.index);
-    if is_exact || point.index == end && !matches!(goal, Goal::Revision(_)) {
-        return Ok(Restored { state, point, is_exact: is_exact || goal == Goal::Latest, damaged });
-    }
-    let hole = catalog.hole_after(series, point).filter(|_| !is_cut).map(Box::new);
-    Err(RestoreError::Unreached { last: Some((point, state.revision())), damaged, hole })
+/// Where a replay ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Entry(Index),
+    Revision(i64),
 }
 
 /// A state on its way to a goal.
-struct Replay {
-    state: State,
-    point: Point,
-    goal: Goal,
-    has_arrived: bool,
+pub(super) struct Replay {
+    pub(super) state: State,
+    pub(super) point: Point,
+    /// The full backup that it began with.
+    pub(super) base: Piece,
+    /// Whether any piece that it has used is not encrypted.
+    pub(super) has_plaintext: bool,
+    /// False if the backup ends before the wanted time.
+    pub(super) is_exact: bool,
+    /// The latest stamp of the applied entries.
+    latest: WallTime,
 }
 
 impl Replay {
-    /// Applies the entries of a log piece that are new, up to the goal.
-    fn apply(&mut self, (start, entries): (Point, Vec<Entry>)) -> Result<(), String> {
-        let (known, new) =
-            entries.split_at(entries.partition_point(|it| it.index <= self.point.index));
-        if known.iter().fold(start, Point::after) != self.point {
-            return Err("it belongs to another history than the piece before it".into());
-        }
-        for entry in new {
-            let next = self.point.after(entry);
-            self.has_arrived |= matches!(self.goal, Goal::Time(time) if next.time > time);
-            if self.has_arrived {
+    fn has_reached(&self, stop: Stop) -> bool {
+        stop == Stop::Entry(self.point.index) || stop == Stop::Revision(self.state.revision())
+    }
+
+    fn apply(&mut self, entries: &[Entry], stop: Stop) -> Result<(), Fault> {
+        for entry in &entries[entries.partition_point(|it| it.index <= self.point.index)..] {
+            if self.has_reached(stop) {
                 break;
             }
-            self.state.apply(entry).map_err(|_| "it needs a newer version of Quorra")?;
+            let unknown = |_| Fault::Damaged("it needs a newer version of Quorra".into());
+            self.state.apply(entry).map_err(unknown)?;
             self.state.finish_work();
-            self.point = next;
-            self.has_arrived = self.goal == Goal::Revision(self.state.revision());
+            self.point = self.point.after(entry);
+            self.latest = self.latest.max(self.point.time);
         }
         Ok(())
     }
+}
+
+/// Restores points of one history. Another piece may stand in for one that has failed, but only to
+/// reach the very same point.
+pub(super) struct Restorer<'a> {
+    timeline: &'a Timeline,
+    source: &'a mut dyn Fetch,
+    backoff: Backoff,
+    faults: Vec<(Piece, Fault)>,
+}
+
+impl<'a> Restorer<'a> {
+    pub(super) fn new(timeline: &'a Timeline, source: &'a mut dyn Fetch) -> Self {
+        Self { timeline, source, backoff: Backoff::default(), faults: Vec::new() }
+    }
+
+    /// For a time after the end of the backup, it gives that end, and says that this is not exact.
+    pub(super) fn restore(&mut self, goal: Goal) -> Result<Replay, Refusal> {
+        match goal {
+            Goal::Latest => self.restore_entry(self.timeline.last),
+            Goal::Time(time) => self.restore_time(time),
+            Goal::Revision(revision) => self.restore_revision(revision),
+        }
+    }
+
+    pub(super) fn finish(&self, Replay { state, point, is_exact, .. }: Replay) -> Restored {
+        Restored { state, point, is_exact, damaged: self.faults.iter().map(damage).collect() }
+    }
+
+    fn restore_entry(&mut self, index: Index) -> Result<Replay, Refusal> {
+        let fulls = self.timeline.fulls().rev().filter(|full| full.end.index <= index);
+        self.replay(fulls, Stop::Entry(index))
+    }
+
+    /// A full backup with this very revision may hold later changes of users, leases and v2 keys. So
+    /// it is used only if the log that leads to the revision is gone.
+    fn restore_revision(&mut self, revision: i64) -> Result<Replay, Refusal> {
+        let (timeline, stop) = (self.timeline, Stop::Revision(revision));
+        let before = timeline.fulls().rev().filter(|full| full.revision() < Some(revision));
+        let at = || timeline.fulls().filter(|full| full.revision() == Some(revision));
+        match self.replay(before, stop) {
+            Err(Refusal::Incomplete(_)) if at().next().is_some() => self.replay(at(), stop),
+            result => result,
+        }
+    }
+
+    fn restore_time(&mut self, time: WallTime) -> Result<Replay, Refusal> {
+        let timeline = self.timeline;
+        let cuts = timeline.cuts(time, &mut |piece| self.read(piece, read_log));
+        let cut = match cuts[..] {
+            [] => return Err(self.too_early()),
+            [cut] if !timeline.jumps_around(time) => cut,
+            _ => return Err(self.offer(cuts.iter().map(|cut| cut.index))),
+        };
+        let replay = self.restore_entry(cut.index)?;
+        if replay.latest > time {
+            return Err(Refusal::ClockJump([(replay.point, replay.state.revision())].into()));
+        }
+        if !cut.is_certain && cut.index < timeline.last {
+            return Err(self.unreached(Some(&replay)));
+        }
+        Ok(Replay { is_exact: cut.is_certain, ..replay })
+    }
+
+    fn offer(&mut self, indices: impl Iterator<Item = Index>) -> Refusal {
+        let replays = indices.take(OFFERS_MAX).filter_map(|index| self.restore_entry(index).ok());
+        Refusal::ClockJump(replays.map(|it| (it.point, it.state.revision())).collect())
+    }
+
+    /// Starts from the first of `fulls` that can be loaded.
+    fn replay(
+        &mut self,
+        fulls: impl Iterator<Item = &'a Piece>,
+        stop: Stop,
+    ) -> Result<Replay, Refusal> {
+        let mut fulls = fulls.peekable();
+        if fulls.peek().is_none() {
+            return Err(self.too_early());
+        }
+        let loaded = fulls.find_map(|full| Some((*full, self.read(full, read_full)?)));
+        let (base, state) = loaded.ok_or_else(|| self.unreached(None))?;
+        let (point, has_plaintext) = (base.end, !base.is_encrypted);
+        let mut replay =
+            Replay { state, point, base, has_plaintext, is_exact: true, latest: point.time };
+        for (after, piece) in self.timeline.logs_after(point.index) {
+            // Pieces that overlap with the last entry are read too, because all must agree on it.
+            let (index, is_done) = (replay.point.index, replay.has_reached(stop));
+            if after > index || piece.end.index <= index || is_done && after == index {
+                continue;
+            }
+            let Some((start, entries)) = self.read(piece, read_log) else { continue };
+            let known = entries.iter().take_while(|entry| entry.index <= index);
+            if known.fold(start, Point::after) != replay.point {
+                return Err(Refusal::Mixed(*piece));
+            }
+            replay.has_plaintext |= !is_done && !piece.is_encrypted;
+            self.faults.extend(replay.apply(&entries, stop).err().map(|fault| (*piece, fault)));
+        }
+        if let Some(piece) = self.timeline.contradiction(replay.point) {
+            return Err(Refusal::Mixed(*piece));
+        }
+        let gives_up = Bug::UnreadableIsAbsent.is_planted() && self.unreadable().is_some();
+        match replay.has_reached(stop) || gives_up {
+            true => Ok(replay),
+            false => Err(self.unreached(Some(&replay))),
+        }
+    }
+
+    fn read<T>(
+        &mut self,
+        piece: &Piece,
+        read: fn(&Piece, &mut dyn Fetch) -> Result<T, Fault>,
+    ) -> Option<T> {
+        if self.faults.iter().any(|(failed, _)| failed == piece) {
+            return None;
+        }
+        let result = self.backoff.run(self.source, |source| read(piece, source));
+        result.map_err(|fault| self.faults.push((*piece, fault))).ok()
+    }
+
+    fn unreadable(&self) -> Option<Damaged> {
+        let is_unknown =
+            |it: &&(_, Fault)| matches!(it.1, Fault::Unavailable(_) | Fault::Locked(_));
+        self.faults.iter().find(is_unknown).map(damage)
+    }
+
+    fn too_early(&self) -> Refusal {
+        Refusal::Incomplete(RestoreError::TooEarly(self.timeline.fulls().next().copied()))
+    }
+
+    fn unreached(&self, replay: Option<&Replay>) -> Refusal {
+        if let Some(damage) = self.unreadable() {
+            return Refusal::Unreadable(damage);
+        }
+        Refusal::Incomplete(RestoreError::Unreached {
+            last: replay.map(|replay| (replay.point, replay.state.revision())),
+            damaged: self.faults.iter().map(damage).collect(),
+            hole: replay.and_then(|replay| self.timeline.hole_after(replay.point)).map(Box::new),
+        })
+    }
+}
+
+fn damage((piece, fault): &(Piece, Fault)) -> Damaged {
+    Damaged { piece: *piece, reason: fault.to_string() }
 }

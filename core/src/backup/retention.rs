@@ -1,24 +1,29 @@
-//! Which pieces may be deleted.
+//! Which files of its own history a leader may delete.
+//!
+//! A wall clock can only make retention keep more. Ages come from heartbeats, which count the time that
+//! each leader has led on its monotonic clock. Terms do not overlap, so their sum never exceeds the
+//! time that has really passed, whichever heartbeats are lost.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
+use super::note::{EXPIRED, Fact, Heartbeat, Note};
 use super::{Catalog, Piece, Series};
+use crate::plant::Bug;
 use crate::raft::Index;
-use crate::time::{Duration, WallTime};
+use crate::time::Duration;
 
-const HOUR: i64 = 3_600_000_000_000;
-const DAY: i64 = 24 * HOUR;
-const WEEK: i64 = 7 * DAY;
-/// A file that is unfinished for longer has been abandoned.
-const UPLOAD_TIME: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_secs(3_600);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// `--backup-keep`
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Every point in this time before the newest full backup stays restorable.
+    /// Every point of this time stays restorable. Time without a leader does not count.
     pub window: Duration,
     /// The first full backup of so many days is kept. Days without a backup do not count.
     pub days: usize,
@@ -26,93 +31,212 @@ pub struct Retention {
     pub weeks: usize,
 }
 
-impl Catalog {
-    /// The files of a cluster that no kept restore point needs, now that its leader has stored the
-    /// full backup `stored`. Deleting them in this order leaves a valid backup after each step.
-    ///
-    /// Ages count from `stored`, and not from the latest time in the target: a leader with a wrong
-    /// clock may have written that.
-    #[must_use]
-    pub fn obsolete(&self, stored: &Piece, retention: Retention) -> Vec<String> {
-        let (cluster, Some(now)) = (stored.series.cluster, stored.taken()) else {
-            return Vec::new();
-        };
-        let own = || self.pieces().iter().filter(|piece| piece.series.cluster == cluster);
-        let window = now - retention.window..now;
-        let mut kept = BTreeSet::<&Piece>::new();
-        for (period, count) in [(DAY, retention.days), (WEEK, retention.weeks)] {
-            kept.extend(first_of_each(own(), period).rev().take(count));
+impl Retention {
+    /// Keeps what either keeps.
+    pub(crate) fn join(self, other: Self) -> Self {
+        Self {
+            window: self.window.max(other.window),
+            days: self.days.max(other.days),
+            weeks: self.weeks.max(other.weeks),
         }
-        let mut obsolete = Vec::new();
-        for series in self.series().filter(|series| series.cluster == cluster) {
-            let base = self
-                .window_start(series, &window)
-                .filter(|_| !self.has_expired(series, stored, &window));
-            if let Some(base) = base {
-                let later = self.fulls(series).filter(|full| *full >= base);
-                kept.extend(first_of_each(later, HOUR).chain([base]));
-                kept.extend(self.spans(series).iter().filter_map(|span| {
-                    self.fulls(series).find(|full| **full == span.first && *full > base)
-                }));
-                kept.extend(self.fulls(series).next_back());
-            }
-            let fulls = self.fulls(series).filter(|full| !kept.contains(full));
-            let fulls = fulls.flat_map(|full| [full.marker(), full.to_string()]);
-            let needed = base.map_or(Index(u64::MAX), |base| base.end.index);
-            let logs = self.logs_after(series, Index(0)).map(|(_, piece)| piece);
-            let logs = logs.filter(|log| log.end.index <= needed).map(Piece::to_string);
-            match base {
-                Some(_) => obsolete.extend(fulls.chain(logs)),
-                // From its end, so that no log piece is left without the pieces before it.
-                None => obsolete.extend(logs.rev().chain(fulls)),
-            }
-        }
-        let is_abandoned =
-            |it: &Piece| it.series.cluster == cluster && it.made() <= now - UPLOAD_TIME;
-        let abandoned = self.unfinished.iter().filter(|(piece, _)| is_abandoned(piece));
-        obsolete.extend(abandoned.map(|(_, name)| name.clone()));
-        obsolete
-    }
-
-    /// Whether a series had ended, and another one had begun, before the window. So a long outage
-    /// deletes nothing. Whatever the clocks say, a series that this leader or a later one writes to
-    /// has not ended.
-    fn has_expired(&self, series: Series, stored: &Piece, window: &Range<WallTime>) -> bool {
-        let is_old = |it: &Piece| it.made() < window.start && it.end.term <= stored.end.term;
-        // A series cannot replace another with its first full backup: the next leader may have
-        // listed the target before that arrived, and continue the older series.
-        let succeeds = |other: Series| {
-            other.cluster == series.cluster
-                && series.begun < other.begun
-                && other.begun <= window.start
-                && other.begun < window.end
-        };
-        series != stored.series
-            && self.pieces_of(series).iter().all(is_old)
-            && self.series().any(succeeds)
-    }
-
-    /// The oldest full backup of a series that the window needs.
-    fn window_start(&self, series: Series, window: &Range<WallTime>) -> Option<&Piece> {
-        let fulls = self.fulls(series).filter_map(|full| Some((full, full.taken()?)));
-        // A time in the future, or an old time after a recent one, comes from a wrong clock.
-        let plausible = fulls.filter(|(_, taken)| *taken <= window.end);
-        let before = plausible.take_while(|(_, taken)| *taken <= window.start).last();
-        before.map(|(full, _)| full).or_else(|| self.fulls(series).next())
     }
 }
 
-/// The first full backup of each period that has one, oldest first.
-fn first_of_each<'a>(
-    pieces: impl Iterator<Item = &'a Piece>,
-    period: i64,
-) -> impl DoubleEndedIterator<Item = &'a Piece> {
-    let mut firsts = BTreeMap::new();
-    for (piece, taken) in pieces.filter_map(|piece| Some((piece, piece.taken()?))) {
-        let first = firsts.entry(taken.0.div_euclid(period)).or_insert(piece);
-        if Some(taken) < first.taken() {
-            *first = piece;
+/// What retention does next.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// These are stored first, so that no deletion is taken for a loss.
+    pub(super) floors: Vec<Note>,
+    /// Deleting them in this order leaves a valid backup after each step.
+    pub(super) obsolete: Vec<String>,
+    /// The full backups that stay.
+    pub(super) kept: BTreeSet<Piece>,
+}
+
+/// The heartbeats of a branch, oldest first, each with the least time that has passed since.
+struct Ages(Vec<(Heartbeat, Series, Duration)>);
+
+impl Ages {
+    fn of(catalog: &Catalog, own: &[Series]) -> Self {
+        let each = |series: Series| {
+            catalog.heartbeats(series).map(move |beat| (beat, series, Duration::ZERO))
+        };
+        let mut all = Vec::from_iter(own.iter().copied().flat_map(each));
+        all.sort_unstable();
+        for place in (1..all.len()).rev() {
+            let (earlier, (later, _, age)) = (all[place - 1].0, all[place]);
+            let counted = if earlier.term == later.term { earlier.uptime } else { 0 };
+            let step = match Bug::WallClockRetention.is_planted() {
+                true => Duration::from_nanos(later.time.0.abs_diff(earlier.time.0)),
+                false => Duration::from_millis(later.uptime - counted),
+            };
+            all[place - 1].2 = age.saturating_add(step);
         }
+        Self(all)
     }
-    firsts.into_values()
+
+    /// The place of the first heartbeat that includes an entry.
+    fn first_with(&self, index: Index) -> Option<usize> {
+        self.0.iter().position(|(beat, ..)| beat.index >= index)
+    }
+
+    /// The entry was committed at least so long ago.
+    fn of_entry(&self, index: Index) -> Duration {
+        self.first_with(index).map_or(Duration::ZERO, |place| self.0[place].2)
+    }
+
+    /// The heartbeats that neither date a kept full backup, nor end a term or a series since the
+    /// oldest one. The last two stay, so that a listing which overlaps with the deletion sees one.
+    fn unneeded(&self, kept: &BTreeSet<Piece>) -> impl Iterator<Item = Note> {
+        let indices = kept.iter().flat_map(|full| [full.end.index, after(full)]);
+        let dating = BTreeSet::from_iter(indices.filter_map(|index| self.first_with(index)));
+        let oldest = dating.first().copied().unwrap_or(usize::MAX);
+        self.0.windows(3).enumerate().filter_map(move |(place, window)| {
+            let ((beat, series, _), (next, next_series, _)) = (window[0], window[1]);
+            let is_last = (beat.term, series) != (next.term, next_series);
+            let is_needed = dating.contains(&place) || is_last && place >= oldest;
+            (!is_needed).then_some(Note { series, fact: Fact::Heartbeat(beat) })
+        })
+    }
+
+    /// The first full backup of each calendar period. A period also ends when its time has run out,
+    /// whatever the clock says.
+    fn first_of_each(&self, fulls: &[Piece], period: Duration) -> Vec<Piece> {
+        let number =
+            |full: &Piece| full.taken().map(|it| it.0.div_euclid(period.as_nanos() as i64));
+        let mut firsts = fulls.to_vec();
+        firsts.dedup_by(|next, first| {
+            let distance =
+                self.of_entry(after(first)).saturating_sub(self.of_entry(next.end.index));
+            number(first) == number(next) && distance < period
+        });
+        firsts
+    }
+
+    /// The daily or weekly full backups. A clock that invents periods pushes none out before its time.
+    fn periodic(&self, fulls: &[Piece], period: Duration, count: usize) -> Vec<Piece> {
+        let mut firsts = self.first_of_each(fulls, period);
+        let newest = firsts.split_off(firsts.len().saturating_sub(count));
+        let lifetime = period.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
+        firsts.retain(|full| self.of_entry(after(full)) < lifetime);
+        // An idle cluster stores the same state again and again.
+        firsts.reverse();
+        firsts.dedup_by_key(|full| full.end);
+        firsts.retain(|full| newest.iter().all(|newer| newer.end != full.end));
+        [firsts, newest].concat()
+    }
+}
+
+/// The first entry that a full backup lacks.
+fn after(full: &Piece) -> Index {
+    Index(full.end.index.0.saturating_add(1))
+}
+
+/// What retention knows of one branch.
+pub(super) struct Planner<'a> {
+    pub(super) catalog: &'a Catalog,
+    /// The same without the pieces that have failed a check. Only these replace others.
+    pub(super) intact: &'a Catalog,
+    /// The series that the leader writes to.
+    pub(super) current: Series,
+    /// Nothing is being uploaded that ends before this entry, except a new full backup.
+    pub(super) stored_until: Index,
+    /// The full backup that the leader has stored last. It stays.
+    pub(super) latest: Option<Piece>,
+    pub(super) retention: Retention,
+}
+
+impl Planner<'_> {
+    pub(super) fn plan(&self) -> Plan {
+        let own = self.catalog.related(self.current);
+        let ages = Ages::of(self.catalog, &own);
+        let [fulls, intact] = [self.catalog, self.intact].map(|catalog| {
+            let mut fulls = Vec::from_iter(own.iter().flat_map(|it| catalog.fulls(*it)).copied());
+            fulls.sort_by_key(|full| (full.end.index, full.series == self.current));
+            fulls
+        });
+        let Retention { window, days, weeks } = self.retention;
+        let base = intact.iter().rfind(|full| ages.of_entry(full.end.index) >= window);
+        let mut plan = Plan::default();
+        plan.kept.extend(self.latest.filter(|latest| fulls.contains(latest)));
+        for fulls in [&fulls, &intact] {
+            plan.kept.extend(ages.periodic(fulls, DAY, days));
+            plan.kept.extend(ages.periodic(fulls, WEEK, weeks));
+        }
+        let settled = intact.last().map_or(Index(0), |full| full.end.index).min(self.stored_until);
+        for series in &own {
+            self.plan_pieces(*series, base, settled, &ages, &mut plan);
+        }
+        plan.obsolete.extend(ages.unneeded(&plan.kept).map(|note| note.to_string()));
+        for series in &own {
+            let start = base.map_or(Index(0), |base| base.end.index);
+            plan.obsolete.extend(self.obsolete_notes(*series, start).map(Note::to_string));
+        }
+        plan
+    }
+
+    /// `base` is the full backup that the window starts with, once there is one of that age. An
+    /// unfinished upload that ends before `settled` has been abandoned.
+    fn plan_pieces(
+        &self,
+        series: Series,
+        base: Option<&Piece>,
+        settled: Index,
+        ages: &Ages,
+        plan: &mut Plan,
+    ) {
+        let (catalog, end) = (self.catalog, self.catalog.extent(series).index);
+        let has_expired = series != self.current
+            && base.is_some_and(|base| base.series != series && end <= base.end.index);
+        let first = base
+            .and_then(|base| self.intact.fulls(series).rfind(|it| it.end.index <= base.end.index));
+        let floor = if has_expired { Some(EXPIRED) } else { first.map(|full| full.end.index) };
+        if !has_expired {
+            let in_window = |full: &&Piece| first.is_none_or(|first| *full >= first);
+            let (intact, failed): (Vec<Piece>, Vec<Piece>) =
+                catalog.fulls(series).filter(in_window).partition(|full| self.intact.has(full));
+            let starts = self.intact.spans(series).into_iter().map(|span| span.first);
+            plan.kept.extend(starts.filter(|full| in_window(&full)));
+            plan.kept.extend(ages.first_of_each(&intact, HOUR));
+            plan.kept.extend(intact.last().into_iter().chain(&failed));
+        }
+        if let Some(floor) = floor.filter(|_| floor > catalog.floor(series) && end > Index(0)) {
+            plan.floors.push(Note { series, fact: Fact::Floor(floor) });
+        }
+        let floor = floor.unwrap_or_default();
+        let fulls = catalog.fulls(series).filter(|full| !plan.kept.contains(full));
+        let fulls = fulls.flat_map(|full| [full.marker(), full.to_string()]);
+        let logs = catalog.logs_after(series, Index(0)).map(|(_, piece)| piece);
+        let logs = logs.filter(|log| log.end.index <= floor).map(Piece::to_string);
+        match has_expired {
+            // From its end, so that no log piece is left without the pieces before it.
+            true => plan.obsolete.extend(logs.rev().chain(fulls)),
+            false => plan.obsolete.extend(fulls.chain(logs)),
+        }
+        let before = |limit| move |it: &&Piece| it.series == series && it.end.index < limit;
+        let unmarked = catalog.unmarked.iter().filter(before(settled)).map(Piece::to_string);
+        let past_floor = Index(floor.0.saturating_add(1));
+        let vanished = catalog.vanished.iter().filter(before(past_floor)).map(Piece::marker);
+        let temporary = catalog.temporary.iter().filter(|it| it.0 == series && it.1 < settled);
+        plan.obsolete.extend(unmarked.chain(vanished).chain(temporary.map(|it| it.2.clone())));
+    }
+
+    /// The notes of a series, other than heartbeats, that say nothing about what is kept. `start` is
+    /// the first entry of the window. A label goes last, so that nothing is left without one.
+    fn obsolete_notes(&self, series: Series, start: Index) -> impl Iterator<Item = &Note> {
+        let (catalog, notes) = (self.catalog, self.catalog.notes_of(series));
+        let is_empty = series != self.current
+            && catalog.extent(series).index == Index(0)
+            && catalog.temporary.iter().all(|it| it.0 != series);
+        let floor = catalog.floor(series);
+        let newest_jump = notes.last().map(|note| note.fact);
+        notes.iter().rev().filter(move |note| match (note.fact, newest_jump) {
+            _ if is_empty => true,
+            (Fact::Floor(index), _) => Some(index) < floor,
+            (Fact::Clock(index, jump), Some(fact @ Fact::Clock(_, newest))) => {
+                index < start || note.fact != fact && newest.join(jump) == newest
+            }
+            _ => false,
+        })
+    }
 }

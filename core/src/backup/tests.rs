@@ -3,7 +3,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
+use super::audit::{Audit, Audited};
+use super::note::{Branch, Fact, Heartbeat, Jump, Label, Note, Parent};
 use super::*;
+use crate::history::HistoryId;
 use crate::raft::{Entry, EntryKind, Index, Position, Term};
 use crate::store::command::{Body, Command, Identity};
 use crate::store::{State, v3};
@@ -22,6 +25,64 @@ struct Target {
     /// How many hours the leader's clock is ahead.
     skew: i64,
     last_full: Option<Piece>,
+    label: Label,
+    /// So many reads fail, and the time that was spent waiting.
+    outages: usize,
+    paused: Duration,
+}
+
+impl Fetch for Target {
+    fn fetch(&mut self, piece: &Piece, take: Take<'_>) -> Result<(), Fault> {
+        if piece.taken().is_none() && self.outages > 0 {
+            self.outages -= 1;
+            return Err(Fault::Unavailable("SlowDown".into()));
+        }
+        take(self.files.get(&piece.to_string()).ok_or(Fault::Missing)?.clone())
+            .map_err(Fault::Damaged)
+    }
+
+    fn pause(&mut self, time: Duration) {
+        self.paused += time;
+    }
+}
+
+impl Store for Target {
+    fn reload_keys(&mut self) -> Result<KeyRing, String> {
+        Ok(KeyRing::default())
+    }
+
+    fn prepare(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    fn files(&mut self) -> Result<Listing, Fault> {
+        Ok(self.files.iter().map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
+    }
+
+    fn write(&mut self, _: &Piece, _: Parts<'_>) -> Result<(), Fault> {
+        unreachable!("these tests store their pieces themselves")
+    }
+
+    fn inspect(&mut self, _: &Piece) -> Result<u64, Fault> {
+        unreachable!("nothing is encrypted")
+    }
+
+    fn touch(&mut self, name: &str) -> Result<(), Fault> {
+        self.files.insert(name.into(), Bytes::new());
+        Ok(())
+    }
+
+    fn peek(&mut self, name: &str) -> Result<(), Fault> {
+        self.files.get(name).map(drop).ok_or(Fault::Missing)
+    }
+
+    /// Retention may be interrupted after any file.
+    fn delete(&mut self, name: &str) -> Result<(), Fault> {
+        let before = self.losses().len();
+        assert!(self.files.remove(name).is_some(), "{name}");
+        assert!(self.losses().len() <= before, "after {name}: {:?}", self.losses());
+        Ok(())
+    }
 }
 
 impl Source for Target {
@@ -38,6 +99,15 @@ fn hours(count: i64) -> WallTime {
     WallTime(count * HOUR)
 }
 
+fn label(history: u8) -> Label {
+    let branch = Branch { history: HistoryId(history.into()), number: 0 };
+    Label { branch, born: hours(1), parent: None }
+}
+
+fn keeping(hours: u64, days: usize, weeks: usize) -> Retention {
+    Retention { window: Duration::from_secs(hours * 3_600), days, weeks }
+}
+
 impl Target {
     fn new() -> Self {
         let series = Series { begun: WallTime(0), cluster: CLUSTER };
@@ -49,7 +119,67 @@ impl Target {
             term: Term(1),
             skew: 0,
             last_full: None,
+            label: label(1),
+            outages: 0,
+            paused: Duration::ZERO,
         }
+    }
+
+    /// A cluster with this history, which has stored a full backup after so many entries.
+    fn labelled(history: u8, entries: u64) -> Self {
+        let mut target = Self { label: label(history), ..Self::new() };
+        target.begin_series(entries);
+        target
+    }
+
+    /// Leaves a gap of so many entries.
+    fn begin_series(&mut self, entries: u64) {
+        let gap = self.log(entries);
+        self.files.remove(&gap);
+        self.series.begun = WallTime(self.point.time.0 + self.label.branch.history.0 as i64);
+        self.full();
+        self.note(Fact::Label(self.label));
+        self.note(Fact::Floor(self.point.index));
+        self.heartbeat(0);
+    }
+
+    fn note(&mut self, fact: Fact) {
+        self.files.insert(Note { series: self.series, fact }.to_string(), Bytes::new());
+    }
+
+    /// So many seconds after the last entry.
+    fn heartbeat(&mut self, seconds: u64) {
+        let Point { index, term, time: stamp } = self.point;
+        let (uptime, time) =
+            (1_000 * (3_600 * index.0 + seconds), stamp + Duration::from_secs(seconds));
+        self.note(Fact::Heartbeat(Heartbeat { term, uptime, index, stamp, time, key: None }));
+    }
+
+    /// An hour passes with one write, a full backup and retention.
+    fn live(&mut self, retention: Retention) -> Audited {
+        self.log(1);
+        self.full();
+        self.heartbeat(0);
+        self.audit(retention)
+    }
+
+    fn audit(&mut self, retention: Retention) -> Audited {
+        let Self { series, label, term, last_full: latest, .. } = *self;
+        let (tip, failed, expected) = (self.point.index, [].into(), [].into());
+        let audit = Audit { series, label, term, tip, latest, retention, failed, expected };
+        audit.run(self).expect("the target answers")
+    }
+
+    /// The index that a request gives.
+    fn request(&mut self, goal: Goal) -> Result<u64, Refusal> {
+        Request::new(goal).restore(self).map(|it| it.restored.point.index.0)
+    }
+
+    /// The first and last index of each restorable range.
+    fn spans(&self) -> Vec<(u64, u64)> {
+        let catalog = self.catalog();
+        let spans = catalog.series().flat_map(|series| catalog.spans(series));
+        spans.map(|span| (span.first.end.index.0, span.end.index.0)).collect()
     }
 
     fn full(&mut self) -> String {
@@ -57,7 +187,7 @@ impl Target {
         let mut writer = self.state.begin_checkpoint(at).expect("nothing is under way");
         let bytes = Vec::from_iter(core::iter::from_fn(|| writer.next_chunk(&mut self.state)));
         let bytes = Bytes::from(bytes.concat());
-        let taken = WallTime(self.point.time.0 + self.skew * HOUR);
+        let taken = self.point.time;
         let piece = Piece::of_checkpoint(self.series, taken, &bytes).expect("intact");
         self.last_full = Some(piece);
         self.files.extend([(piece.to_string(), bytes), (piece.marker(), Bytes::new())]);
@@ -70,7 +200,8 @@ impl Target {
             let index = start.index.0 + step;
             let (key, value) = (Bytes::from(format!("{index}")), Some(Bytes::new()));
             let put = v3::Put { key, value, lease: Some(None), previous: false };
-            let (stamp, body) = (hours(index.cast_signed()), Body::V3(v3::Write::Put(put)));
+            let (stamp, body) =
+                (hours(index.cast_signed() + self.skew), Body::V3(v3::Write::Put(put)));
             let command =
                 Command { identity: Identity::default(), stamp, user: Bytes::new(), body };
             let entry = Entry::new(self.term, Index(index), EntryKind::Command, command.encode());
@@ -95,21 +226,9 @@ impl Target {
         Ok(restored.point.index.0)
     }
 
-    fn obsolete(&self, retention: Retention) -> Vec<String> {
-        self.catalog().obsolete(&self.last_full.expect("one was stored"), retention)
-    }
-
-    fn holes(&self) -> Vec<Hole> {
+    fn losses(&self) -> Vec<String> {
         let catalog = self.catalog();
-        catalog.series().flat_map(|series| catalog.holes(series)).collect()
-    }
-
-    /// It may be interrupted after any file.
-    fn prune(&mut self, retention: Retention) {
-        for name in self.obsolete(retention) {
-            assert!(self.files.remove(&name).is_some());
-            assert_eq!(self.holes(), [], "after {name}");
-        }
+        catalog.all_series().into_iter().flat_map(|series| catalog.losses(series)).collect()
     }
 }
 
@@ -192,136 +311,154 @@ fn a_restore_stops_before_a_damaged_or_missing_piece() {
 }
 
 #[test]
-fn a_full_backup_counts_only_with_its_marker() {
-    let mut target = Target::new();
-    let full = target.full();
-    target.files.remove(&format!("{full}.verified"));
-    assert_eq!(target.restore(Goal::Latest), Err(RestoreError::TooEarly(None)));
-    target.log(1);
-    target.full();
-    assert_eq!(target.obsolete(Retention::default())[1..], [full]);
+fn notes_keep_their_names() {
+    let mut target = Target::labelled(1, 10);
+    let extent = target.catalog().extent(target.series);
+    let parent = Some(Parent { history: HistoryId(1), revision: 11, extent });
+    target.note(Fact::Label(Label { parent, ..label(2) }));
+    target.note(Fact::Clock(Index(10), Jump { from: WallTime(-1), to: WallTime(255) }));
+    let names = Vec::from_iter(target.files.keys().filter(|name| Note::parse(name).is_some()));
+    let [one, two] = [1, 2].map(HistoryId);
+    let expected = [
+        "clock-a-ffffffffffffffff-ff".into(),
+        "floor-a".into(),
+        "heartbeat-00000001-0002255100-a-20bde7364000-20bde7364000-0".into(),
+        format!("history-{one}-0-34630b8a000"),
+        format!("history-{two}-0-34630b8a000-{one}-b-a-1-2255100"),
+    ];
+    let expected = expected.map(|rest: String| format!("{}-{rest}.meta", target.series));
+    assert_eq!(names, Vec::from_iter(&expected));
+    assert!(names.iter().all(|name| Piece::parse(name).is_none()));
 }
 
 #[test]
-fn two_clusters_in_one_target_are_kept_apart() {
-    let (mut target, mut other) = (Target::new(), Target::new());
-    other.series.cluster = ClusterId(8);
-    for writer in [&mut target, &mut other] {
-        writer.full();
-        writer.log(1);
-        writer.full();
+fn a_full_backup_without_its_marker_replaces_nothing() {
+    let mut target = Target::labelled(1, 1);
+    target.log(1);
+    let full = target.full();
+    target.files.remove(&format!("{full}.verified"));
+    target.audit(Retention::default());
+    assert_eq!(target.spans(), [(1, 2)]);
+    target.live(Retention::default());
+    assert_eq!((target.spans(), target.files.contains_key(&full)), (vec![(3, 3)], false));
+}
+
+#[test]
+fn histories_with_one_cluster_id_are_kept_apart() {
+    let (mut target, mut lost) = (Target::labelled(1, 1), Target::labelled(2, 1));
+    lost.log(19);
+    lost.files.insert("notes.txt".into(), Bytes::new());
+    target.files.extend(lost.files.clone());
+    let Err(Refusal::Ambiguous(all)) = target.request(Goal::Latest) else { panic!("it chose") };
+    assert_eq!(Vec::from_iter(all.iter().map(|it| it.end)), [Some((2, 1)), Some((21, 20))]);
+    assert_eq!(target.request(Goal::Revision(9)), Ok(8), "only one has that revision");
+    for _ in 0..30 {
+        assert_eq!(target.live(Retention::default()).rivals, [lost.series]);
     }
-    other.files.insert("notes.txt".into(), Bytes::new());
-    target.files.extend(other.files.clone());
-    assert!(matches!(target.restore(Goal::Latest), Err(RestoreError::Ambiguous(..))));
-    target.prune(Retention::default());
-    assert!(other.files.keys().all(|name| target.files.contains_key(name)));
-    assert_eq!(target.files.len(), other.files.len() + 2);
+    assert!(lost.files.keys().all(|name| target.files.contains_key(name)));
+    assert!(matches!(target.request(Goal::Revision(9)), Err(Refusal::Ambiguous(_))));
+}
+
+#[test]
+fn a_child_is_followed_until_its_idle_parent_shows_that_it_runs() {
+    let (mut target, mut child) = (Target::labelled(1, 1), Target::new());
+    target.log(3);
+    let extent = target.catalog().extent(target.series);
+    let parent = Some(Parent { history: HistoryId(1), revision: 5, extent });
+    child.label = Label { parent, born: hours(6), ..label(2) };
+    child.begin_series(6);
+    target.files.extend(child.files);
+    assert_eq!(target.request(Goal::Latest), Ok(6));
+    assert_eq!(target.request(Goal::Time(hours(3))), Ok(3));
+    assert_eq!(target.request(Goal::Revision(4)), Ok(3));
+    target.heartbeat(10);
+    assert!(matches!(target.request(Goal::Latest), Err(Refusal::Ambiguous(_))));
+}
+
+#[test]
+fn a_time_is_restored_only_as_far_as_the_heartbeats_reach() {
+    let mut target = Target::labelled(1, 1);
+    let last = target.log(1);
+    target.heartbeat(10);
+    let until = hours(2) + Duration::from_secs(10);
+    assert_eq!(target.request(Goal::Time(until)), Ok(2));
+    assert_eq!(
+        target.request(Goal::Time(hours(3))),
+        Err(Refusal::Uncovered { until, revision: 3 })
+    );
+    target.files.remove(&last);
+    assert!(matches!(target.request(Goal::Latest), Err(Refusal::Incomplete(_))));
+    assert_eq!(target.losses(), ["the log piece with the entries 2 to 2 is missing"]);
+}
+
+#[test]
+fn a_time_that_the_clock_has_passed_twice_gives_a_choice_of_revisions() {
+    let mut target = Target::labelled(1, 1);
+    for (skew, count) in [(0, 2), (100, 1), (0, 3)] {
+        target.skew = skew;
+        target.log(count);
+    }
+    let refusal = target.request(Goal::Time(hours(6)));
+    let Err(Refusal::ClockJump(offers)) = refusal else { panic!("{refusal:?}") };
+    assert_eq!(Vec::from_iter(offers.iter().map(|(_, revision)| *revision)), [4, 7]);
+    assert_eq!(target.request(Goal::Time(hours(2))), Ok(2));
+}
+
+#[test]
+fn an_unreadable_piece_is_waited_for_and_then_named() {
+    let mut target = Target::labelled(1, 1);
+    target.log(2);
+    target.outages = 3;
+    assert_eq!((target.request(Goal::Latest), target.paused.as_millis()), (Ok(3), 1_750));
+    target.outages = usize::MAX;
+    assert!(matches!(target.request(Goal::Latest), Err(Refusal::Unreadable(_))));
 }
 
 #[test]
 fn retention_keeps_its_window_and_one_backup_for_each_day_and_week() {
-    let retention = Retention { window: Duration::from_secs(5 * 3_600), days: 3, weeks: 2 };
-    let mut target = Target::new();
-    for _ in 0..200 {
-        target.log(2);
-        target.full();
-        target.prune(retention);
+    let mut target = Target::labelled(1, 1);
+    for _ in 1..400 {
+        assert!(target.live(keeping(5, 3, 2)).losses.is_empty());
     }
-    let spans = target.catalog().spans(target.series);
-    let spans = Vec::from_iter(spans.iter().map(|it| (it.first.end.index.0, it.end.index.0)));
-    assert_eq!(spans, vec![(168, 168), (336, 336), (360, 360), (384, 384), (394, 400)]);
-    assert_eq!(target.restore(Goal::Time(hours(395))), Ok(395));
+    assert_eq!(target.spans(), [(168, 168), (336, 336), (360, 360), (384, 384), (395, 400)]);
+    assert_eq!(target.request(Goal::Time(hours(396))), Ok(396));
     assert_eq!(target.restore(Goal::Time(hours(370))).map_err(last_index), Err(Some(360)));
+    assert!(target.files.len() < 45, "{:#?}", target.files.keys());
 }
 
 #[test]
-fn a_series_outlives_a_long_outage_by_a_whole_window() {
-    let retention = Retention { window: Duration::from_secs(5 * 3_600), days: 0, weeks: 0 };
-    let mut target = Target::new();
-    target.full();
-    target.log(3);
-    let lost = target.log(100);
-    target.files.remove(&lost);
-    target.series.begun = target.point.time;
-    for _ in 0..5 {
-        target.full();
-        target.prune(retention);
-        assert_eq!(target.restore(Goal::Time(hours(50))), Ok(3));
-        target.log(1);
-    }
-    target.full();
-    target.prune(retention);
-    assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
-}
-
-#[test]
-fn a_backup_with_a_wrong_time_does_not_collapse_the_window() {
-    let retention = Retention { window: Duration::from_secs(5 * 3_600), days: 0, weeks: 0 };
-    for (skew, expected) in [(-15, [16, 17, 18, 20, 20, 21]), (10_000, [16, 17, 18, 19, 19, 21])] {
-        let (mut target, mut starts) = (Target::new(), Vec::new());
-        for hour in 1..=26 {
-            target.log(1);
-            target.skew = if hour == 20 { skew } else { 0 };
-            target.full();
-            if hour > 20 {
-                target.prune(retention);
-                starts.push(target.catalog().spans(target.series)[0].first.end.index.0);
-            }
+fn a_wrong_clock_costs_no_restore_point() {
+    for skews in [[-15; 9], [10_000; 9], [24, 48, 72, 96, 120, 144, 168, 192, 216]] {
+        let mut target = Target::labelled(1, 1);
+        for skew in [0; 50].into_iter().chain(skews) {
+            target.skew = skew;
+            target.live(keeping(5, 2, 0));
         }
-        assert_eq!(starts, expected, "{skew} hours ahead");
+        for index in [24, 48, 55, 56, 57, 58, 59, 60] {
+            assert_eq!(target.request(Goal::Revision(index + 1)), Ok(index as u64), "{skews:?}");
+        }
     }
 }
 
 #[test]
-fn the_series_of_the_present_leader_survives_a_former_leaders_clock() {
-    let mut target = Target::new();
-    (target.series.begun, target.skew) = (hours(10_000), 10_000);
-    target.log(1);
-    target.full();
-    let former = target.last_full;
-    (target.series.begun, target.skew, target.term) = (hours(2), 0, Term(2));
-    target.log(1);
-    target.full();
-    target.log(1);
-    for stored in [target.last_full, former] {
-        target.last_full = stored;
-        target.prune(Retention::default());
-        assert_eq!(target.restore(Goal::Latest), Ok(3));
+fn a_series_outlives_a_long_outage_by_a_whole_window_and_then_goes_entirely() {
+    let mut target = Target::labelled(1, 1);
+    target.log(3);
+    target.begin_series(100);
+    for _ in 0..4 {
+        target.live(keeping(5, 0, 0));
+        assert_eq!(target.request(Goal::Time(hours(3))), Ok(3));
+        assert!(matches!(target.request(Goal::Time(hours(50))), Err(Refusal::Incomplete(_))));
     }
+    target.live(keeping(5, 0, 0));
+    target.live(keeping(5, 0, 0));
+    assert_eq!(target.catalog().all_series(), [target.series].into());
 }
 
 #[test]
-fn an_expired_series_is_deleted_from_its_end_and_a_late_upload_with_the_next_backup() {
-    let mut target = Target::new();
-    target.log(1);
-    target.full();
-    let [.., late] = [1, 1, 1].map(|count| target.log(count));
-    let late = target.files.remove_entry(&late);
-    target.series.begun = target.point.time;
-    for expected_series in [2, 1] {
-        target.full();
-        target.prune(Retention::default());
-        assert_eq!(target.catalog().series().count(), expected_series);
-        target.log(1);
-    }
-    target.files.extend(late);
-    assert_eq!((target.holes().len(), target.restore(Goal::Latest)), (1, Ok(6)));
-    target.full();
-    target.prune(Retention::default());
-    assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
-}
-
-#[test]
-fn a_cluster_that_began_after_a_revision_does_not_make_it_ambiguous() {
-    let (mut target, mut copy) = (Target::new(), Target::new());
-    target.full();
-    target.log(9);
-    copy.series = Series { begun: hours(5), cluster: ClusterId(8) };
-    copy.log(5);
-    copy.full();
-    copy.log(2);
-    target.files.extend(copy.files);
-    assert_eq!(target.restore(Goal::Revision(3)), Ok(2));
-    assert!(matches!(target.restore(Goal::Revision(7)), Err(RestoreError::Ambiguous(..))));
+fn an_expired_full_backup_is_a_loss_until_the_window_has_passed_it() {
+    let mut target = Target::labelled(1, 1);
+    target.files.retain(|name, _| !name.contains("-full-"));
+    let losses = [(); 5].map(|()| target.live(keeping(3, 0, 0)).losses.len());
+    assert_eq!((losses[0], losses[2], losses[4]), (1, 1, 0));
 }

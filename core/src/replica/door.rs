@@ -168,6 +168,8 @@ pub enum Message {
     },
     /// Whether the sender is ready to finalize an upgrade. Sent only to peers that support level 3.
     Readiness(super::Readiness),
+    /// The sender's part in the backup. Sent only to peers that support level 3.
+    Backup(Box<backup::Report>),
 }
 
 impl Message {
@@ -176,7 +178,7 @@ impl Message {
     pub fn level(&self) -> Level {
         match self {
             Self::Refuse { failure, .. } => failure.level(),
-            Self::Readiness(_) => Level::Three,
+            Self::Readiness(_) | Self::Backup(_) => Level::Three,
             Self::Raft(_)
             | Self::Forward(_)
             | Self::Report(_)

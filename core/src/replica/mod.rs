@@ -65,7 +65,7 @@ pub use machine::Operation;
 pub use snapshots::inbound::Installation;
 pub(crate) use storage::mark::Remembered;
 
-use backups::Backups;
+use backups::{Backups, PeerReports};
 use clients::credentials::Credentials;
 use clients::jobs::Jobs;
 use clients::leases::Leases;
@@ -129,6 +129,7 @@ pub struct Replica {
     clock: ClusterClock,
     reports: Reports,
     backups: Option<Box<Backups>>,
+    backup_reports: PeerReports,
     importer: Option<Importer>,
     source_reads: SourceReads,
     leader_changed_at: Option<Instant>,
@@ -196,6 +197,7 @@ impl Replica {
             clock,
             reports: Reports::default(),
             backups: None,
+            backup_reports: PeerReports::default(),
             importer: None,
             source_reads: SourceReads::default(),
             leader_changed_at: None,
@@ -229,7 +231,7 @@ impl Replica {
                 self.on_failed(lane, ticket, failure, effects);
             }
             Input::Read(id, bytes) if self.backups.as_ref().is_some_and(|it| it.owns(id)) => {
-                self.with_backups(effects, |backups, context| backups.on_read(bytes, context));
+                self.on_backup_read(bytes, effects);
             }
             Input::Read(id, bytes) => {
                 let (now, way) = (now.monotonic, (&mut self.raft, &mut self.out));
@@ -256,6 +258,7 @@ impl Replica {
             self.raft.role() == RoleName::Leader && self.machine.applied().term == self.raft.term();
         let duty = leads.then(|| self.duties.deadline(self.now.monotonic, self.machine.state()));
         let handover = self.stopping_since.map(|since| since + life::ending::HANDOVER_TIME);
+        let handover = self.last_upload_deadline().or(handover);
         let farewell = self.farewells.deadline(&self.options);
         self.raft.deadline().or_earlier(&[
             self.proposals.writes.deadline(),
@@ -270,7 +273,7 @@ impl Replica {
             self.report_due(),
             self.levels.deadline(self.machine.state()),
             self.repair.as_ref().and_then(Repair::deadline),
-            self.backups.as_ref().and_then(|backups| backups.deadline()),
+            self.backup_deadline(),
             self.importer.as_ref().and_then(Importer::deadline),
             self.source_reads.deadline(),
             duty,
@@ -405,6 +408,7 @@ impl Replica {
                 }
             }
             Message::Readiness(readiness) => self.levels.report_readiness(from, readiness),
+            Message::Backup(report) => self.on_backup_report(from, *report),
             Message::Published(incarnation) => self.on_published(incarnation),
             Message::LeaseQuestion { number, lease, renews } => {
                 self.on_lease_question(from, number, Purpose::LeaseTime { lease, renews });
@@ -503,8 +507,7 @@ impl Replica {
         self.keep_leases(effects);
         let leads_in = self.leads_in();
         self.advance_import(leads_in, effects);
-        let backs_up_in = leads_in.filter(|_| !self.is_importing());
-        self.with_backups(effects, |backups, context| backups.advance(backs_up_in, context));
+        self.advance_backups(effects);
         self.submit(effects);
         self.drain_raft(effects);
         if self.reads.len() > 0 && self.raft.fenced_at().is_none() {

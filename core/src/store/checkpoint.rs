@@ -60,6 +60,8 @@ mod kind {
     pub(super) const AUTHORS: u8 = 9;
     /// The parent of the state's history, before the leases. Only from level 3 on.
     pub(super) const LINEAGE: u8 = 24;
+    /// Where the cluster is backed up, after the lineage. Only from level 3 on.
+    pub(super) const BACKUP: u8 = 25;
     /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
     /// The progress of a live import, after the authors.
@@ -78,6 +80,7 @@ pub struct Writer {
     authors: Rc<v3::Authors>,
     live_import: Option<Progress>,
     lineage: Option<Lineage>,
+    backup: Option<crate::backup::Record>,
     source_watch: Option<Rc<SourceWatch>>,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
@@ -151,6 +154,7 @@ impl Writer {
             authors,
             live_import: particulars.live_import.clone(),
             lineage: particulars.lineage,
+            backup: particulars.backup.as_deref().cloned(),
             source_watch: particulars.source_watch.clone(),
             v3,
             hashes,
@@ -212,6 +216,11 @@ impl Writer {
         if let Some(lineage) = self.lineage.take() {
             open_chunk(&mut self.chunk, kind::LINEAGE);
             lineage.write(&mut self.chunk);
+            out.extend_from_slice(&self.close_chunk());
+        }
+        if let Some(record) = self.backup.take() {
+            open_chunk(&mut self.chunk, kind::BACKUP);
+            record.write(&mut self.chunk);
             out.extend_from_slice(&self.close_chunk());
         }
         match self.stage {

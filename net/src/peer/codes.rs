@@ -30,6 +30,7 @@ pub(super) mod message {
     pub(crate) const LEASE_QUESTION: u32 = 13;
     pub(crate) const LEASE_ANSWER: u32 = 14;
     pub(crate) const READINESS: u32 = 20;
+    pub(crate) const BACKUP: u32 = 21;
 }
 
 /// A value that is sent as a number, followed by the fields that the number calls for.

@@ -125,6 +125,7 @@ fn messages() -> Vec<(String, Message)> {
         ("Forward", Message::Forward(Bytes::from_static(b"command"))),
         ("Report", Message::Report(report)),
         ("Readiness", Message::Readiness(quorra_core::replica::Readiness::default())),
+        ("Backup", Message::Backup(Box::default())),
         ("Published", Message::Published(incarnation)),
         ("LeaseQuestion", Message::LeaseQuestion { number: 5, lease, renews: true }),
         ("LeaseAnswer", Message::LeaseAnswer { number: 5, time }),

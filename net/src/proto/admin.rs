@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::declare::messages;
+use super::insight::BackupWindow;
 
 messages! {
     package "quorra";
@@ -10,9 +11,11 @@ messages! {
     BackupRequest {
         /// Start a full backup. Only the leader does; the response does not wait for it.
         1 start: bool,
+        /// Record that the cluster is no longer backed up. No member may have --backup-to.
+        2 forget: bool,
     }
 
-    /// Only the leader knows the fields after `leader_urls`.
+    /// Only the leader knows the fields from `complete_until` to `failures`.
     BackupResponse {
         1 member: String,
         /// The value of --backup-to. Empty if this member has none.
@@ -31,6 +34,11 @@ messages! {
         8 failure: String,
         /// The number of failed attempts since the member started.
         9 failures: u64,
+        /// The series that the leader writes to.
+        10 series: String,
+        11 window: Option<BackupWindow>,
+        /// Whether this member backs up, or could if it became the leader.
+        12 can_take_over: bool,
     }
 
     UpgradeRequest {

@@ -196,6 +196,18 @@ messages! {
         11 links: Vec<Link>,
         /// The cluster's ID.
         12 cluster: String,
+        /// Absent unless the cluster is backed up continuously.
+        13 backup: Option<BackupWindow>,
+    }
+
+    /// What can be restored from the continuous backup. A time is zero while it is not known.
+    BackupWindow {
+        /// Every point from this time on can be restored.
+        1 from: i64,
+        /// Every write that was acknowledged before this time is in the backup.
+        2 until: i64,
+        /// When the leader last verified all kept pieces.
+        3 verified: i64,
     }
 
     /// An unreachable member has its last reported statistics, or none if it never reported any.

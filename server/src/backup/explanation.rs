@@ -2,7 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use quorra_core::backup::{Catalog, Content, Damaged, Hole, Piece, RestoreError, Series};
+use quorra_core::backup::{
+    Damaged, Hole, Overview, Piece, Point, Recovered, Refusal, RestoreError,
+};
 use quorra_core::time::WallTime;
 
 /// In RFC 3339 and UTC, exact enough for `--at-time` to select the same entry.
@@ -12,64 +14,128 @@ pub fn timestamp(time: WallTime) -> String {
         .to_string()
 }
 
-/// The oldest time that a full backup restores. One that precedes the cluster's first write has no
-/// time of its own, and counts from the start of its series.
+/// To the second, for people.
+#[must_use]
+pub fn short_time(time: WallTime) -> String {
+    let exact = timestamp(time).replace('T', " ");
+    format!("{} UTC", exact.split('.').next().unwrap_or_default())
+}
+
+/// See [`Piece::start_time`].
 #[must_use]
 pub fn start_time(full: &Piece) -> WallTime {
-    if full.end.time.0 > 0 { full.end.time } else { full.series.begun }
+    full.start_time()
 }
 
 /// A sentence without its period.
 #[must_use]
-pub fn describe_hole(Hole { after, last }: Hole) -> String {
-    match after.index.0 {
-        0 => format!(
-            "the full backup before entry {}, or its .verified file, is missing",
-            last.next()
-        ),
-        _ => format!("the log piece with the entries {} to {last} is missing", after.index.next()),
-    }
+pub fn describe_hole(hole: Hole) -> String {
+    hole.to_string()
 }
 
-pub(super) fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {
+fn describe_damage(Damaged { piece, reason }: &Damaged) -> String {
     format!("{piece} cannot be used: {reason}")
 }
 
-/// The warning for a restore that ends at `end`, before the time that was asked for.
-pub(super) fn describe_end(catalog: &Catalog, series: Series, end: WallTime) -> String {
-    let own = catalog.series().filter(|other| other.cluster == series.cluster);
-    let starts = own.flat_map(|other| catalog.fulls(other)).map(start_time);
-    match starts.filter(|start| *start > end).min().map(timestamp) {
-        Some(next) => format!(
-            "the backup has a gap from {} to {next}. Any writes in it are missing",
-            timestamp(end)
+/// What the operator should know about a restored point.
+pub(super) fn warnings(recovered: &Recovered, has_key: bool) -> Vec<String> {
+    let Recovered { restored, series, .. } = recovered;
+    let damaged = restored.damaged.iter().map(describe_damage);
+    let others = [
+        recovered.has_alternatives.then(|| {
+            format!(
+                "several histories have written to this backup, and the series {series} was chosen. \
+                 To choose another one, see \"quorractl backup list\", and give --series"
+            )
+        }),
+        recovered.continued_in.map(|later| format!("this history has newer writes in the series {later}")),
+        (!restored.is_exact).then(|| {
+            let end = timestamp(restored.point.time);
+            format!("the backup has no write after {end}. Any later ones are missing")
+        }),
+        recovered.has_later_commands.then(|| {
+            "the backup has no log up to that revision. Users, leases and v2 keys are as in the full \
+             backup that followed it"
+                .into()
+        }),
+        (has_key && recovered.has_plaintext).then(|| {
+            "a key was given, but some of the pieces are not encrypted. Check who has written them".into()
+        }),
+    ];
+    let damaged = damaged.map(|damage| format!("{damage}. Other pieces hold the same data"));
+    damaged.chain(others.into_iter().flatten()).collect()
+}
+
+pub(super) fn describe(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Unlisted(fault) => format!("cannot list the backup: {fault}"),
+        Refusal::Unreadable(Damaged { piece, reason }) => format!(
+            "cannot read {piece}: {reason}. The backup may well be intact, so fix that and try again"
         ),
-        None => {
-            format!("the backup has no write after {}. Any later ones are missing", timestamp(end))
+        Refusal::NoSuchSeries => {
+            "there is no series of that name. \"quorractl backup list\" shows them".into()
         }
+        Refusal::Ambiguous(all) => {
+            let list: String = all.iter().map(describe_series).collect();
+            format!("more than one history could be meant. Choose one with --series:{list}")
+        }
+        Refusal::Mixed(piece) => format!(
+            "two copies of one cluster have written different entries to this series, as {piece} \
+             shows. Choose an earlier point or another --series, or move the copy's pieces away"
+        ),
+        Refusal::ClockJump(offers) => {
+            let offer = |(point, revision): &(Point, i64)| {
+                format!(
+                    "\n  --at-revision {revision}, with the timestamp {}",
+                    timestamp(point.time)
+                )
+            };
+            format!(
+                "the leader's clock jumped or was wrong around that time, so the timestamps do not say \
+                 which writes came before it. Choose a revision instead. \"quorractl history KEY\" \
+                 shows those of a key, and these are nearest by their timestamps:{}",
+                String::from_iter(offers.iter().map(offer))
+            )
+        }
+        Refusal::Uncovered { until, revision } => format!(
+            "the backup does not cover that time. It has every write until {}. If the cluster is \
+             running, wait for the next upload. For the last point before that time, give \
+             --at-revision {revision}, and for another history, --series",
+            timestamp(*until)
+        ),
+        Refusal::Incomplete(error) => describe_incomplete(error),
+        other => format!("{other:?}"),
     }
 }
 
-pub(super) fn describe(error: &RestoreError) -> String {
+fn describe_series(overview: &Overview) -> String {
+    let Overview { series, history, parent, first, until, end, .. } = *overview;
+    let history = history.map_or_else(|| "unknown history".into(), |id| format!("history {id}"));
+    let parent = parent.map(|id| format!(", a child of {id}")).unwrap_or_default();
+    let from = short_time(first.map_or(series.begun, |full| full.start_time()));
+    let until = until.map(|until| format!(" to {}", short_time(until))).unwrap_or_default();
+    let content = match end.zip(first.and_then(|full| full.revision())) {
+        Some(((last, keys), first)) => {
+            format!("revisions {first} to {last}, v3 keys at the end: {keys}")
+        }
+        None => "its end is damaged, missing, or needs another --backup-key-file".into(),
+    };
+    format!("\n  --series {series}\n      from {from}{until}, {content}\n      {history}{parent}")
+}
+
+fn describe_incomplete(error: &RestoreError) -> String {
     match error {
         RestoreError::TooEarly(None) => "there is no verified full backup".into(),
-        RestoreError::TooEarly(Some(oldest)) => {
-            let revision = match oldest.content {
-                Content::Full { revision, .. } => format!(" with revision {revision},"),
-                Content::Log { .. } => String::new(),
-            };
-            format!(
-                "the backup does not go back that far. It starts{revision} at {}",
-                timestamp(start_time(oldest))
-            )
-        }
-        RestoreError::Ambiguous(one, other) => format!(
-            "two clusters wrote to this backup at that time. Choose --series {one} or --series {other}"
+        RestoreError::TooEarly(Some(oldest)) => format!(
+            "the backup does not go back that far. It starts with revision {}, at {}",
+            oldest.revision().unwrap_or_default(),
+            timestamp(oldest.start_time())
         ),
+        RestoreError::Ambiguous(one, other) => format!("choose --series {one} or --series {other}"),
         RestoreError::Unreached { last, damaged, hole } => {
-            let hole = hole
-                .as_ref()
-                .map(|hole| format!("{}, or retention has deleted it", describe_hole(**hole)));
+            let hole = hole.as_ref().map(|hole| {
+                format!("{hole}: it was lost, never uploaded, or deleted by retention")
+            });
             let mut causes = Vec::from_iter(damaged.iter().map(describe_damage).chain(hole));
             if causes.is_empty() {
                 causes.push("the backup ends before that revision".into());
@@ -79,8 +145,8 @@ pub(super) fn describe(error: &RestoreError) -> String {
                     "The last point before it that can be restored is revision {revision}, at {}",
                     timestamp(point.time)
                 ),
-                None => "No earlier point of this series can be restored. If \"quorractl backup list\" shows \
-                         another series, try it with --series".into(),
+                None => "No earlier point of this history can be restored. If \"quorractl backup list\" \
+                         shows another one, try it with --series".into(),
             };
             format!("{}. {advice}", causes.join("; "))
         }

@@ -60,7 +60,6 @@ impl Location {
     }
 
     /// The parent, and the last component of the path.
-    #[cfg_attr(not(test), allow(dead_code, reason = "for restoring a snapshot file from a bucket"))]
     pub(crate) fn split_file(&self) -> Option<(Self, String)> {
         let mut parent = self.clone();
         let name = match &mut parent {

@@ -8,15 +8,17 @@ mod encryption;
 mod explanation;
 mod location;
 mod restore;
+mod snapshot_file;
 mod storage;
 mod target;
 mod worker;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use quorra_core::backup::{Policy, Retention};
+use quorra_core::backup::{Policy, Retention, Safeguards};
 
-pub use self::explanation::{describe_hole, start_time, timestamp};
+pub use self::explanation::{describe_hole, short_time, start_time, timestamp};
 pub use self::location::Location;
 pub use self::restore::{Member, Point, Wanted};
 pub use self::storage::Access;
@@ -36,9 +38,21 @@ pub struct Settings {
     pub policy: Policy,
     /// `--backup-keep`
     pub retention: Retention,
+    /// `--backup-verify-every`
+    pub verify_interval: Duration,
+    /// `--backup-allow-plaintext`
+    pub allows_plaintext: bool,
 }
 
 impl Settings {
+    pub(crate) fn safeguards(&self) -> Safeguards {
+        let mut safeguards = Safeguards::default();
+        safeguards.retention = self.retention;
+        safeguards.verify_interval = self.verify_interval;
+        safeguards.allows_plaintext = self.allows_plaintext;
+        safeguards
+    }
+
     /// Checks the provider's variables and the key file, without touching the target or credentials.
     pub(crate) fn check(&self) -> Result<(), String> {
         storage::connect(&self.location, &self.access)?;

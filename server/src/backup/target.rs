@@ -1,37 +1,53 @@
-//! A backup target: a directory or an S3 prefix, and the key that its pieces are encrypted with.
+//! A backup target as the core sees it: a directory or a bucket, with encryption on top.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use bytes::Bytes;
-use quorra_core::backup::{self, Catalog, Piece, Source};
+use bytes::{Buf, Bytes};
+use quorra_core::backup::{
+    self, Catalog, Fault, Fetch, KeyRing, Listing, Parts, Piece, Source, Store, Take,
+};
+use sha2::{Digest, Sha256};
 
 use super::Location;
-use super::encryption::Keys;
+use super::encryption::{Keys, WRONG_KEY};
 use super::storage::{Access, Storage, connect};
 
 /// How much of a piece is passed on at a time.
 const READ_BYTES: u64 = 1 << 20;
+/// How every encrypted file begins.
+pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+/// An age header with one recipient, a nonce and a tag take more.
+const ENCRYPTED_BYTES_MIN: u64 = 200;
 
 type OnProgress = Box<dyn FnMut(&Piece, u64) + Send>;
 
 /// See the module.
 pub struct Target {
     storage: Box<dyn Storage>,
+    key_file: Option<PathBuf>,
     keys: Option<Keys>,
-    /// The last read has failed for a reason that says nothing about the piece.
-    is_unreachable: bool,
+    /// The last piece that was encrypted to a public key alone, and the digest of what was sent.
+    sent: Option<(Piece, [u8; 32])>,
     /// Is told the piece that is being read, and how much of it was read.
     pub on_progress: OnProgress,
+}
+
+fn fault(error: io::Error) -> Fault {
+    match error.kind() {
+        ErrorKind::NotFound => Fault::Missing,
+        _ => Fault::Unavailable(error.to_string()),
+    }
 }
 
 impl Target {
     /// Reads the key and the settings. The target itself is not contacted yet.
     ///
     /// # Errors
-    /// If the key file or the settings for S3 are invalid.
+    /// If the key file or the settings for a bucket are invalid.
     pub fn new(location: &Location, key_file: Option<&Path>) -> Result<Self, String> {
         Self::with_access(location, key_file, &Access::default())
     }
@@ -45,9 +61,13 @@ impl Target {
         key_file: Option<&Path>,
         access: &Access,
     ) -> Result<Self, String> {
-        let storage = connect(location, access)?;
-        let keys = key_file.map(Keys::read).transpose()?;
-        Ok(Self { storage, keys, is_unreachable: false, on_progress: Box::new(|_, _| {}) })
+        Ok(Self {
+            storage: connect(location, access)?,
+            key_file: key_file.map(Path::to_owned),
+            keys: key_file.map(Keys::read).transpose()?,
+            sent: None,
+            on_progress: Box::new(|_, _| {}),
+        })
     }
 
     /// Whether a key file was given.
@@ -56,99 +76,182 @@ impl Target {
         self.keys.is_some()
     }
 
-    /// The pieces, and the size of each file by its name.
+    /// The pieces, and the size of each file by its name. [`backup::list`] also retries.
     ///
     /// # Errors
     /// If the target cannot be reached.
     pub fn list(&self) -> Result<(Catalog, BTreeMap<String, u64>), String> {
         let sizes =
             self.storage.list().map_err(|error| format!("cannot list the backup: {error}"))?;
-        Ok((Catalog::of(sizes.keys().map(String::as_str)), sizes))
+        Ok((Catalog::of_listing(&sizes), sizes))
     }
 
-    pub(super) fn prepare(&self) -> io::Result<()> {
-        self.storage.prepare()
-    }
-
-    pub(super) fn delete(&self, name: &str) -> Result<(), String> {
-        self.storage.delete(name).map_err(|error| format!("cannot delete {name}: {error}"))
-    }
-
-    /// Whether a piece is intact.
+    /// The same, with retries.
     ///
     /// # Errors
-    /// If it cannot be read to find that out.
-    pub(super) fn check(&mut self, piece: &Piece) -> Result<Result<(), String>, String> {
-        match backup::verify(piece, self) {
-            Err(reason) if self.is_unreachable => Err(format!("cannot read {piece}: {reason}")),
-            verdict => Ok(verdict),
-        }
+    /// If the target still cannot be reached.
+    pub fn catalog(&mut self) -> Result<(Catalog, Listing), String> {
+        let sizes = backup::list(self).map_err(|it| format!("cannot list the backup: {it}"))?;
+        Ok((Catalog::of_listing(&sizes), sizes))
     }
 
-    /// Stores a piece, encrypted if there is a key, and reads it back. Returns it as it is named.
-    pub(super) fn store(&mut self, piece: Piece, mut content: impl Read) -> Result<Piece, String> {
-        let piece = Piece { is_encrypted: self.keys.is_some(), ..piece };
-        let unwritten = |error| format!("cannot write {piece}: {error}");
-        let mut fill = |out: &mut dyn Write| match &self.keys {
-            Some(keys) => keys.encrypt(&mut content, out),
-            None => io::copy(&mut content, out).map(drop),
-        };
-        self.storage.create(&piece.to_string(), &mut fill).map_err(unwritten)?;
-        if let Err(reason) = self.check(&piece)? {
-            self.delete(&piece.to_string())?;
-            return Err(format!("{piece} was damaged when it was read back: {reason}"));
-        }
-        if piece.taken().is_some() {
-            self.storage.create(&piece.marker(), &mut |_| Ok(())).map_err(unwritten)?;
-        }
-        Ok(piece)
+    /// Copies a file as it is.
+    pub(super) fn download(&self, name: &str, out: &mut impl Write) -> Result<u64, Fault> {
+        io::copy(&mut self.storage.open(name).map_err(fault)?, out).map_err(fault)
     }
 
     fn copy(
         &mut self,
         piece: &Piece,
-        has_failed: &Cell<bool>,
-        take: &mut dyn FnMut(Bytes) -> Result<(), String>,
-    ) -> Result<(), String> {
-        let file = self.storage.open(&piece.to_string()).inspect_err(|_| has_failed.set(true));
-        let file = Box::new(Watched(file.map_err(|error| error.to_string())?, has_failed));
+        failure: &Cell<Option<String>>,
+        take: Take<'_>,
+    ) -> Result<(), Fault> {
+        let file = Watched(self.storage.open(&piece.to_string()).map_err(fault)?, failure);
         let mut plain: Box<dyn Read> = match (&self.keys, piece.is_encrypted) {
-            (_, false) => file,
-            (Some(keys), true) => keys.decrypt(file)?,
-            (None, true) => return Err("it is encrypted. Give the key in --backup-key-file".into()),
+            (_, false) => Box::new(file),
+            (Some(keys), true) => {
+                keys.decrypt(file).map_err(|reason| match reason == WRONG_KEY {
+                    true => Fault::Locked(reason),
+                    false => Fault::Damaged(reason),
+                })?
+            }
+            (None, true) => {
+                let reason = "it is encrypted. Give the key in --backup-key-file";
+                return Err(Fault::Locked(reason.into()));
+            }
         };
         let mut total = 0;
         loop {
-            let mut bytes = Vec::with_capacity(READ_BYTES as usize);
-            match plain.by_ref().take(READ_BYTES).read_to_end(&mut bytes) {
-                Ok(0) => return Ok(()),
-                Ok(count) => total += count as u64,
-                Err(error) => return Err(error.to_string()),
+            let bytes = read_part(&mut plain).map_err(|error| Fault::Damaged(error.to_string()))?;
+            if bytes.is_empty() {
+                return Ok(());
             }
+            total += bytes.len() as u64;
             (self.on_progress)(piece, total);
-            take(bytes.into())?;
+            take(bytes).map_err(Fault::Damaged)?;
         }
     }
 }
 
+/// The next part of a file. It is shorter only at the end.
+pub(super) fn read_part(file: &mut impl Read) -> io::Result<Bytes> {
+    let mut bytes = Vec::with_capacity(READ_BYTES as usize);
+    file.take(READ_BYTES).read_to_end(&mut bytes).map(|_| bytes.into())
+}
+
+impl Fetch for Target {
+    fn fetch(&mut self, piece: &Piece, take: Take<'_>) -> Result<(), Fault> {
+        let failure = Cell::new(None);
+        let outcome = self.copy(piece, &failure, take);
+        outcome.map_err(|fault| failure.take().map_or(fault, Fault::Unavailable))
+    }
+
+    fn pause(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+}
+
+impl Store for Target {
+    fn reload_keys(&mut self) -> Result<KeyRing, String> {
+        self.keys = self.key_file.as_deref().map(Keys::read).transpose()?;
+        let ring =
+            |keys: &Keys| KeyRing::new(&keys.recipients()[0], &keys.known(), keys.can_decrypt());
+        Ok(self.keys.as_ref().map(ring).unwrap_or_default())
+    }
+
+    fn prepare(&mut self) -> Result<(), Fault> {
+        self.storage.prepare().map_err(fault)
+    }
+
+    fn files(&mut self) -> Result<Listing, Fault> {
+        self.storage.list().map_err(fault)
+    }
+
+    fn write(&mut self, piece: &Piece, parts: Parts<'_>) -> Result<(), Fault> {
+        assert_eq!(piece.is_encrypted, self.has_key(), "a piece is named for the present keys");
+        let mut content = PartReader(parts, Bytes::new());
+        let mut fill = |out: &mut dyn Write| match &self.keys {
+            None => io::copy(&mut content, out).map(drop),
+            Some(keys) if keys.can_decrypt() => keys.encrypt(&mut content, out),
+            Some(keys) => {
+                let mut out = Hashed(out, Sha256::new());
+                keys.encrypt(&mut content, &mut out)?;
+                self.sent = Some((*piece, out.1.finalize().into()));
+                Ok(())
+            }
+        };
+        self.storage.create(&piece.to_string(), &mut fill).map_err(fault)
+    }
+
+    fn inspect(&mut self, piece: &Piece) -> Result<u64, Fault> {
+        let mut file = self.storage.open(&piece.to_string()).map_err(fault)?;
+        let start = read_part(&mut file).map_err(fault)?;
+        let mut hashed = Hashed(io::sink(), Sha256::new_with_prefix(&start));
+        let size = start.len() as u64 + io::copy(&mut file, &mut hashed).map_err(fault)?;
+        let digest: [u8; 32] = hashed.1.finalize().into();
+        if !start.starts_with(AGE_MAGIC) || size < ENCRYPTED_BYTES_MIN {
+            return Err(Fault::Damaged("its encryption header is damaged".into()));
+        }
+        match self.sent {
+            Some((name, sent)) if name == *piece && sent != digest => {
+                Err(Fault::Damaged("it differs from what was uploaded".into()))
+            }
+            _ => Ok(size),
+        }
+    }
+
+    fn touch(&mut self, name: &str) -> Result<(), Fault> {
+        self.storage.create(name, &mut |_| Ok(())).map_err(fault)
+    }
+
+    fn peek(&mut self, name: &str) -> Result<(), Fault> {
+        let mut first_byte = self.storage.open(name).map_err(fault)?.take(1);
+        io::copy(&mut first_byte, &mut io::sink()).map(drop).map_err(fault)
+    }
+
+    fn delete(&mut self, name: &str) -> Result<(), Fault> {
+        self.storage.delete(name).map_err(fault)
+    }
+}
+
 impl Source for Target {
-    fn read(
-        &mut self,
-        piece: &Piece,
-        take: &mut dyn FnMut(Bytes) -> Result<(), String>,
-    ) -> Result<(), String> {
-        let has_failed = Cell::new(false);
-        let outcome = self.copy(piece, &has_failed, take);
-        self.is_unreachable = has_failed.get();
-        outcome
+    fn read(&mut self, piece: &Piece, take: Take<'_>) -> Result<(), String> {
+        self.fetch(piece, take).map_err(|fault| fault.to_string())
     }
 }
 
 /// Notes the errors of the storage, which decryption would pass off as its own.
-struct Watched<'a>(Box<dyn Read + 'a>, &'a Cell<bool>);
+struct Watched<'a>(Box<dyn Read + 'a>, &'a Cell<Option<String>>);
 
 impl Read for Watched<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer).inspect_err(|_| self.1.set(true))
+        self.0.read(buffer).inspect_err(|error| self.1.set(Some(error.to_string())))
+    }
+}
+
+/// Reads parts. It holds what is left of the last one.
+struct PartReader<'a>(Parts<'a>, Bytes);
+
+impl Read for PartReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_empty() {
+            self.1 = self.0().map_err(io::Error::other)?;
+        }
+        let count = buffer.len().min(self.1.len());
+        self.1.copy_to_slice(&mut buffer[..count]);
+        Ok(count)
+    }
+}
+
+/// Hashes what it writes.
+struct Hashed<W>(W, Sha256);
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).inspect(|count| self.1.update(&bytes[..*count]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }

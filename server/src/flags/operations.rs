@@ -13,6 +13,8 @@ use crate::grpc::Endpoint;
 use crate::live_import;
 use crate::tls::ClientTlsOptions;
 
+/// `--backup-keep=30d` must not turn off the restore to any recent point.
+const DEFAULT_HOURS: u16 = 24;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
@@ -83,6 +85,8 @@ pub(super) fn backup(
         key_file: path(values, "backup-key-file"),
         policy,
         retention,
+        verify_interval: interval("backup-verify-every")?,
+        allows_plaintext: values.boolean("backup-allow-plaintext"),
     }))
 }
 
@@ -93,6 +97,7 @@ fn retention(text: &str) -> Option<Retention> {
         let count: u16 = part[..part.len() - 1].parse().ok()?;
         counts[unit].replace(count).is_none().then_some(())?;
     }
+    counts[0].get_or_insert(DEFAULT_HOURS);
     let [hours, days, weeks] = counts.map(Option::unwrap_or_default);
     Some(Retention {
         window: Duration::from_secs(3_600) * hours.into(),
@@ -138,7 +143,8 @@ mod tests {
     fn retention_takes_each_unit_once() {
         let day = Duration::from_secs(24 * 3_600);
         assert_eq!(retention("24h, 7d,5w"), Some(Retention { window: day, days: 7, weeks: 5 }));
-        assert_eq!(retention("2w"), Some(Retention { weeks: 2, ..Retention::default() }));
+        assert_eq!(retention("30d"), Some(Retention { window: day, days: 30, weeks: 0 }));
+        assert_eq!(retention("0h,2w"), Some(Retention { weeks: 2, ..Retention::default() }));
         for wrong in ["", "7", "1d,2d", "-1h", "1m", "24h,", "99999h", "h"] {
             assert_eq!(retention(wrong), None, "{wrong}");
         }

@@ -128,6 +128,50 @@ fn backups_of_104d61e_restore_whole_and_stay_at_its_level_until_finalized() {
     }
 }
 
+#[test]
+fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
+    for fixture in ["104d61e", "104d61e-encrypted"] {
+        let mut cluster = unpack(&format!("released-points-{fixture}"), fixture);
+        let (source, key) = (cluster.path().join("backup"), cluster.path().join("key"));
+        let source = source.to_str().expect("it is text");
+        let key = key.exists().then(|| format!("--backup-key-file={}", key.display()));
+        let restore = |point: &[&str]| -> Value {
+            let command = ["restore", source, "--dry-run", "-w", "json"].into_iter();
+            let command =
+                Vec::from_iter(command.chain(key.as_deref()).chain(point.iter().copied()));
+            serde_json::from_str(&quorractl(&command).expect("it is intact")).expect("JSON")
+        };
+        let last = restore(&[])["restored_revision"].as_i64().expect("it is a number");
+        assert!(last > 9, "the log goes on after the second full backup");
+        let check_points = |last: i64| {
+            for revision in 2..=last {
+                let report = restore(&["--at-revision", &revision.to_string()]);
+                assert_eq!(report["restored_revision"], revision);
+                // The report has a hash of the state.
+                let time = report["time"].as_str().expect("a write has a time");
+                assert_eq!(restore(&["--at-time", time]), report);
+            }
+        };
+        check_points(last);
+
+        let member = &mut cluster.members[0];
+        let flags = [format!("--backup-to={source}"), "--backup-log-every=100ms".to_owned()];
+        member.start_with(&Vec::from_iter(flags.into_iter().chain(key.clone())));
+        member.wait_until_healthy();
+        quorractl(&[&format!("--endpoints={}", member.client), "put", "new", "1"])
+            .expect("it serves");
+        wait_for("the write in the same series, which now names its history", || {
+            let list = quorractl(&["backup", "list", source, "-w", "json"]).expect("it exists");
+            let list: Value = serde_json::from_str(&list).expect("JSON");
+            assert_eq!(list["series"].as_array().map(Vec::len), Some(1), "{list}");
+            let is_stored = restore(&[])["restored_revision"] == last + 1;
+            (is_stored && list["series"][0]["history"].is_string()).then_some(())
+        });
+        member.kill();
+        check_points(last + 1);
+    }
+}
+
 fn without_ids(mut read: Value) -> Value {
     if let Some(response) = read["response"].as_object_mut() {
         response.remove("member");

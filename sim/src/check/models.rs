@@ -155,6 +155,7 @@ impl Models {
             Body::V2Sync
             | Body::LeaseCheckpoint(_)
             | Body::ClusterKey(_)
+            | Body::Backup(_)
             | Body::Fork { .. }
             | Body::Downgrade(_)
             | Body::Import(_)

@@ -28,6 +28,7 @@ impl Summary {
                 let behind = report.wants_behind.map_or(0, |index| index.0);
                 told("Report", report.last_term, [report.last_index.0, time, behind])
             }
+            Message::Backup(_) => told("Backup", raft::Term(0), [0; 3]),
             Message::Readiness(readiness) => {
                 told("Readiness", raft::Term(0), [readiness.running_time.as_secs(), 0, 0])
             }

@@ -69,6 +69,8 @@ pub(crate) enum Purpose {
     },
     /// See [`Request::V3LogIn`].
     LogIn(String, Password, Asker),
+    /// The backup schedule learns that this member still leads.
+    Backup,
 }
 
 /// A read on its way.

@@ -271,8 +271,12 @@ impl Replica {
             Pending { purpose: Purpose::LeaseTime { lease, renews }, .. } => {
                 self.answer_lease(pending, lease, renews, effects);
             }
+            Pending { asked_by: AskedBy::Member(_, number), purpose: Purpose::Backup, .. } => {
+                self.on_backup_barrier(number, effects);
+            }
             // Members have no way to ask anything else.
-            Pending { asked_by: AskedBy::Member(..), .. } => {}
+            Pending { asked_by: AskedBy::Member(..), .. }
+            | Pending { purpose: Purpose::Backup, .. } => {}
             Pending { asked_by: Client(id), purpose: Purpose::Read(read, by), .. } => {
                 self.answer(id, &read, &by, effects);
             }
@@ -361,9 +365,7 @@ impl Replica {
                 let told = told.unwrap_or_else(|error| Response::V3(Err(error)));
                 self.reply(request, Ok(told), effects);
             }
-            (_, JobResult::Backup(done)) => {
-                self.with_backups(effects, |backups, context| backups.on_done(id, done, context));
-            }
+            (_, JobResult::Backup(done)) => self.on_backup_done(id, done, effects),
             (_, JobResult::Import(next)) => self.on_import_next(id, next, effects),
             (_, JobResult::Bearer(bearer)) => self.on_bearer(id, bearer, effects),
             (_, result) => self.on_credentials(id, result, effects),

@@ -62,6 +62,7 @@ impl Replica {
     pub(crate) fn on_stop(&mut self) {
         if self.stopping_since.is_none() {
             self.stopping_since = Some(self.now.monotonic);
+            self.begin_last_upload();
             // A member that cannot hand over simply goes; the others elect.
             let _ = self.raft.transfer(self.now.monotonic, None, &mut self.out);
         }
@@ -106,7 +107,8 @@ impl Replica {
         // Where all are asked to go at once, the last ones have nobody to hand over to.
         let mut others = self.machine.state().configuration().voters.into_iter();
         let is_followed = others.any(|id| id != self.member && self.peers.is_connected(id));
-        if !(leads && patient && is_followed) {
+        let hands_over = leads && patient && is_followed;
+        if !hands_over && self.last_upload_deadline().is_none() {
             self.storage.close_gap(&self.raft, effects);
             self.stop(StopReason::Asked, effects);
         }

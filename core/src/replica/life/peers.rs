@@ -106,6 +106,7 @@ impl Replica {
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: MemberId) {
+        self.backup_reports.forget(peer);
         self.peers.disconnected(peer);
         self.levels.forget(peer);
         self.raft.reachable(self.now.monotonic, peer, false, &mut self.out);

@@ -197,6 +197,7 @@ impl Loader {
             (kind::AUTHORS, Some(_), None) if self.chunks <= 4 => self.load_authors(&mut reader),
             (kind::IMPORT, Some(_), None) if self.chunks <= 5 => self.load_import(&mut reader),
             (kind::LINEAGE, Some(_), None) => self.load_lineage(&mut reader),
+            (kind::BACKUP, Some(_), None) => self.load_backup(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
             (kind::V3, Some(v3), None) => v3.load(&mut reader),
             (kind::V3_REST, Some(v3), None) => v3.load_rest(&mut reader),
@@ -231,6 +232,14 @@ impl Loader {
         if let Some(head) = &mut self.head {
             head.particulars.level = level;
             head.particulars.is_v2_closed = is_v2_closed;
+        }
+        reader.end()
+    }
+
+    fn load_backup(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let record = crate::backup::Record::read(reader)?;
+        if let Some(head) = &mut self.head {
+            head.particulars.backup = Some(record.into());
         }
         reader.end()
     }

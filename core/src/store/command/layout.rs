@@ -43,6 +43,7 @@ pub(super) mod tag {
     pub(in crate::store::command) const LEARNER_ADD: u8 = 33;
     pub(in crate::store::command) const FORMAT_LEVEL: u8 = 34;
     pub(in crate::store::command) const IMPORT: u8 = 35;
+    pub(in crate::store::command) const BACKUP: u8 = 36;
 }
 
 impl Body {
@@ -82,6 +83,11 @@ impl Body {
                 out.put_byte(tag::FORK);
                 id.write(out);
                 out.put_u64(last.0);
+            }
+            Self::Backup(record) => {
+                out.put_byte(tag::BACKUP);
+                out.put_flag(record.is_some());
+                record.iter().for_each(|record| record.write(out));
             }
             Self::ClusterKey(key) => {
                 out.put_byte(tag::CLUSTER_KEY);
@@ -152,6 +158,10 @@ impl Body {
                 client_urls: read_texts(reader)?,
             },
             tag::CLUSTER_VERSION => Self::ClusterVersion(reader.text()?),
+            tag::BACKUP => {
+                let record = reader.flag()?.then(|| crate::backup::Record::read(reader));
+                Self::Backup(record.transpose()?.map(Into::into))
+            }
             tag::FORK => Self::Fork { id: HistoryId::read(reader)?, last: Index(reader.u64()?) },
             tag::CLUSTER_KEY => Self::ClusterKey(read_key(reader)?),
             tag::ALARM_RAISE => Self::Alarm(alarm::Change::Raise(read_alarm(reader)?)),

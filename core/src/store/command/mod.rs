@@ -102,6 +102,8 @@ pub enum Body {
         /// The last entry of its parent.
         last: Index,
     },
+    /// Records where the cluster is backed up. With none, an operator says that it no longer is.
+    Backup(Option<Box<crate::backup::Record>>),
     /// The alarms.
     Alarm(alarm::Change),
     /// The way back to the release before.
@@ -320,7 +322,7 @@ impl Body {
             | Self::LeaseRevoke { .. }
             | Self::LeaseCheckpoint(_)
             | Self::Membership(_) => Level::One,
-            Self::Fork { .. } => Level::Three,
+            Self::Fork { .. } | Self::Backup(_) => Level::Three,
             Self::FormatLevel(level) => Level::Two.max(*level),
             Self::Import(command) => command.level(),
         }
@@ -359,6 +361,8 @@ impl Body {
                 | live_import::Command::EndWatch => Guard::Root,
                 _ => Guard::Open,
             },
+            Self::Backup(None) => Guard::Root,
+            Self::Backup(Some(_)) => Guard::Open,
             Self::LeaseGrant { .. } => Guard::Name,
             Self::LeaseRevoke { lease, expired: None } => Guard::Lease(*lease),
             Self::LeaseRevoke { expired: Some(_), .. }
@@ -390,6 +394,7 @@ impl Body {
             | Self::ClusterVersion(_)
             | Self::ClusterKey(_)
             | Self::Fork { .. }
+            | Self::Backup(_)
             | Self::Alarm(_)
             | Self::Downgrade(_)
             | Self::FormatLevel(_)

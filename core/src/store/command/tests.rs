@@ -252,6 +252,7 @@ fn the_bytes_of_version_1_stay() {
             Body::Membership(Change::AddLearner(member(), 3)),
             "210900000000000000016e0108687474703a2f2f70000103",
         ),
+        (Body::Backup(None), "2400"),
         (Body::Membership(Change::Promote(MemberId(9))), "0b0900000000000000"),
         (
             Body::Fork { id: HistoryId(9), last: Index(7) },

@@ -170,6 +170,10 @@ impl State {
                 self.particulars.cluster_key.get_or_insert(key);
                 Outcome::Done
             }
+            Body::Backup(record) => {
+                self.particulars.backup = record;
+                Outcome::Done
+            }
             Body::Fork { id, last } => {
                 self.fork(id, last);
                 Outcome::Done

@@ -2,11 +2,13 @@
 //!
 //! A new part of it is named here alone: its field, its share of the hash, its bytes, and its view.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::string::String;
 
 use super::State;
+use crate::backup;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::Level;
 use crate::history::{History, HistoryId, Lineage};
@@ -32,6 +34,8 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) cluster_key: Option<PeerKey>,
     /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
     pub(in crate::store) lineage: Option<Lineage>,
+    /// Stored like the lineage. A restored cluster has none.
+    pub(in crate::store) backup: Option<Box<backup::Record>>,
     /// The start in which each member published itself last. No part of the hash: checkpoints of
     /// earlier builds lack it.
     pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
@@ -111,6 +115,12 @@ impl State {
         let (key, lineage) = (self.cluster_key()?, self.particulars.lineage);
         let id = lineage.and_then(|it| it.forced).unwrap_or_else(|| HistoryId::of_key(key));
         Some(History { id, parent: lineage.map(|it| it.parent) })
+    }
+
+    /// Where the cluster is backed up, and with which key. None below format level 3.
+    #[must_use]
+    pub fn backup_record(&self) -> Option<&backup::Record> {
+        self.particulars.backup.as_deref()
     }
 
     /// v3's users and roles.
@@ -211,6 +221,7 @@ impl Particulars {
             stamp,
             cluster_key,
             lineage: None,
+            backup: None,
             published_in,
             alarms,
             downgrade,

@@ -7,7 +7,6 @@ use crate::api::View;
 
 pub(super) fn put(families: &mut Families, view: View<'_>) {
     let status = view.replica.backups().map(|(_, status)| status.clone()).unwrap_or_default();
-    let seconds = |time: Option<WallTime>| time.map_or(0.0, |time| time.0 as f64 / 1e9);
     let help = "1 if this member is the leader and takes backups (--backup-to), else 0.";
     families.gauge("quorra_backup_active", help, status.active_since.is_some().into());
     let help = "1 if the last attempt to store the log or a full backup has failed, else 0.";
@@ -24,6 +23,31 @@ pub(super) fn put(families: &mut Families, view: View<'_>) {
     let help = "The Unix time of the newest verified full backup. 0 unless this member takes backups \
                 and knows it.";
     families.gauge("quorra_backup_last_full_timestamp_seconds", help, seconds(status.last_full));
+    put_cluster_backup(families, view);
     let help = "1 while writes are rejected because a live import is not finished, else 0.";
     families.gauge("quorra_importing", help, view.replica.is_importing().into());
+}
+
+/// What every member knows about the backup.
+fn put_cluster_backup(families: &mut Families, view: View<'_>) {
+    let health = view.replica.backup_health();
+    let help = "1 if any member has --backup-to, or the cluster has been backed up before, else 0.";
+    families.gauge("quorra_backup_expected", help, health.is_some().into());
+    let health = health.unwrap_or_default();
+    let help = "1 if this member takes backups, or could if it became the leader, else 0.";
+    let is_ready = health.fitness(view.replica.id()).is_ready();
+    families.gauge("quorra_backup_can_take_over", help, is_ready.into());
+    let help = "The age of the last restorable point, on every member. -1 if it knows none.";
+    let age = health.complete.map_or(-1.0, |(_, age)| age.as_secs_f64());
+    families.gauge("quorra_backup_age_seconds", help, age);
+    let progress = health.progress.unwrap_or_default();
+    let help = "The Unix time at which the leader last verified all kept pieces, or 0.";
+    families.gauge("quorra_backup_verified_timestamp_seconds", help, seconds(progress.verified));
+    let help = "1 if kept pieces are damaged or missing, or cannot be verified, else 0.";
+    let is_damaged = !progress.losses.is_empty() || progress.check_failure.is_some();
+    families.gauge("quorra_backup_damaged", help, is_damaged.into());
+}
+
+fn seconds(time: Option<WallTime>) -> f64 {
+    time.map_or(0.0, |time| time.0 as f64 / 1e9)
 }

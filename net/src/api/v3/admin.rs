@@ -3,48 +3,19 @@
 use quorra_core::replica::Request as Question;
 use quorra_core::store::command::Body;
 use quorra_core::store::live_import::{Command, Contact, Phase};
-use quorra_core::time::WallTime;
 
 use super::call::Unary;
 use super::method::{Method, changes};
 use super::unary::{Context, Next, Unread, ask};
 use crate::api::View;
 use crate::grpc::{Code, Status};
-use crate::proto::admin::{BackupRequest, BackupResponse, ImportRequest, ImportResponse};
+use crate::proto::admin::{ImportRequest, ImportResponse};
 
 pub(super) const METHODS: &[Method] = &[
-    changes("Backup", &Unary(backup)).at(&["/quorra/backup"]),
+    changes("Backup", &Unary(super::backup::backup)).at(&["/quorra/backup"]),
     changes("Import", &Unary(import)).at(&["/quorra/import"]),
     changes("Upgrade", &Unary(super::upgrade::upgrade)).at(&["/quorra/upgrade"]),
 ];
-
-fn backup(request: Unread<'_, BackupRequest>, call: Context<'_>) -> Next<BackupResponse> {
-    let (starts, status) = (request.read()?.start, backup_status(call.view));
-    if !starts || status.active_since == 0 {
-        return call.answer(status);
-    }
-    ask(Question::Backup, move |reply, call| reply.and_then(|_| call.answer(status)))
-}
-
-fn backup_status(view: View<'_>) -> BackupResponse {
-    let replica = view.replica;
-    let millis = |time: Option<WallTime>| time.map_or(0, |time| time.0 / 1_000_000);
-    let leader = replica.raft().leader().filter(|leader| *leader != replica.id());
-    let leader = leader.and_then(|leader| replica.membership().members.get(&leader));
-    let (policy, status) = replica.backups().unzip();
-    let status = status.cloned().unwrap_or_default();
-    BackupResponse {
-        member: replica.id().to_string(),
-        target: policy.map(|policy| policy.target.clone()).unwrap_or_default(),
-        now: millis(Some(view.now.wall)),
-        active_since: millis(status.active_since),
-        leader_urls: leader.map(|leader| leader.client_urls.clone()).unwrap_or_default(),
-        complete_until: millis(status.complete_until),
-        last_full: millis(status.last_full),
-        failure: status.failure().unwrap_or_default().into(),
-        failures: status.failures,
-    }
-}
 
 fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportResponse> {
     let command = match request.read()?.action.as_str() {

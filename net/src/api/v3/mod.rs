@@ -7,6 +7,7 @@
 
 mod admin;
 mod auth;
+mod backup;
 mod begin;
 mod call;
 mod cluster;

@@ -198,6 +198,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
          az://CONTAINER/PREFIX. The leader does it, so give every member the same backup flags. A \
          bucket is configured by its provider's usual variables and files."),
+    (BACKUP, "backup-allow-plaintext", "BOOL", Bool, "false",
+        "Continue without --backup-key-file although the backup has been encrypted so far."),
     (BACKUP, "backup-use-metadata-service", "BOOL", Bool, "false",
         "If no credentials for the bucket are configured, request them from the cloud's metadata \
          service. Instance roles, EKS Pod Identity, GKE Workload Identity and Azure managed \
@@ -209,7 +211,10 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          time."),
     (BACKUP, "backup-keep", "PERIODS", Text, "24h,7d,5w",
         "What to keep: every point of so many hours, and one full backup for each of so many days \
-         and weeks."),
+         and weeks. The hours are 24 unless they are given."),
+    (BACKUP, "backup-verify-every", "DURATION", Duration, "24h",
+        "Longest time between two verifications of all kept pieces. A small backup is verified more \
+         often."),
     (BACKUP, "backup-spool", "BYTES", Size, "1GiB",
         "Most WAL to keep while the backup target is unreachable. Beyond it the backup gets a gap, \
          and continues with a full backup."),

@@ -451,6 +451,16 @@ fn operations() -> Vec<Row> {
             "The backup gets a gap, and continues with a full backup.",
         ),
         row(
+            "Average rate at which the leader verifies its backup",
+            format!("{}/s", size(BACKUP_VERIFY_BYTES_PER_SECOND as usize)),
+            "A verification takes longer than `--backup-verify-every`.",
+        ),
+        row(
+            "Time for the last upload of a member that stops",
+            format!("{BACKUP_STOP_SECONDS} s"),
+            "The member exits. The next leader uploads the rest.",
+        ),
+        row(
             "Time for which a silent source suspends the expiry of imported leases",
             format!("{} minutes", IMPORT_GRACE_SECONDS / 60),
             "They get one more TTL, and then expire unless they are renewed in this cluster.",

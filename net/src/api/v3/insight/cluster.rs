@@ -36,6 +36,7 @@ impl Query for OverviewRequest {
             members: standing.members.iter().map(|seen| member(&standing, seen)).collect(),
             links: links(&standing, view),
             cluster: status.cluster.to_string(),
+            backup: crate::api::v3::backup::window(view),
         }))
     }
 }

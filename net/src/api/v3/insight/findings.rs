@@ -2,6 +2,7 @@
 //! what it has seen and what follows from that, and ends with a command if one fixes it.
 
 mod access;
+mod backup;
 mod disk;
 mod operations;
 mod repair;
@@ -79,7 +80,8 @@ fn findings(view: View<'_>) -> FindingsResponse {
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));
-    found.extend([operations::backup_old(view), operations::import(view)].into_iter().flatten());
+    found.extend(backup::all(&standing, view));
+    found.extend(operations::import(view));
     found.extend(upgrade::pending(view));
     found.extend(operations::import_watch(view));
     found.extend(operations::import_second_writer(view));

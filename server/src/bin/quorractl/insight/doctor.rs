@@ -142,10 +142,12 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();
     let mut findings = list(&best["findings"]).to_vec();
     let own = told.iter().flat_map(|(name, told)| {
-        // Only the leader knows the state of the backup.
+        // The leader has the latest state of the backup.
         // A member without data knows itself only by its ID.
         let is_own = move |it: &&Value| {
-            it["about"] == *name || it["id"] == "backup-old" || it["id"] == "self-repair"
+            it["about"] == *name
+                || text(&it["id"]).starts_with("backup-")
+                || it["id"] == "self-repair"
         };
         list(&told["findings"]).iter().filter(is_own).cloned()
     });

@@ -18,7 +18,7 @@ use super::{ERROR, WARNING, history, only, wants_json};
 use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
-use crate::restore_point::{self, key_file_flag, series_flag};
+use crate::restore_point::{self, key_file_flag, metadata_flag, series_flag};
 use crate::{endpoints, go};
 
 /// Keys of one transaction, and what they may have in bytes: servers take a little more than a megabyte.
@@ -58,7 +58,7 @@ pub(super) fn command() -> Command {
         .arg(valued("to-time", time).value_name("TIME"))
         .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
         .arg(valued("from-backup", backup).value_name("SOURCE"))
-        .args([key_file_flag(), series_flag()])
+        .args([key_file_flag(), metadata_flag(), series_flag()])
         .arg(boolean("dry-run", "List the keys that would change, and change nothing."))
         .arg(boolean("yes", yes))
         .after_help(ABOUT)

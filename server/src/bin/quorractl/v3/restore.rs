@@ -12,7 +12,7 @@ use super::replace::is_json;
 use super::{BAD_ARGUMENTS, ERROR, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number, valued, verb};
-use crate::restore_point::{self, key_file_flag, series_flag, show};
+use crate::restore_point::{self, key_file_flag, metadata_flag, series_flag, show};
 
 /// The flags that are passed on as the member's own, each with its placeholder and help.
 const MEMBER_FLAGS: [(&str, &str, &str); 7] = [
@@ -58,7 +58,7 @@ pub(super) fn command() -> Command {
         .arg(number("at-revision", "Restore the state at this v3 revision.").value_name("REVISION"))
         .group(ArgGroup::new("when").args(["at-time", "at-revision"]))
         .args(MEMBER_FLAGS.map(|(name, value, help)| valued(name, help).value_name(value)))
-        .args([key_file_flag(), series_flag(), boolean("keep-revisions", keep)])
+        .args([key_file_flag(), metadata_flag(), series_flag(), boolean("keep-revisions", keep)])
         .arg(boolean("if-new", if_new))
         .arg(boolean("dry-run", "Read and verify all that the restore needs, and write nothing."))
         .after_help(ABOUT)
@@ -85,7 +85,9 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         )?);
     }
     wanted.key_file = wanted.key_file.or_else(|| config.backup.as_ref()?.key_file.clone());
-    let member = Member::prepare(&wanted, &config, flags.is_set("keep-revisions"));
+    let mut access = restore_point::access(flags)?;
+    access.use_metadata_service |= config.backup.iter().any(|it| it.access.use_metadata_service);
+    let member = Member::prepare_with(&wanted, &access, &config, flags.is_set("keep-revisions"));
     show("");
     let member = member.map_err(|reason| failed(ERROR, reason))?;
     let (point, cluster, directory) =

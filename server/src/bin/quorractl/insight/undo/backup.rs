@@ -32,11 +32,14 @@ pub(super) fn plans(
         source.call("kv/range", &json!({ "key": encoded(&from), "count_only": true }))?;
     let ours = response["header"]["cluster_id"].as_str().and_then(|id| id.parse().ok());
     let ours = ClusterId(ours.unwrap_or_default());
-    let point = wanted.load_preferring(ours);
+    let point = wanted.load_with(&restore_point::access(flags)?, Some(ours));
     show("");
-    let point = point.map_err(|reason| Failure::new(ERROR, format!("Error: {reason}")))?;
+    // The advice names the flag of `restore`.
+    let point = point.map_err(|reason| {
+        Failure::new(ERROR, format!("Error: {}", reason.replace("--at-revision", "--rev")))
+    })?;
     let (theirs, last) = (point.state.membership().cluster, point.revision);
-    if theirs == ours && !point.is_exact && last < present {
+    if !point.is_exact && (theirs, last) != (ours, present) {
         let text = format!(
             "Error: the backup does not cover that time, so nothing was changed. Wait for the next \
              upload, or leave out --from-backup. To use its last point before that time, give \

@@ -1,0 +1,119 @@
+//! The leader's regular look at the target's listing: what is lost, who else writes there, and what
+//! retention deletes.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::lineage::Group;
+use super::note::{Extent, Fact, Label, Note};
+use super::retention::{Plan, Planner};
+use super::work::{list_once, store_note};
+use super::{Catalog, Piece, Retention, Series, Store};
+use crate::raft::{Index, Term};
+use crate::time::WallTime;
+
+/// What the leader knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Audit {
+    pub(crate) series: Series,
+    pub(crate) label: Label,
+    pub(crate) term: Term,
+    /// The last entry that it has stored.
+    pub(crate) tip: Index,
+    /// The full backup that it has stored last.
+    pub(crate) latest: Option<Piece>,
+    pub(crate) retention: Retention,
+    /// The pieces that have failed their last check, with the reason.
+    pub(crate) failed: BTreeMap<Piece, String>,
+    /// The full backups that the last audit has kept.
+    pub(crate) expected: BTreeSet<Piece>,
+}
+
+/// What the target holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Audited {
+    /// Whether the leader's last entry can be restored.
+    pub(crate) reaches: bool,
+    /// Of the leader's branch.
+    pub(crate) extent: Extent,
+    /// The time from which on every point can be restored.
+    pub(crate) restorable_from: Option<WallTime>,
+    /// What is damaged or missing, although retention keeps it.
+    pub(crate) losses: Vec<String>,
+    /// A full backup that is gone, of which later listings will have no trace.
+    pub(crate) vanished: Option<Piece>,
+    /// The pieces of the branch that stay, in the order of the log, and their total size.
+    pub(crate) pieces: Vec<Piece>,
+    pub(crate) bytes: u64,
+    pub(crate) prune_failure: Option<String>,
+    /// The series of other histories that a restore could mean.
+    pub(crate) rivals: Vec<Series>,
+    /// The series of this history's ancestors, and those without a label.
+    pub(crate) leftovers: Vec<Series>,
+}
+
+impl Audit {
+    pub(super) fn run(mut self, store: &mut dyn Store) -> Result<Audited, String> {
+        let mut files = list_once(store)?;
+        let mut catalog = Catalog::of_listing(&files);
+        if catalog.label(self.series).is_none() {
+            let label = Note { series: self.series, fact: Fact::Label(self.label) };
+            store_note(store, &label)?;
+            files.insert(label.to_string(), 0);
+            catalog = Catalog::of_listing(&files);
+        }
+        let own = catalog.related(self.series);
+        let mut pieces = Vec::from_iter(own.iter().flat_map(|it| catalog.pieces_of(*it)).copied());
+        pieces.sort_by_key(|piece| piece.end.index);
+        let size = |piece: &Piece| files.get(&piece.to_string()).copied().unwrap_or(0);
+        let empty = pieces.iter().filter(|piece| size(piece) == 0);
+        self.failed.extend(empty.map(|piece| (*piece, "it is empty".into())));
+        let intact = catalog.without(|piece| self.failed.contains_key(piece));
+
+        let is_gone = |full: &&Piece| !catalog.has(full) && !self.failed.contains_key(full);
+        let mut found = Audited {
+            reaches: intact.reaches(self.series, self.tip),
+            extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
+            vanished: self.expected.iter().find(is_gone).copied(),
+            ..Audited::default()
+        };
+        // A later term in the target means that another leader decides.
+        if found.reaches && found.extent.term <= self.term {
+            let Self { series: current, tip: stored_until, latest, retention, .. } = self;
+            let (catalog, intact) = (&catalog, &intact);
+            let plan = Planner { catalog, intact, current, stored_until, latest, retention }.plan();
+            found.prune_failure = prune(&plan, store).err();
+            let obsolete =
+                BTreeSet::from_iter(plan.obsolete.iter().filter_map(|it| Piece::parse(it)));
+            pieces.retain(|piece| !obsolete.contains(piece));
+            let spans = intact.without(|piece| obsolete.contains(piece)).spans(self.series);
+            let span = spans.iter().find(|span| span.end.index >= self.tip);
+            found.restorable_from = span.map(|span| span.first.start_time());
+            let unmarked = catalog.vanished.iter().find(|it| plan.obsolete.contains(&it.marker()));
+            found.vanished = found.vanished.or_else(|| unmarked.copied());
+        }
+        let failed = pieces.iter().filter_map(|piece| Some((piece, self.failed.get(piece)?)));
+        found.losses.extend(failed.map(|(piece, why)| format!("{piece} cannot be used: {why}")));
+        for series in &own {
+            let losses = catalog.losses_until(*series, self.tip).into_iter();
+            found.losses.extend(losses.map(|loss| format!("{series}: {loss}")));
+        }
+        (found.bytes, found.pieces) = (pieces.iter().map(size).sum(), pieces);
+        let groups = catalog.groups();
+        let is_rival = |group: &Group| group.label.is_some() && !group.is_succeeded(&groups);
+        for group in groups.iter().filter(|group| group.branch() != Some(self.label.branch)) {
+            let list = if is_rival(group) { &mut found.rivals } else { &mut found.leftovers };
+            list.extend(&group.series);
+        }
+        Ok(found)
+    }
+}
+
+fn prune(plan: &Plan, store: &mut dyn Store) -> Result<(), String> {
+    plan.floors.iter().try_for_each(|floor| store_note(store, floor))?;
+    plan.obsolete.iter().try_for_each(|name| {
+        store.delete(name).map_err(|fault| format!("cannot delete {name}: {fault}"))
+    })
+}

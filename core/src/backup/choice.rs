@@ -1,0 +1,277 @@
+//! Chooses the history that a restore means, and refuses if that could be more than one.
+
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::lineage::Group;
+use super::restore::{Replay, Restorer};
+use super::timeline::Timeline;
+use super::{Catalog, Goal, Piece, Refusal, RestoreError, Restored, Series, Store, list};
+use crate::history::HistoryId;
+use crate::identity::ClusterId;
+use crate::raft::Index;
+use crate::time::WallTime;
+
+/// What is to be restored.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Request {
+    /// The point.
+    pub goal: Goal,
+    /// The name of the only series to use.
+    pub series: Option<String>,
+    /// This cluster's series are ignored.
+    pub except: Option<ClusterId>,
+    /// This cluster is meant, unless the goal lies before its beginning.
+    pub prefer: Option<ClusterId>,
+}
+
+/// A series, for an operator who has to choose one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overview {
+    /// Which.
+    pub series: Series,
+    /// Its history, if that is known.
+    pub history: Option<HistoryId>,
+    /// The history that it was restored or forced from.
+    pub parent: Option<HistoryId>,
+    /// Its oldest full backup.
+    pub first: Option<Piece>,
+    /// Until when it was written.
+    pub until: Option<WallTime>,
+    /// The last revision, and the number of v3 keys then. None if its end cannot be restored.
+    pub end: Option<(i64, usize)>,
+}
+
+/// A restored point, and what the operator should know about it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// It is inexact only at the end of a series of version 0.2.0, which cannot show that it was idle.
+    pub restored: Restored,
+    /// The series that it comes from.
+    pub series: Series,
+    /// No revision in the target is higher.
+    pub revision_bound: i64,
+    /// The history was chosen among several.
+    pub has_alternatives: bool,
+    /// The end of a named series was restored, and its history goes on in this one.
+    pub continued_in: Option<Series>,
+    /// The wanted revision comes from a full backup that was taken after later commands. Those may
+    /// have changed users, leases or v2 keys.
+    pub has_later_commands: bool,
+    /// Some of the pieces were not encrypted.
+    pub has_plaintext: bool,
+}
+
+impl Request {
+    /// A goal in whichever history is meant.
+    #[must_use]
+    pub fn new(goal: Goal) -> Self {
+        Self { goal, series: None, except: None, prefer: None }
+    }
+
+    /// Restores exactly the goal, or refuses.
+    pub fn restore(&self, store: &mut dyn Store) -> Result<Recovered, Refusal> {
+        let files = list(store).map_err(Refusal::Unlisted)?;
+        let result = self.restore_from(Catalog::of_listing(&files), store);
+        // A listing is not atomic, and a running cluster adds and deletes files.
+        if matches!(result, Err(Refusal::Incomplete(RestoreError::Unreached { .. })))
+            && let Some(later) = list(store).ok().filter(|later| *later != files)
+        {
+            return self.restore_from(Catalog::of_listing(&later), store);
+        }
+        result
+    }
+
+    fn restore_from(
+        &self,
+        mut catalog: Catalog,
+        store: &mut dyn Store,
+    ) -> Result<Recovered, Refusal> {
+        catalog.retain(|series| Some(series.cluster) != self.except);
+        let (chosen, has_alternatives) = match &self.series {
+            Some(name) => {
+                let named = catalog.all_series().into_iter().find(|it| it.to_string() == *name);
+                (Vec::from([named.ok_or(Refusal::NoSuchSeries)?]), false)
+            }
+            None => {
+                Chooser { catalog: &catalog, store, overviews: BTreeMap::new() }.choose(self)?
+            }
+        };
+        let (timeline, newest) = (Timeline::of(&catalog, &chosen), chosen[chosen.len() - 1]);
+        let mut restorer = Restorer::new(&timeline, store);
+        let replay = restorer.restore(self.goal)?;
+        if !replay.is_exact && (has_alternatives || catalog.label(newest).is_some()) {
+            let (until, revision) = (timeline.idle_until(replay.point), replay.state.revision());
+            return Err(Refusal::Uncovered { until, revision });
+        }
+        let goes_on = |it: &Series| catalog.extent(*it).index > timeline.last;
+        let continued_in = catalog.related(newest).into_iter().rfind(goes_on);
+        Ok(Recovered {
+            series: replay.base.series,
+            revision_bound: catalog.revision_bound(),
+            has_alternatives,
+            continued_in: continued_in.filter(|_| self.goal == Goal::Latest),
+            has_later_commands: has_later_commands(&replay, self.goal),
+            has_plaintext: replay.has_plaintext,
+            restored: restorer.finish(replay),
+        })
+    }
+}
+
+fn has_later_commands(replay: &Replay, goal: Goal) -> bool {
+    let Goal::Revision(revision) = goal else { return false };
+    let millis = |time: WallTime| time.0 / 1_000_000;
+    let made = replay.state.v3().authorship(revision).map(|it| millis(it.time));
+    replay.base.revision() == Some(revision) && made != Some(millis(replay.point.time))
+}
+
+struct Chooser<'a> {
+    catalog: &'a Catalog,
+    store: &'a mut dyn Store,
+    /// Each takes a restore.
+    overviews: BTreeMap<Series, Overview>,
+}
+
+impl Chooser<'_> {
+    /// The series of the history that is meant, and whether the target holds other histories.
+    fn choose(&mut self, request: &Request) -> Result<(Vec<Series>, bool), Refusal> {
+        let groups = self.groups()?;
+        let mut meant = candidates(self.catalog, &groups, request.goal);
+        let is_preferred = |group: &&Group| Some(group.newest().cluster) == request.prefer;
+        if meant.iter().any(is_preferred) {
+            meant.retain(is_preferred);
+        }
+        if let Goal::Revision(revision) = request.goal
+            && meant.len() > 1
+        {
+            let mut reaching = Vec::new();
+            for group in &meant {
+                reaching.extend(self.may_reach(group, revision)?.then_some(*group));
+            }
+            meant = if reaching.is_empty() { meant } else { reaching };
+        }
+        match meant[..] {
+            [] => Err(Refusal::Incomplete(RestoreError::TooEarly(self.catalog.oldest_full()))),
+            [group] => Ok((group.series.clone(), groups.len() > 1)),
+            _ => {
+                let series = meant.iter().flat_map(|group| &group.series);
+                let overviews = series.map(|series| self.overview(*series));
+                Err(Refusal::Ambiguous(overviews.collect::<Result<_, _>>()?))
+            }
+        }
+    }
+
+    fn may_reach(&mut self, group: &Group, revision: i64) -> Result<bool, Refusal> {
+        let newest = group.newest();
+        Ok(self.catalog.revision_bound_of(newest).is_none_or(|bound| bound >= revision)
+            && self.overview(newest)?.end.is_none_or(|(last, _)| last >= revision))
+    }
+
+    /// The catalog's groups. A series without a label joins the group that its content fits into.
+    fn groups(&mut self) -> Result<Vec<Group>, Refusal> {
+        let (mut groups, unlabelled): (Vec<_>, Vec<_>) =
+            self.catalog.groups().into_iter().partition(|group| group.label.is_some());
+        'next: for single in unlabelled.into_iter().rev() {
+            for group in &mut groups {
+                if self.fits(single.newest(), group)? {
+                    group.series.push(single.newest());
+                    group.series.sort_by_key(|series| self.catalog.extent(*series));
+                    group.extent = group.extent.join(single.extent);
+                    continue 'next;
+                }
+            }
+            groups.push(single);
+        }
+        Ok(groups)
+    }
+
+    /// Whether a series has the group's history ID, and lies before or after each of its series.
+    fn fits(&mut self, series: Series, group: &Group) -> Result<bool, Refusal> {
+        let catalog = self.catalog;
+        let has_pieces = |other: &&Series| !catalog.pieces_of(**other).is_empty();
+        let others = Vec::from_iter(group.series.iter().filter(has_pieces));
+        if series.cluster != group.newest().cluster || others.is_empty() {
+            return Ok(false);
+        }
+        let precedes = |one: &Overview, other: &Overview| {
+            let extent = catalog.extent(one.series);
+            one.end.zip(other.first).is_some_and(|((revision, _), first)| {
+                extent.index <= first.end.index
+                    && extent.term <= first.end.term
+                    && Some(revision) <= first.revision()
+            })
+        };
+        let own = self.overview(series)?;
+        for other in others {
+            let other = self.overview(*other)?;
+            let is_ordered = precedes(&own, &other) || precedes(&other, &own);
+            if own.history.is_none() || own.history != other.history || !is_ordered {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn overview(&mut self, series: Series) -> Result<Overview, Refusal> {
+        if let Some(known) = self.overviews.get(&series) {
+            return Ok(*known);
+        }
+        let (timeline, label) = (Timeline::of(self.catalog, &[series]), self.catalog.label(series));
+        let state = match Restorer::new(&timeline, self.store).restore(Goal::Latest) {
+            Ok(replay) => Some(replay.state),
+            // Another history may have another key.
+            Err(Refusal::Unreadable(damage)) if self.is_unavailable(&damage.piece) => {
+                return Err(Refusal::Unreadable(damage));
+            }
+            Err(_) => None,
+        };
+        let found = state.as_ref().and_then(|state| state.history()).map(|history| history.id);
+        let overview = Overview {
+            series,
+            history: label.map(|label| label.branch.history).or(found),
+            parent: label.and_then(|label| label.parent).map(|parent| parent.history),
+            first: timeline.fulls().next().copied(),
+            until: timeline.until(),
+            end: state.map(|state| (state.revision(), state.v3().live_keys())),
+        };
+        self.overviews.insert(series, overview);
+        Ok(overview)
+    }
+
+    fn is_unavailable(&mut self, piece: &Piece) -> bool {
+        self.store.peek(&piece.to_string()).is_err()
+    }
+}
+
+/// The groups that a goal could mean, by the names of their files.
+pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal) -> Vec<&'a Group> {
+    let timeline = |group: &Group| Timeline::of(catalog, &group.series);
+    let is_meant = |group: &&Group| match goal {
+        _ if groups.len() == 1 => true,
+        Goal::Latest => !group.is_succeeded(groups),
+        // If a parent was still running when its child says that it began, a clock is wrong.
+        Goal::Time(time) => {
+            let has_child = groups.iter().any(|it| it.born() <= time && it.succeeds(group, groups));
+            group.born() <= time && !(has_child && timeline(group).until() < Some(time))
+        }
+        Goal::Revision(revision) => {
+            // An entry adds at most one revision, so any lower ones came with a restore.
+            let started_at = |full: &Piece| {
+                let Index(entries) = full.end.index;
+                full.revision().map(|last| last.saturating_sub_unsigned(entries))
+            };
+            let parent = group.label.and_then(|label| label.parent);
+            let is_shared = parent.is_some_and(|parent| {
+                let is_parent =
+                    |it: &Group| it.branch().is_some_and(|it| it.history == parent.history);
+                revision <= parent.revision && groups.iter().any(is_parent)
+            });
+            !is_shared && timeline(group).fulls().filter_map(started_at).max() <= Some(revision)
+        }
+    };
+    groups.iter().filter(is_meant).collect()
+}

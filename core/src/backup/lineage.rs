@@ -1,0 +1,81 @@
+//! Groups the series of a target by history, and tells which history has succeeded which.
+
+use alloc::vec::Vec;
+
+use super::note::{Branch, Extent, Label};
+use super::{Catalog, Series};
+use crate::plant::Bug;
+use crate::time::WallTime;
+
+/// The series of one branch of a history. A series without a label is a group of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Group {
+    /// Never empty. The one that reaches furthest is the last.
+    pub(super) series: Vec<Series>,
+    pub(super) label: Option<Label>,
+    pub(super) extent: Extent,
+}
+
+impl Group {
+    pub(super) fn branch(&self) -> Option<Branch> {
+        self.label.map(|label| label.branch)
+    }
+
+    pub(super) fn newest(&self) -> Series {
+        self.series[self.series.len() - 1]
+    }
+
+    /// When it began to back up, by its own clock.
+    pub(super) fn born(&self) -> WallTime {
+        let first = self.series[0].begun;
+        self.label.map_or(first, |label| label.born.min(first))
+    }
+
+    /// Whether it is a child of `other`, which has stored nothing since this one began. `all` are
+    /// the groups of the target: a label does not say which branch of its parent it has left.
+    pub(super) fn succeeds(&self, other: &Self, all: &[Self]) -> bool {
+        let Some(parent) = self.label.and_then(|label| label.parent) else { return false };
+        let is_parent = |it: &&Self| it.branch().is_some_and(|it| it.history == parent.history);
+        all.iter().filter(is_parent).eq([other])
+            && parent.extent.join(other.extent) == parent.extent
+    }
+
+    pub(super) fn is_succeeded(&self, all: &[Self]) -> bool {
+        all.iter().any(|child| child.succeeds(self, all))
+    }
+}
+
+impl Catalog {
+    /// The groups that have stored anything.
+    pub(super) fn groups(&self) -> Vec<Group> {
+        let all = self.all_series().into_iter().map(|series| (self.extent(series), series));
+        let mut all = Vec::from_iter(all.filter(|(extent, _)| *extent != Extent::default()));
+        all.sort_unstable();
+        let mut groups: Vec<Group> = Vec::new();
+        for (extent, series) in all {
+            let label = self.label(series);
+            let is_same =
+                |it: &&mut Group| label.is_some_and(|own| it.branch() == Some(own.branch));
+            match groups.iter_mut().find(is_same) {
+                Some(group) => {
+                    group.series.push(series);
+                    group.extent = group.extent.join(extent);
+                }
+                None => groups.push(Group { series: [series].into(), label, extent }),
+            }
+        }
+        groups
+    }
+
+    /// This series, and the others that provably hold the same line of log entries.
+    #[must_use]
+    pub fn related(&self, series: Series) -> Vec<Series> {
+        let branch = |series| self.label(series).map(|label| label.branch);
+        let own = branch(series);
+        let is_related = |other: &Series| match Bug::BackupByClusterId.is_planted() {
+            true => other.cluster == series.cluster,
+            false => *other == series || own.is_some() && branch(*other) == own,
+        };
+        self.all_series().into_iter().filter(is_related).collect()
+    }
+}

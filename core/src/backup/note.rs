@@ -1,0 +1,183 @@
+//! Notes: empty files whose names describe a series. Version 0.2.0 ignores them.
+//!
+//! ```text
+//! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
+//! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY.meta
+//! SERIES-floor-INDEX.meta
+//! SERIES-clock-INDEX-FROM-TO.meta
+//! ```
+//!
+//! The fields after the kind are hexadecimal. One listing returns all notes, and needs no key.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{KeyId, Series};
+use crate::history::HistoryId;
+use crate::raft::{Index, Term};
+use crate::time::WallTime;
+
+const SUFFIX: &str = ".meta";
+/// The floor of a series of which only single full backups are kept.
+pub(super) const EXPIRED: Index = Index(u64::MAX);
+
+/// One line of log entries. A history has several if its log has gone back under the same ID, as when
+/// a member was started from an old copy of its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Branch {
+    pub(crate) history: HistoryId,
+    /// Zero for the first one.
+    pub(crate) number: u64,
+}
+
+/// Says which history a series belongs to. All series of a branch have the same label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Label {
+    pub(crate) branch: Branch,
+    /// When the branch began to back up.
+    pub(crate) born: WallTime,
+    pub(crate) parent: Option<Parent>,
+}
+
+/// The history that another one was restored or forced from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Parent {
+    pub(crate) history: HistoryId,
+    /// The last revision that both have in common.
+    pub(crate) revision: i64,
+    /// What the parent had stored when the child began to back up.
+    pub(crate) extent: Extent,
+}
+
+/// How much a history has stored. It grows while that history runs, even if it is idle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Extent {
+    pub(crate) index: Index,
+    /// The highest term of an entry or a heartbeat.
+    pub(crate) term: Term,
+    /// The [uptime](Heartbeat::uptime) of the last heartbeat in that term.
+    pub(crate) uptime: u64,
+}
+
+impl Extent {
+    pub(super) fn join(self, other: Self) -> Self {
+        let (term, uptime) = (self.term, self.uptime).max((other.term, other.uptime));
+        Self { index: self.index.max(other.index), term, uptime }
+    }
+}
+
+/// A leader's statement that the series held every acknowledged write at some moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Heartbeat {
+    pub(crate) term: Term,
+    /// For how many milliseconds it had led by then, by its monotonic clock.
+    pub(crate) uptime: u64,
+    /// The last stored entry.
+    pub(crate) index: Index,
+    /// The stamp of the last stored command.
+    pub(crate) stamp: WallTime,
+    /// The moment, by the clock that stamps commands.
+    pub(crate) time: WallTime,
+    /// The key that the leader encrypts with.
+    pub(crate) key: Option<KeyId>,
+}
+
+/// Times that the leader's clock has skipped or repeated, or by which the stamps were off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Jump {
+    pub(crate) from: WallTime,
+    pub(crate) to: WallTime,
+}
+
+impl Jump {
+    pub(crate) fn join(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), to: self.to.max(other.to) }
+    }
+}
+
+/// It displays as its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Note {
+    pub(crate) series: Series,
+    pub(crate) fact: Fact,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fact {
+    Label(Label),
+    Heartbeat(Heartbeat),
+    /// Retention keeps every point from this entry on. So anything missing there was lost.
+    Floor(Index),
+    /// It happened before the entry after this one.
+    Clock(Index, Jump),
+}
+
+impl Note {
+    /// None unless the name is exactly that of a note.
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        let mut fields = name.strip_suffix(SUFFIX)?.split('-');
+        let (series, kind) = (Series::parse(&mut fields)?, fields.next()?);
+        let numbers = fields.map(|field| u128::from_str_radix(field, 16).ok());
+        let numbers: Vec<u128> = numbers.collect::<Option<_>>()?;
+        // A number that is cut off here fails the comparison of the names below.
+        let at = |place: usize| numbers[place] as u64;
+        let time = |place| WallTime(at(place).cast_signed());
+        let fact = match (kind, numbers.len()) {
+            ("history", count @ (3 | 8)) => Fact::Label(Label {
+                branch: Branch { history: HistoryId(numbers[0]), number: at(1) },
+                born: time(2),
+                parent: (count == 8).then(|| Parent {
+                    history: HistoryId(numbers[3]),
+                    revision: at(4).cast_signed(),
+                    extent: Extent { index: Index(at(5)), term: Term(at(6)), uptime: at(7) },
+                }),
+            }),
+            ("heartbeat", 6) => Fact::Heartbeat(Heartbeat {
+                term: Term(at(0)),
+                uptime: at(1),
+                index: Index(at(2)),
+                stamp: time(3),
+                time: time(4),
+                key: KeyId::of_number(at(5)),
+            }),
+            ("floor", 1) => Fact::Floor(Index(at(0))),
+            ("clock", 3) => Fact::Clock(Index(at(0)), Jump { from: time(1), to: time(2) }),
+            _ => return None,
+        };
+        Some(Self { series, fact }).filter(|note| note.to_string() == name)
+    }
+
+    pub(super) fn heartbeat(&self) -> Option<Heartbeat> {
+        match self.fact {
+            Fact::Heartbeat(heartbeat) => Some(heartbeat),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-", self.series)?;
+        match self.fact {
+            Fact::Label(Label { branch, born, parent }) => {
+                write!(f, "history-{}-{:x}-{:x}", branch.history, branch.number, born.0)?;
+                if let Some(Parent { history, revision, extent }) = parent {
+                    let Extent { index, term, uptime } = extent;
+                    write!(f, "-{history}-{revision:x}-{:x}-{:x}-{uptime:x}", index.0, term.0)?;
+                }
+            }
+            Fact::Heartbeat(Heartbeat { term, uptime, index, stamp, time, key }) => {
+                write!(f, "heartbeat-{:08x}-{uptime:010x}-{:x}", term.0, index.0)?;
+                write!(f, "-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key))?;
+            }
+            Fact::Floor(index) => write!(f, "floor-{:x}", index.0)?,
+            Fact::Clock(index, Jump { from, to }) => {
+                write!(f, "clock-{:x}-{:x}-{:x}", index.0, from.0, to.0)?;
+            }
+        }
+        f.write_str(SUFFIX)
+    }
+}

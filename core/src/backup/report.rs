@@ -1,0 +1,131 @@
+//! What the whole cluster knows about its backup: a replicated record, and each member's report.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::note::Branch;
+use super::{KeyId, Retention, Series};
+use crate::codec::{DecodeError, Reader, Write};
+use crate::history::HistoryId;
+use crate::identity::MemberId;
+use crate::raft::Index;
+use crate::time::{Duration, WallTime};
+
+/// Where the cluster is backed up, and with which key. It is replicated from format level 3 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub(crate) target: String,
+    pub(crate) branch: Branch,
+    pub(crate) key: Option<KeyId>,
+}
+
+impl Record {
+    pub(crate) fn write(&self, out: &mut impl Write) {
+        out.put_block(self.target.as_bytes());
+        self.branch.history.write(out);
+        out.put_u64(self.branch.number);
+        out.put_u64(KeyId::number(self.key));
+    }
+
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let target = reader.text()?;
+        let branch = Branch { history: HistoryId::read(reader)?, number: reader.u64()? };
+        Ok(Self { target, branch, key: KeyId::of_number(reader.u64()?) })
+    }
+}
+
+/// What a member with a backup target sends to the others each second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    pub(crate) fitness: Fitness,
+    pub(crate) key: Option<KeyId>,
+    pub(crate) retention: Retention,
+    /// The sender's wall clock.
+    pub(crate) now: WallTime,
+    /// Only from the leader.
+    pub(crate) progress: Option<Progress>,
+}
+
+/// Whether a member could take over the backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Fitness {
+    /// It has not finished its first check, or has not reported.
+    #[default]
+    Unknown,
+    /// It could.
+    Ready,
+    /// It has no `--backup-to`.
+    NoTarget,
+    /// It could not, for this reason.
+    Unable(String),
+    /// It has a key, but the leader does not encrypt.
+    UnusedKey,
+}
+
+impl Fitness {
+    /// Whether the member is known to be able to.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Self::Ready | Self::UnusedKey)
+    }
+}
+
+/// How far a leader has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// What it has stored under its label.
+    pub(crate) stored: Option<(Record, Index)>,
+    /// The series that it writes to.
+    pub series: Option<Series>,
+    /// From then on, every point can be restored.
+    pub restorable_from: Option<WallTime>,
+    /// Every write that was acknowledged before this time is in the backup. With how long ago that
+    /// was, by a monotonic clock.
+    pub complete: Option<(WallTime, Duration)>,
+    /// When the last finished verification of all kept pieces began.
+    pub verified: Option<WallTime>,
+    /// Why the log cannot be stored.
+    pub log_failure: Option<String>,
+    /// Why the last full backup has failed.
+    pub full_failure: Option<String>,
+    /// The log is much later than its interval.
+    pub is_lagging: bool,
+    /// A full backup is much later than its interval.
+    pub is_full_overdue: bool,
+    /// Why the kept pieces cannot be listed or verified.
+    pub check_failure: Option<String>,
+    /// Why old pieces cannot be deleted.
+    pub prune_failure: Option<String>,
+    /// The first few things that are damaged or missing, although retention keeps them.
+    pub losses: Vec<String>,
+    /// The first few series of other histories that a restore could mean.
+    pub rivals: Vec<Series>,
+    /// The first few series that only `backup prune` deletes, beside those.
+    pub leftovers: Vec<Series>,
+}
+
+/// What one member knows about the cluster's backup.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Health {
+    /// This member's target, or else the one that the cluster has used.
+    pub target: String,
+    /// The present leader's progress, if it has reported any.
+    pub progress: Option<Progress>,
+    /// The last restorable point that any leader has reported, and its age.
+    pub complete: Option<(WallTime, Duration)>,
+    /// Whether each member could take over.
+    pub members: Vec<(MemberId, Fitness)>,
+}
+
+impl Health {
+    /// Whether this member could take over.
+    #[must_use]
+    pub fn fitness(&self, member: MemberId) -> &Fitness {
+        self.members.iter().find(|(id, _)| *id == member).map_or(&Fitness::Unknown, |(_, it)| it)
+    }
+}

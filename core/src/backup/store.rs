@@ -1,0 +1,155 @@
+//! What a driver provides: a flat set of files, and the keys that pieces are encrypted with.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::Piece;
+use crate::time::Duration;
+
+/// The size of each file in a target, by its name.
+pub type Listing = BTreeMap<String, u64>;
+/// Takes the next part of a piece. An error says that the piece is damaged.
+pub type Take<'a> = &'a mut dyn FnMut(Bytes) -> Result<(), String>;
+/// Returns the next part of a piece, and no bytes at its end.
+pub type Parts<'a> = &'a mut dyn FnMut() -> Result<Bytes, String>;
+
+/// Why a request to the target has failed. Only the first two say anything about the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fault {
+    /// The target has answered that it does not exist.
+    Missing,
+    /// It was read, and is not what it should be.
+    Damaged(String),
+    /// It is encrypted with a key that is not at hand.
+    Locked(String),
+    /// The target is unreachable, throttles, or denies the request.
+    Unavailable(String),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing => f.write_str("it does not exist"),
+            Self::Damaged(text) | Self::Locked(text) | Self::Unavailable(text) => f.write_str(text),
+        }
+    }
+}
+
+/// The fingerprint of a public key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct KeyId(u64);
+
+impl KeyId {
+    /// Stands for a key of which only its use is known. Fingerprints are odd.
+    pub(crate) const UNKNOWN: Self = Self(2);
+
+    fn of(public: &str) -> Self {
+        let digest = Sha256::digest(public);
+        Self(u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes")) | 1)
+    }
+
+    pub(super) fn number(key: Option<Self>) -> u64 {
+        key.map_or(0, |key| key.0)
+    }
+
+    pub(super) fn of_number(number: u64) -> Option<Self> {
+        (number != 0).then_some(Self(number))
+    }
+}
+
+/// What a key file holds. The default stands for no key file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyRing {
+    /// The key that encrypts.
+    pub(crate) current: Option<KeyId>,
+    pub(crate) known: Vec<KeyId>,
+    pub(crate) can_decrypt: bool,
+}
+
+impl KeyRing {
+    /// From the public key that encrypts, and all public keys that the file holds.
+    #[must_use]
+    pub fn new(current: &str, known: &[String], can_decrypt: bool) -> Self {
+        let known = known.iter().map(|key| KeyId::of(key)).collect();
+        Self { current: Some(KeyId::of(current)), known, can_decrypt }
+    }
+}
+
+/// The part of a [`Store`] that reads pieces.
+pub trait Fetch {
+    /// Passes the decrypted bytes of a piece to `take`. An error of `take` becomes [`Fault::Damaged`].
+    fn fetch(&mut self, piece: &Piece, take: Take<'_>) -> Result<(), Fault>;
+
+    /// Waits, before a retry or to limit the rate of reads.
+    fn pause(&mut self, time: Duration);
+}
+
+/// A backup target. Its methods block.
+pub trait Store: Fetch {
+    /// Reads the key file again. The other methods use those keys from then on.
+    fn reload_keys(&mut self) -> Result<KeyRing, String>;
+
+    /// Creates the target, if it is a directory.
+    fn prepare(&mut self) -> Result<(), Fault>;
+
+    /// All files. It fails rather than leave out a file that exists from its start to its end.
+    fn files(&mut self) -> Result<Listing, Fault>;
+
+    /// Stores a piece, encrypted if its name says so. It appears intact, or not at all.
+    fn write(&mut self, piece: &Piece, parts: Parts<'_>) -> Result<(), Fault>;
+
+    /// Checks an encrypted piece as far as that is possible without its private key, and returns its size.
+    fn inspect(&mut self, piece: &Piece) -> Result<u64, Fault>;
+
+    /// Creates an empty file.
+    fn touch(&mut self, name: &str) -> Result<(), Fault>;
+
+    /// Checks that a file can be read.
+    fn peek(&mut self, name: &str) -> Result<(), Fault>;
+
+    /// Deletes a file. It is no error if it does not exist.
+    fn delete(&mut self, name: &str) -> Result<(), Fault>;
+}
+
+/// Repeats requests to a target that is unavailable. The pauses double, and add up to 16 seconds. They
+/// start again only after an answer, so an outage costs that time once.
+#[derive(Debug, Default)]
+pub(super) struct Backoff {
+    failures: u32,
+}
+
+impl Backoff {
+    const FIRST_PAUSE: Duration = Duration::from_millis(250);
+    const RETRIES: u32 = 6;
+
+    pub(super) fn run<S: Fetch + ?Sized, T>(
+        &mut self,
+        store: &mut S,
+        mut request: impl FnMut(&mut S) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        loop {
+            let result = request(store);
+            if !matches!(result, Err(Fault::Unavailable(_))) {
+                self.failures = 0;
+                return result;
+            }
+            if self.failures == Self::RETRIES {
+                return result;
+            }
+            store.pause(Self::FIRST_PAUSE * (1 << self.failures));
+            self.failures += 1;
+        }
+    }
+}
+
+/// Lists a target, with retries.
+pub fn list(store: &mut dyn Store) -> Result<Listing, Fault> {
+    Backoff::default().run(store, |store| store.files())
+}

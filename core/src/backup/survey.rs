@@ -1,0 +1,134 @@
+//! What a member reads in the target before it backs up: as a new leader, and as a follower that checks
+//! whether it could.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::lineage::Group;
+use super::note::{Branch, Extent, Label};
+use super::work::{check, list_once, touch};
+use super::{Catalog, Fault, KeyId, KeyRing, Piece, Point, Series, Store};
+use crate::history::History;
+use crate::identity::{ClusterId, MemberId};
+use crate::raft::Index;
+
+/// A new leader compares at most so many groups of series with its log.
+const CANDIDATES_MAX: usize = 16;
+
+/// What a new leader finds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Survey {
+    pub(crate) keys: KeyRing,
+    /// The one that reaches furthest is the last.
+    pub(crate) candidates: Vec<Candidate>,
+    /// What the parent history has stored.
+    pub(crate) parent: Extent,
+    /// Whether any history's newest piece is encrypted.
+    pub(crate) is_encrypted: bool,
+}
+
+/// The newest series of a branch that may be the leader's own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Candidate {
+    pub(crate) series: Series,
+    pub(crate) label: Option<Label>,
+    /// Of the whole branch.
+    pub(crate) extent: Extent,
+    /// The end of its last piece, which is compared with the leader's log.
+    pub(crate) end: Option<Point>,
+    /// Where its log continues, and its newest full backup. None if it is broken.
+    pub(crate) tip: Option<(Point, Piece)>,
+    /// The key that it was last encrypted with.
+    pub(crate) key: Option<KeyId>,
+}
+
+/// `creates` is false once the cluster has used the target: a missing directory may be an unmounted share.
+pub(super) fn survey(
+    store: &mut dyn Store,
+    keys: KeyRing,
+    (cluster, history): (ClusterId, History),
+    creates: bool,
+) -> Result<Survey, String> {
+    if creates {
+        store.prepare().map_err(|fault| format!("cannot create the directory: {fault}"))?;
+    }
+    let catalog = Catalog::of_listing(&list_once(store)?);
+    let mut groups = catalog.groups();
+    let history_of = |group: &Group| group.branch().map(|branch| branch.history);
+    let is_parent =
+        |it: &&Group| history.parent.is_some_and(|fork| history_of(it) == Some(fork.id));
+    let parent = groups.iter().filter(is_parent).map(|group| group.extent);
+    let parent = parent.fold(Extent::default(), Extent::join);
+    let is_encrypted = groups.iter().any(|group| last_key(&catalog, group).is_some());
+    groups.retain(|group| match history_of(group) {
+        Some(id) => id == history.id,
+        None => group.newest().cluster == cluster,
+    });
+    groups.sort_by_key(|group| (group.label.is_some(), group.extent));
+    let newest = groups.iter().rev().take(CANDIDATES_MAX);
+    let candidates = newest.map(|group| candidate(store, &keys, &catalog, group));
+    let mut candidates: Vec<_> = candidates.collect::<Result<_, _>>()?;
+    candidates.sort_by_key(|candidate| candidate.extent);
+    Ok(Survey { keys, candidates, parent, is_encrypted })
+}
+
+fn last_key(catalog: &Catalog, group: &Group) -> Option<KeyId> {
+    let heartbeat = group.series.iter().flat_map(|it| catalog.heartbeats(*it)).max();
+    let pieces = group.series.iter().filter_map(|it| catalog.pieces_of(*it).last());
+    let piece = pieces.max_by_key(|piece| piece.end.index);
+    let later = piece.filter(|piece| heartbeat.is_none_or(|it| it.index < piece.end.index));
+    let unknown = later.filter(|piece| piece.is_encrypted).map(|_| KeyId::UNKNOWN);
+    heartbeat.and_then(|heartbeat| heartbeat.key).or(unknown)
+}
+
+fn candidate(
+    store: &mut dyn Store,
+    keys: &KeyRing,
+    catalog: &Catalog,
+    group: &Group,
+) -> Result<Candidate, String> {
+    let series = group.newest();
+    let (mut key, mut tip) = (last_key(catalog, group), catalog.tip_of(series));
+    let is_unknown = key == Some(KeyId::UNKNOWN) && keys.can_decrypt;
+    if let Some(piece) = tip.filter(|piece| piece.taken().is_none() || is_unknown) {
+        match check(store, keys, &piece) {
+            Ok(_) if is_unknown => key = keys.current,
+            Ok(_) => {}
+            Err(Fault::Unavailable(reason)) => {
+                return Err(format!("cannot read {piece}: {reason}"));
+            }
+            Err(_) => tip = None,
+        }
+    }
+    let pieces = catalog.unmarked.iter().filter(|piece| piece.series == series);
+    let end = pieces.chain(catalog.pieces_of(series).last()).map(|piece| piece.end).max();
+    let tip = tip.map(|piece| piece.end).zip(catalog.fulls(series).next_back().copied());
+    Ok(Candidate { series, label: group.label, extent: group.extent, end, tip, key })
+}
+
+/// Checks that a follower sees what the leader has stored, and that it may write and read there.
+pub(super) fn probe(
+    store: &mut dyn Store,
+    member: MemberId,
+    expected: Option<(Branch, Index)>,
+) -> Result<(), String> {
+    // The first leader creates the directory.
+    if expected.is_none() && store.files() == Err(Fault::Missing) {
+        return Ok(());
+    }
+    let groups = Catalog::of_listing(&list_once(store)?).groups();
+    if let Some((branch, index)) = expected
+        && !groups.iter().any(|it| it.branch() == Some(branch) && it.extent.index >= index)
+    {
+        return Err("its target lacks what the leader has stored. Give all members the same \
+                    --backup-to, and check that a shared directory is mounted on each host"
+            .into());
+    }
+    let name = format!("quorra-probe-{member}");
+    touch(store, &name)?;
+    let read = store.peek(&name).map_err(|fault| format!("cannot read {name}: {fault}"));
+    // A backup works without the permission to delete.
+    let _denied = store.delete(&name);
+    read
+}

@@ -1,0 +1,160 @@
+//! The pieces of one history in the order of its log, and the entry that a time stands for.
+
+use alloc::vec::Vec;
+
+use super::note::{EXPIRED, Fact, Heartbeat, Jump};
+use super::{Catalog, Hole, Piece, Point, Series};
+use crate::plant::Bug;
+use crate::raft::{Entry, Index};
+use crate::time::WallTime;
+
+/// At most so many log pieces are read to find a time. More are needed only if the clock jumps.
+const SEARCHED_MAX: usize = 16;
+
+/// Reads a log piece, if that is possible.
+type ReadLog<'a> = &'a mut dyn FnMut(&Piece) -> Option<(Point, Vec<Entry>)>;
+
+/// See the module.
+pub(super) struct Timeline {
+    /// By their last entry. Full backups without a marker are included, because a restore verifies them.
+    pieces: Vec<Piece>,
+    heartbeats: Vec<Heartbeat>,
+    jumps: Vec<Jump>,
+    /// Before this entry, retention keeps only single full backups.
+    floor: Index,
+    /// The last entry that any file mentions.
+    pub(super) last: Index,
+}
+
+/// An entry that is not later than some time, while the next one is later or unknown.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut {
+    pub(super) index: Index,
+    /// False if unknown entries could precede that time.
+    pub(super) is_certain: bool,
+}
+
+impl Timeline {
+    pub(super) fn of(catalog: &Catalog, series: &[Series]) -> Self {
+        let pieces = catalog.pieces().iter().chain(&catalog.unmarked);
+        let mut pieces = Vec::from_iter(pieces.filter(|it| series.contains(&it.series)).copied());
+        pieces.sort_by_key(|piece| (piece.end.index, catalog.has(piece), piece.content));
+        let all = || series.iter().copied();
+        let jumps = all().flat_map(|it| catalog.notes_of(it)).filter_map(|note| match note.fact {
+            Fact::Clock(_, jump) => Some(jump),
+            _ => None,
+        });
+        let floors = all().map(|it| catalog.floor(it).unwrap_or_default());
+        Self {
+            pieces,
+            heartbeats: all().flat_map(|it| catalog.heartbeats(it)).collect(),
+            jumps: jumps.collect(),
+            floor: floors.min().unwrap_or(EXPIRED),
+            last: all().map(|it| catalog.extent(it).index).max().unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn fulls(&self) -> impl DoubleEndedIterator<Item = &Piece> {
+        self.pieces.iter().filter(|piece| piece.taken().is_some())
+    }
+
+    fn after(&self, index: Index) -> &[Piece] {
+        &self.pieces[self.pieces.partition_point(|piece| piece.end.index <= index)..]
+    }
+
+    /// The log pieces that end after an index, each with the index before its first entry.
+    pub(super) fn logs_after(&self, index: Index) -> impl Iterator<Item = (Index, &Piece)> {
+        self.after(index).iter().filter_map(|piece| Some((piece.log_start()?, piece)))
+    }
+
+    /// The entries right after a point that no piece holds, if there are any.
+    pub(super) fn hole_after(&self, after: Point) -> Option<Hole> {
+        let starts =
+            self.after(after.index).iter().map(|it| it.log_start().unwrap_or(it.end.index));
+        let last = starts.min().unwrap_or(self.last);
+        (last > after.index).then_some(Hole { after, last })
+    }
+
+    /// A piece that ends at the index of this point, but with another entry.
+    pub(super) fn contradiction(&self, point: Point) -> Option<&Piece> {
+        self.pieces.iter().find(|piece| piece.end.index == point.index && piece.end != point)
+    }
+
+    /// Until when no write followed this point.
+    pub(super) fn idle_until(&self, point: Point) -> WallTime {
+        let is_there = |it: &&Heartbeat| it.index <= point.index && it.stamp == point.time;
+        let heartbeat = self.heartbeats.iter().filter(is_there).max().map(|it| it.time);
+        let taken = self.fulls().filter(|full| full.end == point).filter_map(Piece::taken);
+        taken.chain(heartbeat).fold(point.time, WallTime::max)
+    }
+
+    /// Until when the history is known to have run.
+    pub(super) fn until(&self) -> Option<WallTime> {
+        let heartbeat = self.heartbeats.iter().max().map(|heartbeat| heartbeat.time);
+        self.pieces.last().map(|piece| self.idle_until(piece.end)).max(heartbeat)
+    }
+
+    /// The pieces among which a time is looked for. The clock of an old daily backup does not matter
+    /// for a time within the window.
+    fn around(&self, time: WallTime) -> &[Piece] {
+        let window = &self.pieces[self.pieces.partition_point(|it| it.end.index < self.floor)..];
+        if window.iter().any(|piece| piece.start_time() <= time) { window } else { &self.pieces }
+    }
+
+    /// Whether a leader has noted a jump over this time, or the pieces go back across it.
+    pub(super) fn jumps_around(&self, time: WallTime) -> bool {
+        let stamped = self.around(time).iter().filter(|piece| piece.end.time.0 > 0);
+        self.jumps.iter().any(|jump| (jump.from..=jump.to).contains(&time))
+            || !stamped.is_sorted_by_key(|piece| piece.end.time > time)
+    }
+
+    /// The places at which the log passes a time. With a right clock there is at most one.
+    pub(super) fn cuts(&self, time: WallTime, read: ReadLog<'_>) -> Vec<Cut> {
+        let pieces = self.around(time);
+        let next = pieces.iter().skip(1).map(|piece| Some(piece.end)).chain([None]);
+        let pairs = pieces.iter().zip(next).filter(|(piece, _)| piece.start_time() <= time);
+        let (mut cuts, mut searched) = (Vec::new(), 0);
+        for (start, next) in pairs.map(|(piece, next)| (piece.end, next)) {
+            let passes = next.is_none_or(|next| next.time > time);
+            // A clock that has gone back may have been past the time before.
+            let goes_back = next.is_some_and(|next| next.time < start.time);
+            let is_searched =
+                passes && cuts.len() < SEARCHED_MAX || goes_back && searched < SEARCHED_MAX;
+            if !is_searched {
+                continue;
+            }
+            searched += 1;
+            let mut logs = self.logs_after(start.index).filter(|(after, _)| *after <= start.index);
+            match logs.find_map(|(_, piece)| read(piece)).zip(next) {
+                Some(((_, entries), next)) => {
+                    cuts.extend(cuts_in(&entries, start, next.index, time))
+                }
+                None if passes => {
+                    cuts.push(Cut {
+                        index: start.index,
+                        is_certain: time <= self.idle_until(start),
+                    });
+                }
+                None => {}
+            }
+        }
+        cuts
+    }
+}
+
+/// The cuts among the entries after `start`, up to `last`.
+fn cuts_in(entries: &[Entry], start: Point, last: Index, time: WallTime) -> Vec<Cut> {
+    let (mut point, mut cuts) = (start, Vec::new());
+    let is_later = |point: Point| match Bug::RestoreTimeOffByOne.is_planted() {
+        true => point.time >= time,
+        false => point.time > time,
+    };
+    for entry in entries.iter().filter(|entry| start.index < entry.index && entry.index <= last) {
+        let next = point.after(entry);
+        if !is_later(point) && is_later(next) {
+            cuts.push(Cut { index: point.index, is_certain: true });
+        }
+        point = next;
+    }
+    cuts
+}

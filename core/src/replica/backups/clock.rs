@@ -1,0 +1,51 @@
+//! Notices the times that a restore cannot rely on.
+
+use crate::backup::note::Jump;
+use crate::time::{Now, WallTime};
+
+/// Clocks may differ by this many nanoseconds, and by a thousandth of the time between two readings.
+const TOLERANCE: u64 = 1_000_000_000;
+
+/// Compares the leader's wall clock with the monotonic one, and with the stamps of commands. Those
+/// follow a corrected clock only slowly while v2 keys have a TTL.
+#[derive(Default)]
+pub(super) struct ClockWatch {
+    /// The last reading of a leader's wall clock.
+    last: Option<Now>,
+    /// The times in doubt that the target does not know yet, and the last ones that it does.
+    unnoted: Option<Jump>,
+    noted: Option<Jump>,
+}
+
+impl ClockWatch {
+    /// Another member leads. A difference to its clock is a jump if this member takes over.
+    pub(super) fn follow(&mut self, leader: Now) {
+        self.last = Some(leader);
+    }
+
+    /// This member leads, and would stamp a command with `stamp`.
+    pub(super) fn observe(&mut self, now: Now, stamp: WallTime) {
+        if let Some(last) = self.last.replace(now) {
+            let passed = now.monotonic.since(last.monotonic);
+            self.compare(last.wall + passed, now.wall, TOLERANCE + passed.as_micros() as u64);
+        }
+        self.compare(stamp, now.wall, TOLERANCE);
+    }
+
+    fn compare(&mut self, one: WallTime, other: WallTime, tolerance: u64) {
+        if one.0.abs_diff(other.0) > tolerance {
+            let jump = Jump { from: one.min(other), to: one.max(other) };
+            let touched = self.noted.filter(|noted| noted.from <= jump.to && jump.from <= noted.to);
+            self.unnoted = Some(self.unnoted.into_iter().chain(touched).fold(jump, Jump::join));
+        }
+    }
+
+    pub(super) fn unnoted(&self) -> Option<Jump> {
+        self.unnoted
+    }
+
+    pub(super) fn on_noted(&mut self, jump: Jump) {
+        self.noted = Some(jump);
+        self.unnoted.take_if(|unnoted| *unnoted == jump);
+    }
+}

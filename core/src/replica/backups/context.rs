@@ -1,0 +1,123 @@
+//! The parts of the replica that the backup schedule uses.
+
+use alloc::boxed::Box;
+
+use super::peers::PeerReports;
+use crate::backup::work::Step;
+use crate::backup::{Policy, Safeguards, Task, Work};
+use crate::history::History;
+use crate::identity::MemberId;
+use crate::raft::Index;
+use crate::replica::clients::jobs::Jobs;
+use crate::replica::storage::Storage;
+use crate::replica::{Effect, Effects, Job, JobId};
+use crate::store::State;
+use crate::time::{Duration, Instant, Now, WallTime};
+
+/// The longest wait before a failed task is repeated.
+const RETRY_MAX: Duration = Duration::from_secs(10);
+/// A read-index round that takes longer has been dropped.
+const BARRIER_RETRY: Duration = Duration::from_secs(2);
+/// Each member looks at the target after so many log intervals.
+const INTERVALS_PER_CHECK: u32 = 6;
+
+pub(super) fn check_interval(policy: &Policy) -> Duration {
+    policy.log_interval * INTERVALS_PER_CHECK
+}
+
+/// A small task that takes longer is reported.
+pub(super) fn patience(policy: &Policy) -> Duration {
+    check_interval(policy) + RETRY_MAX
+}
+
+/// See the module.
+pub(super) struct Context<'a> {
+    pub(super) now: Now,
+    pub(super) member: MemberId,
+    /// It has a cluster key.
+    pub(super) state: &'a State,
+    pub(super) applied: Index,
+    pub(super) policy: &'a Policy,
+    pub(super) safeguards: &'a Safeguards,
+    pub(super) peers: &'a PeerReports,
+    /// The member is about to exit, and only uploads the rest of its log.
+    pub(super) is_stopping: bool,
+    pub(super) barrier: &'a mut Barrier,
+    pub(super) storage: &'a mut Storage,
+    pub(super) jobs: &'a mut Jobs,
+    pub(super) effects: &'a mut Effects,
+}
+
+impl Context<'_> {
+    pub(super) fn history(&self) -> History {
+        self.state.history().expect("the state has a cluster key")
+    }
+
+    pub(super) fn begin(&mut self, step: Step) -> JobId {
+        let id = self.jobs.next_id();
+        self.effects.push(Effect::Job(id, Job::Backup(Task::Perform(Box::new(Work(step))))));
+        id
+    }
+
+    /// When to repeat a task that has failed so often in a row.
+    pub(super) fn retry_at(&self, failures: u32) -> Instant {
+        let pause = Duration::from_millis(250) * (1 << failures.min(6));
+        self.now.monotonic + pause.min(RETRY_MAX).min(self.policy.log_interval * 2)
+    }
+}
+
+/// A moment at which this member still led, and before which it has applied every acknowledged write.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub(super) now: Now,
+    /// By the clock that stamps commands.
+    pub(super) time: WallTime,
+}
+
+/// Confirms moments with read-index rounds. Without that, a deposed leader would state that nothing
+/// was written, and take its successor's entries for those of another cluster.
+#[derive(Default)]
+pub(super) struct Barrier {
+    /// The number of the last round that was begun, and the highest one that is waited for.
+    begun: u64,
+    wanted: u64,
+    /// The rounds that are under way confirm this moment, from this number on.
+    pending: Option<(u64, Moment)>,
+    retry: Instant,
+    passed: Option<(u64, Moment)>,
+}
+
+impl Barrier {
+    /// Asks for a moment that is not before now.
+    pub(super) fn ask(&mut self) -> u64 {
+        self.wanted = self.begun + 1;
+        self.wanted
+    }
+
+    pub(super) fn passed(&self, number: u64) -> Option<Moment> {
+        self.passed.filter(|(passed, _)| *passed >= number).map(|(_, moment)| moment)
+    }
+
+    pub(super) fn cancel(&mut self) {
+        *self = Self { begun: self.begun, ..Self::default() };
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.pending {
+            Some(_) => Some(self.retry),
+            None => (self.wanted > self.passed.map_or(0, |it| it.0)).then_some(Instant(0)),
+        }
+    }
+
+    /// The number of a round that is to begin now.
+    pub(super) fn due(&mut self, moment: Moment) -> Option<u64> {
+        self.deadline().filter(|due| *due <= moment.now.monotonic)?;
+        (self.begun, self.retry) = (self.begun + 1, moment.now.monotonic + BARRIER_RETRY);
+        self.pending.get_or_insert((self.begun, moment));
+        Some(self.begun)
+    }
+
+    pub(super) fn confirm(&mut self, number: u64) {
+        self.passed = self.pending.take_if(|(first, _)| *first <= number).or(self.passed);
+    }
+}

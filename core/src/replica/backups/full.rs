@@ -1,0 +1,129 @@
+//! Uploads a full backup when one is due.
+
+use alloc::string::String;
+
+use super::context::Context;
+use crate::backup::note::Label;
+use crate::backup::work::{FullOrder, Outcome, Step};
+use crate::backup::{KeyId, Piece, Series};
+use crate::disk::File;
+use crate::raft::Index;
+use crate::replica::JobId;
+use crate::time::Instant;
+
+/// Each order has the entry that its checkpoint must reach.
+#[derive(Clone, Copy)]
+enum Stage {
+    Idle,
+    Confirming(u64),
+    /// For a checkpoint, and after a failure for the time to try again.
+    Waiting(Index, FullOrder, Option<Instant>),
+    Storing(JobId, Index, FullOrder),
+}
+
+/// See the module.
+pub(super) struct FullUpload {
+    stage: Stage,
+    due: Instant,
+    /// When the upload that is under way became due.
+    since: Instant,
+    failures: u32,
+}
+
+impl FullUpload {
+    pub(super) fn new(due: Instant) -> Self {
+        Self { stage: Stage::Idle, due, since: due, failures: 0 }
+    }
+
+    pub(super) fn hurry(&mut self) {
+        self.due = Instant(0);
+        if let Stage::Waiting(.., retry) = &mut self.stage {
+            *retry = None;
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.stage {
+            Stage::Idle => Some(self.due),
+            Stage::Waiting(.., retry) => retry,
+            _ => None,
+        }
+    }
+
+    /// Since when it is under way, if it is.
+    pub(super) fn busy_since(&self) -> Option<Instant> {
+        (!matches!(self.stage, Stage::Idle)).then_some(self.since)
+    }
+
+    /// The last entry that the ordered backup is sure to have.
+    pub(super) fn ordered(&self) -> Option<Index> {
+        match self.stage {
+            Stage::Waiting(index, ..) | Stage::Storing(_, index, _) => Some(index),
+            _ => None,
+        }
+    }
+
+    /// Without a `series`, the backup begins one.
+    pub(super) fn advance(
+        &mut self,
+        series: Option<Series>,
+        (label, key): (Label, Option<KeyId>),
+        context: &mut Context<'_>,
+    ) {
+        let now = context.now;
+        if matches!(self.stage, Stage::Idle) && now.monotonic >= self.due {
+            (self.since, self.due) = (now.monotonic, now.monotonic + context.policy.full_interval);
+            self.stage = Stage::Confirming(context.barrier.ask());
+        }
+        if let Stage::Confirming(number) = self.stage
+            && let Some(moment) = context.barrier.passed(number)
+        {
+            let new = Series { begun: now.wall, cluster: context.state.membership().cluster };
+            let (label, series) = (series.is_none().then_some(label), series.unwrap_or(new));
+            let order = FullOrder { series, taken: moment.now.wall, label, attempted: None };
+            self.stage = Stage::Waiting(context.applied, order, None);
+        }
+        if let Stage::Waiting(index, full, retry) = self.stage
+            && retry <= Some(now.monotonic)
+        {
+            self.stage = match context.storage.checkpoint_reaching(index) {
+                None => Stage::Waiting(index, full, None),
+                Some(reached) => {
+                    let step = Step::StoreFull { key, file: File::Checkpoint(reached.0), full };
+                    Stage::Storing(context.begin(step), index, full)
+                }
+            };
+        }
+    }
+
+    pub(super) fn owns(&self, id: JobId) -> bool {
+        matches!(self.stage, Stage::Storing(own, ..) if own == id)
+    }
+
+    pub(super) fn on_done(
+        &mut self,
+        outcome: Outcome,
+        context: &Context<'_>,
+    ) -> Option<Result<Piece, String>> {
+        match (core::mem::replace(&mut self.stage, Stage::Idle), outcome) {
+            (Stage::Storing(_, index, order), Outcome::Failed(reason, attempted)) => {
+                let order = FullOrder { attempted: attempted.or(order.attempted), ..order };
+                // The file may be damaged, so the next backup that is due asks for a new checkpoint.
+                let is_due = context.now.monotonic
+                    >= self.due.max(self.since + context.policy.full_interval);
+                let index = if is_due { context.applied } else { index };
+                if is_due {
+                    self.since = context.now.monotonic;
+                }
+                self.stage = Stage::Waiting(index, order, Some(context.retry_at(self.failures)));
+                self.failures = self.failures.saturating_add(1);
+                Some(Err(reason))
+            }
+            (_, Outcome::Stored(piece)) => {
+                self.failures = 0;
+                Some(Ok(piece))
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Uploads the log in rounds. A round stores the entries that were applied when it began, and then a
+//! heartbeat. Entries are read back from the WAL, so an unreachable target costs no memory.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::clock::ClockWatch;
+use super::context::{Context, Moment};
+use crate::backup::note::{Fact, Heartbeat, Note};
+use crate::backup::work::{Outcome, Step};
+use crate::backup::{KeyId, Point, Series, log_piece};
+use crate::disk::{DiskFailure, DiskRead};
+use crate::plant::Bug;
+use crate::raft::{Entry, EntryKind, Index, Term};
+use crate::replica::{JobId, ReadId};
+use crate::time::Instant;
+
+/// How much of the WAL is read at a time.
+const READ_BYTES: u64 = 512 << 10;
+
+/// A member's time as the leader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leadership {
+    pub(super) term: Term,
+    pub(super) since: Instant,
+}
+
+/// What the rest of the schedule must know.
+pub(super) enum Event {
+    /// Every write before this moment is stored.
+    Complete(Moment),
+    Failed(String),
+    /// The WAL no longer has the next entry.
+    Gap,
+}
+
+enum Stage {
+    Idle,
+    Confirming(u64),
+    Reading(ReadId, DiskRead),
+    Storing(JobId, Step),
+    /// The step has failed, and is repeated then.
+    Pausing(Instant, Step),
+}
+
+/// See the module.
+pub(super) struct LogUpload {
+    pub(super) series: Series,
+    /// The last point that the target is known to hold.
+    pub(super) tip: Point,
+    key: Option<KeyId>,
+    leadership: Leadership,
+    stage: Stage,
+    due: Instant,
+    failures: u32,
+    /// The last entry of the round.
+    last: Index,
+    /// When the round began. None in the last one of a member that stops.
+    moment: Option<Moment>,
+    /// Those that were read and not stored yet.
+    entries: Vec<Entry>,
+}
+
+impl LogUpload {
+    pub(super) fn new(
+        series: Series,
+        tip: Point,
+        key: Option<KeyId>,
+        leadership: Leadership,
+    ) -> Self {
+        let (stage, due, entries) = (Stage::Idle, Instant(0), Vec::new());
+        let (failures, last, moment) = (0, tip.index, None);
+        Self { series, tip, key, leadership, stage, due, failures, last, moment, entries }
+    }
+
+    pub(super) fn hurry(&mut self) {
+        self.due = Instant(0);
+        if let Stage::Pausing(until, _) = &mut self.stage {
+            *until = Instant(0);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.stage {
+            Stage::Idle => Some(self.due),
+            Stage::Pausing(until, _) => Some(until),
+            _ => None,
+        }
+    }
+
+    /// Whether all commands up to this entry are stored.
+    pub(super) fn has_stored(&self, index: Index) -> bool {
+        self.tip.index >= index || matches!(self.stage, Stage::Idle) && self.last >= index
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        clock: &ClockWatch,
+        context: &mut Context<'_>,
+    ) -> Option<Event> {
+        let now = context.now.monotonic;
+        let is_due = self.deadline().is_some_and(|due| due <= now);
+        self.moment = match &self.stage {
+            Stage::Pausing(_, step) if is_due => {
+                self.store(step.clone(), context);
+                return None;
+            }
+            Stage::Idle | Stage::Confirming(_) if context.is_stopping => {
+                (self.stage, self.due) = (Stage::Idle, now + context.policy.log_interval);
+                if self.last >= context.applied {
+                    return None;
+                }
+                None
+            }
+            Stage::Idle if is_due => {
+                self.due = now + context.policy.log_interval;
+                self.stage = Stage::Confirming(context.barrier.ask());
+                return None;
+            }
+            Stage::Confirming(number) => Some(context.barrier.passed(*number)?),
+            _ => return None,
+        };
+        self.last = context.applied;
+        // The warning must not arrive later than the entries that it is about.
+        let Some(jump) = clock.unnoted() else { return self.continue_round(context) };
+        self.store_note(Fact::Clock(self.last, jump), context);
+        None
+    }
+
+    fn store(&mut self, step: Step, context: &mut Context<'_>) {
+        self.stage = Stage::Storing(context.begin(step.clone()), step);
+    }
+
+    fn store_note(&mut self, fact: Fact, context: &mut Context<'_>) {
+        let note = Note { series: self.series, fact };
+        self.store(Step::StoreNote { key: self.key, note }, context);
+    }
+
+    fn next_index(&self) -> Index {
+        self.entries.last().map_or(self.tip.index, |entry| entry.index).next()
+    }
+
+    /// Reads more of a round, stores what was read, or ends it.
+    fn continue_round(&mut self, context: &mut Context<'_>) -> Option<Event> {
+        let (from, bytes_max) = (self.next_index(), context.policy.piece_bytes);
+        let bytes: usize = self.entries.iter().map(|entry| entry.payload.len()).sum();
+        self.stage = Stage::Idle;
+        if from <= self.last && bytes < bytes_max {
+            let bytes = READ_BYTES.min(bytes_max as u64);
+            let Some((id, read)) = context.storage.read_entries(from, bytes, context.effects)
+            else {
+                return Some(Event::Gap);
+            };
+            self.stage = Stage::Reading(id, read);
+            return None;
+        }
+        // A piece ends with a command, whose stamp lets the next leader recognize it.
+        while self.entries.pop_if(|entry| entry.kind == EntryKind::Empty).is_some() {}
+        let (key, entries) = (self.key, core::mem::take(&mut self.entries));
+        if !entries.is_empty() {
+            let (piece, bytes) = log_piece::encode(self.series, self.tip, &entries);
+            self.store(Step::StoreLog { key, piece, bytes, is_retry: false }, context);
+        } else if let Some(Moment { now, time }) = self.moment {
+            let Leadership { term, since } = self.leadership;
+            let uptime = now.monotonic.since(since).as_millis() as u64;
+            let Point { index, time: stamp, .. } = self.tip;
+            let heartbeat = Heartbeat { term, uptime, index, stamp, time, key };
+            self.store_note(Fact::Heartbeat(heartbeat), context);
+        }
+        None
+    }
+
+    pub(super) fn owns_read(&self, id: ReadId) -> bool {
+        matches!(self.stage, Stage::Reading(own, _) if own == id)
+    }
+
+    pub(super) fn on_read(
+        &mut self,
+        bytes: Result<Bytes, DiskFailure>,
+        context: &mut Context<'_>,
+    ) -> Option<Event> {
+        let Stage::Reading(_, read) = self.stage else { return None };
+        let entries = context.storage.decode_entries(read, bytes, self.next_index());
+        if entries.is_empty() {
+            return Some(Event::Gap);
+        }
+        let last = if Bug::UncommittedBackup.is_planted() { Index(u64::MAX) } else { self.last };
+        self.entries.extend(entries.into_iter().take_while(|entry| entry.index <= last));
+        self.continue_round(context)
+    }
+
+    pub(super) fn owns(&self, id: JobId) -> bool {
+        matches!(self.stage, Stage::Storing(own, _) if own == id)
+    }
+
+    pub(super) fn on_done(
+        &mut self,
+        outcome: Outcome,
+        clock: &mut ClockWatch,
+        context: &mut Context<'_>,
+    ) -> Option<Event> {
+        let Stage::Storing(_, mut step) = core::mem::replace(&mut self.stage, Stage::Idle) else {
+            return None;
+        };
+        if let Outcome::Failed(reason, _) = outcome {
+            if let Step::StoreLog { is_retry, .. } = &mut step {
+                *is_retry = true;
+            }
+            self.stage = Stage::Pausing(context.retry_at(self.failures), step);
+            self.failures = self.failures.saturating_add(1);
+            return Some(Event::Failed(reason));
+        }
+        self.failures = 0;
+        match step {
+            Step::StoreLog { piece, .. } => self.tip = piece.end,
+            Step::StoreNote { note: Note { fact: Fact::Clock(_, jump), .. }, .. } => {
+                clock.on_noted(jump);
+            }
+            _ => return self.moment.map(Event::Complete),
+        }
+        self.continue_round(context)
+    }
+}

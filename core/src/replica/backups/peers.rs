@@ -1,0 +1,73 @@
+//! What the other members have reported about the backup, and which key that allows.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+use super::context::Context;
+use crate::backup::{KeyId, KeyRing, Progress, Record, Report, Retention};
+use crate::identity::MemberId;
+use crate::plant::Bug;
+use crate::raft::Index;
+use crate::time::{Duration, Instant, WallTime};
+
+/// See the module. A member without a backup target keeps them too.
+#[derive(Default)]
+pub(in crate::replica) struct PeerReports {
+    /// Of the connected members.
+    pub(super) reports: BTreeMap<MemberId, Report>,
+    /// What the last leader has stored, which may have been this member.
+    pub(super) stored: Option<(Record, Index)>,
+    /// The last restorable point, its age when it was reported, and when that was.
+    complete: Option<(WallTime, Duration, Instant)>,
+}
+
+impl PeerReports {
+    pub(in crate::replica) fn forget(&mut self, peer: MemberId) {
+        self.reports.remove(&peer);
+    }
+
+    pub(super) fn note_progress(&mut self, now: Instant, progress: &Progress) {
+        self.stored = progress.stored.clone().or_else(|| self.stored.take());
+        self.complete = progress.complete.map(|(time, age)| (time, age, now)).or(self.complete);
+    }
+
+    pub(super) fn complete(&self, now: Instant) -> Option<(WallTime, Duration)> {
+        self.complete.map(|(time, age, heard)| (time, age.saturating_add(now.since(heard))))
+    }
+}
+
+impl Context<'_> {
+    /// Where the cluster is backed up. Below format level 3, only a leader's report says so.
+    pub(super) fn record(&self) -> Option<&Record> {
+        self.state.backup_record().or_else(|| self.peers.stored.as_ref().map(|(record, _)| record))
+    }
+
+    /// A member with a shorter `--backup-keep` does not delete what another one would keep.
+    pub(super) fn retention(&self) -> Retention {
+        let others = self.peers.reports.values().map(|report| report.retention);
+        others.fold(self.safeguards.retention, Retention::join)
+    }
+
+    /// Checks that a member with these keys may continue the backup. `found` is the key that the
+    /// target shows, if any.
+    pub(super) fn admit(&self, keys: &KeyRing, found: Option<KeyId>) -> Result<(), String> {
+        let used = [self.record().and_then(|record| record.key), found];
+        let (reports, members) = (&self.peers.reports, self.state.membership().members.len());
+        let is_unanimous = 2 * (reports.len() + 1) > members
+            && reports.values().all(|report| report.key == keys.current);
+        match keys.current {
+            _ if used == [None; 2] || Bug::BackupKeyIsLocal.is_planted() => Ok(()),
+            None if self.safeguards.allows_plaintext => Ok(()),
+            None => {
+                Err("the backup is encrypted, but this member has no --backup-key-file. Give it \
+                         the key, or set --backup-allow-plaintext to stop encrypting"
+                    .into())
+            }
+            Some(_) if used.iter().flatten().any(|key| keys.known.contains(key)) => Ok(()),
+            Some(_) if is_unanimous => Ok(()),
+            Some(_) => Err("this member's --backup-key-file lacks the key that the backup is \
+                            encrypted with. Give all members the same file"
+                .into()),
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! One leader's work on the backup: it takes the backup over, and then runs the uploads and the upkeep.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+
+use bytes::Bytes;
+
+use super::BackupStatus;
+use super::clock::ClockWatch;
+use super::context::{Context, patience};
+use super::full::FullUpload;
+use super::log::{Event, Leadership, LogUpload};
+use super::takeover::{Start, Takeover};
+use super::upkeep::Upkeep;
+use crate::backup::note::Label;
+use crate::backup::work::{Outcome, Step};
+use crate::backup::{KeyId, Policy, Progress, Record};
+use crate::disk::{DiskFailure, DiskRead};
+use crate::raft::Index;
+use crate::replica::{JobId, ReadId};
+use crate::time::{Duration, Instant, Now};
+
+/// How much longer than its interval a full backup may take.
+const FULL_SLACK: Duration = Duration::from_secs(600);
+
+enum Stage {
+    /// The target is surveyed then.
+    Waiting(Instant),
+    Surveying(JobId),
+    Confirming(u64, Box<Takeover>),
+    Comparing((ReadId, DiskRead, Index), Box<Takeover>),
+    Writing(Box<Uploads>),
+}
+
+struct Uploads {
+    label: Label,
+    key: Option<KeyId>,
+    /// None until a full backup has begun a series.
+    log: Option<LogUpload>,
+    full: FullUpload,
+    /// The series is known to have its label.
+    is_labelled: bool,
+}
+
+impl Uploads {
+    fn begin_series(&mut self) {
+        (self.log, self.full) = (None, FullUpload::new(Instant(0)));
+    }
+}
+
+/// See the module.
+pub(super) struct Session {
+    pub(super) leadership: Leadership,
+    pub(super) status: BackupStatus,
+    stage: Stage,
+    upkeep: Upkeep,
+    /// The last moment up to which the backup is complete.
+    complete: Option<Now>,
+    /// Of the takeover, in a row.
+    failures: u32,
+    wants_full: bool,
+}
+
+impl Session {
+    pub(super) fn new(leadership: Leadership, status: BackupStatus) -> Self {
+        let (stage, upkeep) = (Stage::Waiting(Instant(0)), Upkeep::default());
+        Self { leadership, status, stage, upkeep, complete: None, failures: 0, wants_full: false }
+    }
+
+    fn uploads(&self) -> Option<&Uploads> {
+        match &self.stage {
+            Stage::Writing(uploads) => Some(uploads),
+            _ => None,
+        }
+    }
+
+    fn log(&self) -> Option<&LogUpload> {
+        self.uploads()?.log.as_ref()
+    }
+
+    /// Makes the next upload of the log due, and a full backup if that is wanted.
+    pub(super) fn hurry(&mut self, wants_full: bool) {
+        self.wants_full |= wants_full;
+        match &mut self.stage {
+            Stage::Waiting(due) => *due = Instant(0),
+            Stage::Writing(uploads) => uploads.log.iter_mut().for_each(LogUpload::hurry),
+            _ => {}
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match &self.stage {
+            Stage::Waiting(due) => Some(*due),
+            Stage::Writing(uploads) => Instant::earliest(&[
+                uploads.log.as_ref().and_then(LogUpload::deadline),
+                uploads.full.deadline(),
+                self.upkeep.deadline(),
+            ]),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_taking_over(&self) -> bool {
+        self.uploads().is_none()
+    }
+
+    /// The entry from which on the WAL is needed.
+    pub(super) fn needed(&self) -> Option<Index> {
+        self.log().map(|log| log.tip.index).or_else(|| self.uploads()?.full.ordered())
+    }
+
+    /// Whether a member that stops has nothing to wait for.
+    pub(super) fn is_finished(&self, applied: Index) -> bool {
+        self.uploads().is_some_and(|uploads| match &uploads.log {
+            Some(log) => log.has_stored(applied),
+            None => uploads.full.ordered().is_none(),
+        })
+    }
+
+    pub(super) fn advance(&mut self, clock: &ClockWatch, context: &mut Context<'_>) {
+        match self.stage {
+            Stage::Waiting(due) if due <= context.now.monotonic => {
+                let (cluster, history) = (context.state.membership().cluster, context.history());
+                let creates = context.record().is_none_or(|it| it.target != context.policy.target);
+                self.stage =
+                    Stage::Surveying(context.begin(Step::Survey { cluster, history, creates }));
+            }
+            // A member that stops only continues a series, which needs no leadership.
+            Stage::Confirming(number, _)
+                if context.is_stopping || context.barrier.passed(number).is_some() =>
+            {
+                self.compare_next(context);
+            }
+            _ => {}
+        }
+        let Stage::Writing(uploads) = &mut self.stage else { return };
+        if core::mem::take(&mut self.wants_full) {
+            uploads.full.hurry();
+        }
+        let series = uploads.log.as_ref().map(|log| log.series);
+        uploads.full.advance(series, (uploads.label, uploads.key), context);
+        let event = uploads.log.as_mut().and_then(|log| log.advance(clock, context));
+        self.on_log_event(event, context);
+        self.upkeep.advance(context);
+    }
+
+    fn compare_next(&mut self, context: &mut Context<'_>) {
+        let (Stage::Confirming(_, mut takeover) | Stage::Comparing(_, mut takeover)) =
+            core::mem::replace(&mut self.stage, Stage::Waiting(Instant(0)))
+        else {
+            return;
+        };
+        if let Some(read) = takeover.read_next(self.leadership.term, context) {
+            self.stage = Stage::Comparing(read, takeover);
+            return;
+        }
+        match takeover.finish(context) {
+            Ok(start) => self.start(&start, context),
+            Err(reason) => {
+                self.status.failures += 1;
+                self.retry_takeover(reason, context);
+            }
+        }
+    }
+
+    fn retry_takeover(&mut self, reason: String, context: &Context<'_>) {
+        self.stage = Stage::Waiting(context.retry_at(self.failures));
+        (self.failures, self.status.log_failure) = (self.failures.saturating_add(1), Some(reason));
+    }
+
+    fn start(&mut self, start: &Start, context: &Context<'_>) {
+        let Start { label, key, tip, needs_full, has_vanished } = *start;
+        (self.failures, self.upkeep) = (0, Upkeep::default());
+        (self.status.log_failure, self.status.full_failure) = (None, None);
+        if has_vanished {
+            let what = "the target has none of this cluster's earlier backups, as if its share were not mounted";
+            self.upkeep.note_loss(what.into(), context);
+        }
+        self.status.last_full = tip.and_then(|(_, full)| full.taken());
+        let due = self.status.last_full.filter(|_| !needs_full).map_or(Instant(0), |taken| {
+            let age = Duration::from_nanos(context.now.wall.0.abs_diff(taken.0));
+            context.now.monotonic + context.policy.full_interval.saturating_sub(age)
+        });
+        let log = tip.map(|(tip, full)| LogUpload::new(full.series, tip, key, self.leadership));
+        let uploads = Uploads { label, key, log, full: FullUpload::new(due), is_labelled: false };
+        self.stage = Stage::Writing(Box::new(uploads));
+    }
+
+    fn on_log_event(&mut self, event: Option<Event>, context: &mut Context<'_>) {
+        let Stage::Writing(uploads) = &mut self.stage else { return };
+        match (event, &uploads.log) {
+            (Some(Event::Complete(moment)), Some(log)) => {
+                self.complete = Some(moment.now);
+                (self.status.complete_until, self.status.log_failure) =
+                    (Some(moment.now.wall), None);
+                if !context.is_stopping {
+                    self.upkeep.after_round(log, (uploads.label, self.leadership.term), context);
+                }
+            }
+            (Some(Event::Failed(reason)), _) => self.status.log_failure = Some(reason),
+            (Some(Event::Gap), _) => uploads.begin_series(),
+            _ => {}
+        }
+    }
+
+    pub(super) fn owns_read(&self, id: ReadId) -> bool {
+        matches!(self.stage, Stage::Comparing((own, ..), _) if own == id)
+            || self.log().is_some_and(|log| log.owns_read(id))
+    }
+
+    pub(super) fn on_read(&mut self, bytes: Result<Bytes, DiskFailure>, context: &mut Context<'_>) {
+        match &mut self.stage {
+            Stage::Comparing((_, read, index), takeover) => {
+                takeover.on_entry(context.storage.decode_entries(*read, bytes, *index).first());
+                self.compare_next(context);
+            }
+            Stage::Writing(uploads) => {
+                let event = uploads.log.as_mut().and_then(|log| log.on_read(bytes, context));
+                self.on_log_event(event, context);
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes the result of a task. Those that nothing waits for are ignored.
+    pub(super) fn on_done(
+        &mut self,
+        (id, outcome): (JobId, Outcome),
+        clock: &mut ClockWatch,
+        context: &mut Context<'_>,
+    ) {
+        match (&mut self.stage, outcome) {
+            (Stage::Surveying(own), Outcome::Surveyed(survey)) if *own == id => {
+                self.stage = Stage::Confirming(context.barrier.ask(), Takeover::new(survey).into());
+            }
+            (Stage::Surveying(own), Outcome::Failed(reason, _)) if *own == id => {
+                self.retry_takeover(reason, context);
+            }
+            (Stage::Writing(_), Outcome::KeyChanged) => self.stage = Stage::Waiting(Instant(0)),
+            (Stage::Writing(uploads), outcome) => match &mut uploads.log {
+                Some(log) if log.owns(id) => {
+                    let event = log.on_done(outcome, clock, context);
+                    self.on_log_event(event, context);
+                }
+                _ if uploads.full.owns(id) => self.on_full_done(outcome, context),
+                _ => self.on_upkeep_done(id, outcome, context),
+            },
+            _ => {}
+        }
+    }
+
+    fn on_full_done(&mut self, outcome: Outcome, context: &Context<'_>) {
+        let Stage::Writing(uploads) = &mut self.stage else { return };
+        match uploads.full.on_done(outcome, context) {
+            Some(Ok(piece)) => {
+                (self.status.last_full, self.status.full_failure) = (piece.taken(), None);
+                uploads.is_labelled |= uploads.log.is_none();
+                let first = LogUpload::new(piece.series, piece.end, uploads.key, self.leadership);
+                uploads.log.get_or_insert(first).hurry();
+                self.upkeep.on_full(piece);
+            }
+            Some(Err(reason)) => self.status.full_failure = Some(reason),
+            None => {}
+        }
+    }
+
+    fn on_upkeep_done(&mut self, id: JobId, outcome: Outcome, context: &Context<'_>) {
+        let Stage::Writing(uploads) = &mut self.stage else { return };
+        let Some(found) = self.upkeep.on_done(id, outcome, context) else { return };
+        uploads.is_labelled = true;
+        if found.extent.index > context.applied || found.extent.term > self.leadership.term {
+            // A successor has written that, or a copy of this cluster. A takeover tells which.
+            self.stage = Stage::Waiting(Instant(0));
+        } else if !found.reaches && uploads.log.is_some() {
+            self.status.log_failure = Some("pieces are damaged or have disappeared".into());
+            uploads.begin_series();
+        }
+    }
+
+    pub(super) fn progress(&self, now: Instant, policy: &Policy) -> Progress {
+        let (uploads, log) = (self.uploads(), self.log());
+        let stored = uploads.filter(|it| it.is_labelled).zip(log).map(|(uploads, log)| {
+            let (target, branch) = (policy.target.clone(), uploads.label.branch);
+            (Record { target, branch, key: uploads.key }, log.tip.index)
+        });
+        let lag = now.since(self.complete.map_or(self.leadership.since, |it| it.monotonic));
+        let full_time = uploads.and_then(|it| it.full.busy_since()).map(|since| now.since(since));
+        let BackupStatus { log_failure, full_failure, .. } = self.status.clone();
+        Progress {
+            stored,
+            series: log.map(|log| log.series),
+            complete: self.complete.map(|moment| (moment.wall, lag)),
+            // Without the first full backup of a series, no log can be stored.
+            log_failure: full_failure.clone().filter(|_| log.is_none()).or(log_failure),
+            full_failure,
+            is_lagging: lag > patience(policy),
+            is_full_overdue: full_time > Some(policy.full_interval + FULL_SLACK),
+            ..self.upkeep.progress(now, policy)
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! A new leader finds out which series is its own, and whether its key may continue it.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::context::Context;
+use crate::backup::note::{Branch, Label, Parent};
+use crate::backup::survey::{Candidate, Survey};
+use crate::backup::{KeyId, Piece, Point};
+use crate::disk::DiskRead;
+use crate::raft::{Entry, Index, Term};
+use crate::replica::ReadId;
+use crate::store::command::stamp_of;
+
+/// What a leader writes.
+pub(super) struct Start {
+    pub(super) label: Label,
+    pub(super) key: Option<KeyId>,
+    /// The point to continue at, and the newest full backup of its series. None for a new series.
+    pub(super) tip: Option<(Point, Piece)>,
+    /// The newest point would need another key than the present one.
+    pub(super) needs_full: bool,
+    /// The cluster has backed up to this target, which has no trace of that.
+    pub(super) has_vanished: bool,
+}
+
+/// Compares the ends of series with the member's log, the furthest first.
+pub(super) struct Takeover {
+    survey: Survey,
+    /// The candidates before this place have yet to be compared.
+    left: usize,
+    /// Those that the log neither confirms nor contradicts, because it no longer has their entries.
+    undecided: Vec<Candidate>,
+    confirmed: Option<Candidate>,
+}
+
+impl Takeover {
+    pub(super) fn new(survey: Survey) -> Self {
+        Self { left: survey.candidates.len(), survey, undecided: Vec::new(), confirmed: None }
+    }
+
+    /// Asks for the next entry to compare. None if the search is over. The member must have led in
+    /// `term` after the survey, so that any later entry in it is another cluster's.
+    pub(super) fn read_next(
+        &mut self,
+        term: Term,
+        context: &mut Context<'_>,
+    ) -> Option<(ReadId, DiskRead, Index)> {
+        while self.confirmed.is_none() {
+            self.left = self.left.checked_sub(1)?;
+            let candidate = self.survey.candidates[self.left];
+            // The log of a forced cluster also contains the end of its parent's series.
+            let may_be_parent = candidate.label.is_none() && context.history().parent.is_some();
+            if candidate.extent.index > context.applied
+                || candidate.extent.term > term
+                || may_be_parent
+            {
+                continue;
+            }
+            if let Some(Point { index, .. }) = candidate.end
+                && let Some((id, read)) = context.storage.read_entries(index, 1, context.effects)
+            {
+                return Some((id, read, index));
+            }
+            self.undecided.push(candidate);
+        }
+        None
+    }
+
+    pub(super) fn on_entry(&mut self, entry: Option<&Entry>) {
+        let candidate = self.survey.candidates[self.left];
+        let Some((entry, end)) = entry.zip(candidate.end) else {
+            return self.undecided.push(candidate);
+        };
+        // An entry without a stamp could be any history's.
+        let fits =
+            stamp_of(&entry.payload).filter(|stamp| stamp.0 > 0).map(|stamp| stamp == end.time);
+        if entry.term == end.term && fits.unwrap_or_else(|| candidate.label.is_some()) {
+            self.confirmed = Some(candidate);
+        }
+    }
+
+    /// # Errors
+    /// If the member's key is not the backup's.
+    pub(super) fn finish(&self, context: &Context<'_>) -> Result<Start, String> {
+        let Survey { keys, candidates, parent, is_encrypted } = &self.survey;
+        let record = context.record().filter(|it| it.branch.history == context.history().id);
+        let recorded = record.map(|record| record.branch);
+        let labels = || candidates.iter().filter_map(|candidate| candidate.label);
+        // Without the entry, the record decides, or that the history has only one branch.
+        let presumed = self.undecided.iter().chain(&candidates[..self.left]).find(|candidate| {
+            let is_only = recorded.is_none() && labels().count() == 1;
+            candidate.label.is_some_and(|label| is_only || recorded == Some(label.branch))
+        });
+        let own = self.confirmed.as_ref().or(presumed);
+        let foreign = (*is_encrypted && keys.current.is_none()).then_some(KeyId::UNKNOWN);
+        context.admit(keys, own.map_or(foreign, |own| own.key))?;
+
+        let unused = recorded.filter(|branch| labels().all(|label| label.branch != *branch));
+        let known = self.confirmed.iter().chain(presumed).find_map(|own| own.label);
+        let label = known.unwrap_or_else(|| {
+            let unique = context.now.wall.0.cast_unsigned() ^ context.now.monotonic.0 | 1;
+            let number = if labels().next().is_some() { unique } else { 0 };
+            let parent = context.history().parent.map(|fork| Parent {
+                history: fork.id,
+                revision: fork.revision,
+                extent: *parent,
+            });
+            Label {
+                branch: unused.unwrap_or_else(|| Branch { history: context.history().id, number }),
+                born: own.map_or(context.now.wall, |own| own.series.begun),
+                parent,
+            }
+        });
+        let tip = self.confirmed.and_then(|own| own.tip);
+        let is_same_target = record.is_some_and(|record| record.target == context.policy.target);
+        Ok(Start {
+            label,
+            key: keys.current,
+            tip,
+            needs_full: own.is_none_or(|own| own.key != keys.current)
+                || tip.is_none_or(|(_, full)| full.is_encrypted != keys.current.is_some()),
+            has_vanished: own.is_none() && unused.is_some() && is_same_target,
+        })
+    }
+}

@@ -1,0 +1,223 @@
+//! The leader's care for what it has stored: it audits the listing often, and reads all pieces again
+//! on a schedule.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::context::{Context, check_interval, patience};
+use super::log::LogUpload;
+use crate::backup::audit::{Audit, Audited};
+use crate::backup::note::Label;
+use crate::backup::work::{Outcome, Step};
+use crate::backup::{Piece, Policy, Progress};
+use crate::limits::BACKUP_VERIFY_BYTES_PER_SECOND;
+use crate::raft::Term;
+use crate::replica::JobId;
+use crate::time::{Duration, Instant, Now, WallTime};
+
+/// The least time between the reads of two pieces.
+const READ_PAUSE: Duration = Duration::from_millis(10);
+/// A task is reported when it has failed so often in a row. An unreadable piece is then passed over.
+const TRIES: u32 = 3;
+/// How many losses and series a report names.
+const NAMED_MAX: usize = 3;
+
+/// One reading of all kept pieces.
+struct Pass {
+    begun: Now,
+    /// The next one is the last.
+    left: Vec<Piece>,
+    job: Option<JobId>,
+    due: Instant,
+    failures: u32,
+    has_skipped: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Upkeep {
+    /// The audit that is under way, and its start.
+    audit: Option<(JobId, Instant)>,
+    audit_due: Instant,
+    audit_failure: Option<String>,
+    found: Audited,
+    /// The full backup that this leader has stored last.
+    latest: Option<Piece>,
+    pass: Option<Pass>,
+    pass_due: Instant,
+    verified: Option<WallTime>,
+    read_failure: Option<String>,
+    /// The pieces that have failed their last check, with the reason.
+    failed: BTreeMap<Piece, String>,
+    /// A pass has ended whose failures no audit has judged yet. With whether one is doing so.
+    unjudged: Option<(WallTime, bool)>,
+    /// A loss that has left no trace in the target, and until when it is reported.
+    vanished: Option<(String, Instant)>,
+}
+
+impl Upkeep {
+    pub(super) fn on_full(&mut self, piece: Piece) {
+        (self.latest, self.audit_due) = (Some(piece), Instant(0));
+    }
+
+    /// Reports a loss until retention would have deleted the points that it has cost.
+    pub(super) fn note_loss(&mut self, what: String, context: &Context<'_>) {
+        let time = context.retention().window.max(context.policy.full_interval);
+        self.vanished = Some((what, context.now.monotonic + time));
+    }
+
+    /// Begins an audit if one is due. It is called after a round, which has confirmed the leadership.
+    pub(super) fn after_round(
+        &mut self,
+        log: &LogUpload,
+        (label, term): (Label, Term),
+        context: &mut Context<'_>,
+    ) {
+        let now = context.now.monotonic;
+        if self.audit.is_some() || now < self.audit_due {
+            return;
+        }
+        let fulls = self.found.pieces.iter().filter(|piece| piece.taken().is_some());
+        let audit = Audit {
+            series: log.series,
+            label,
+            term,
+            tip: log.tip.index,
+            latest: self.latest,
+            retention: context.retention(),
+            failed: self.failed.clone(),
+            expected: fulls.copied().chain(self.latest).collect(),
+        };
+        self.unjudged = self.unjudged.map(|(begun, _)| (begun, true));
+        self.audit_due = now + check_interval(context.policy);
+        self.audit = Some((context.begin(Step::Audit(audit)), now));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pass.as_ref().filter(|pass| pass.job.is_none()).map(|pass| pass.due)
+    }
+
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) {
+        let now = context.now.monotonic;
+        let Some(pass) = self.pass.as_mut().filter(|it| it.job.is_none() && it.due <= now) else {
+            return;
+        };
+        if let Some(piece) = pass.left.last() {
+            pass.job = Some(context.begin(Step::Verify(*piece)));
+            return;
+        }
+        // A small backup is read more often: one piece or one MiB in each log interval.
+        let cost = self.found.pieces.len() as u64 + (self.found.bytes >> 20);
+        let pause = context.policy.log_interval.saturating_mul(cost.try_into().unwrap_or(u32::MAX));
+        self.pass_due = pass.begun.monotonic + pause.min(context.safeguards.verify_interval);
+        match (pass.has_skipped, self.failed.is_empty()) {
+            (true, _) => {}
+            (false, true) => (self.verified, self.read_failure) = (Some(pass.begun.wall), None),
+            (false, false) => {
+                (self.unjudged, self.read_failure) = (Some((pass.begun.wall, false)), None);
+            }
+        }
+        self.pass = None;
+    }
+
+    /// Takes the result of a task, if it is its own. Returns what an audit has found.
+    pub(super) fn on_done(
+        &mut self,
+        id: JobId,
+        outcome: Outcome,
+        context: &Context<'_>,
+    ) -> Option<&Audited> {
+        if self.audit.take_if(|(own, _)| *own == id).is_none() {
+            self.on_verified(id, outcome, context);
+            return None;
+        }
+        match outcome {
+            Outcome::Audited(found) => return Some(self.on_audited(found, context)),
+            Outcome::Failed(reason, _) => self.audit_failure = Some(reason),
+            _ => {}
+        }
+        self.audit_due = Instant(0);
+        None
+    }
+
+    fn on_audited(&mut self, found: Audited, context: &Context<'_>) -> &Audited {
+        let is_kept = |piece: &Piece| {
+            let start = found.pieces.partition_point(|it| it.end.index < piece.end.index);
+            let same =
+                found.pieces[start..].iter().take_while(|it| it.end.index == piece.end.index);
+            same.into_iter().any(|it| it == piece)
+        };
+        if let Some(full) = found.vanished {
+            self.note_loss(format!("{full} has disappeared"), context);
+            self.latest.take_if(|latest| !is_kept(latest));
+        }
+        self.failed.retain(|piece, _| is_kept(piece));
+        let judged = self.unjudged.take_if(|(_, is_judged)| *is_judged);
+        self.verified = judged.map(|(begun, _)| begun).or(self.verified);
+        match &mut self.pass {
+            Some(pass) => pass.left.retain(is_kept),
+            None if context.now.monotonic >= self.pass_due && self.unjudged.is_none() => {
+                let (begun, left, due) = (context.now, found.pieces.clone(), Instant(0));
+                self.pass =
+                    Some(Pass { begun, left, job: None, due, failures: 0, has_skipped: false });
+            }
+            None => {}
+        }
+        (self.audit_failure, self.found) = (None, found);
+        &self.found
+    }
+
+    fn on_verified(&mut self, id: JobId, outcome: Outcome, context: &Context<'_>) {
+        let Some(pass) = self.pass.as_mut().filter(|pass| pass.job == Some(id)) else { return };
+        pass.job = None;
+        match outcome {
+            Outcome::Verified(piece, verdict) => {
+                let bytes = verdict.as_ref().copied().unwrap_or(0);
+                let pause = Duration::from_millis(bytes / (BACKUP_VERIFY_BYTES_PER_SECOND / 1_000));
+                (pass.due, pass.failures) = (context.now.monotonic + pause.max(READ_PAUSE), 0);
+                pass.left.pop_if(|next| *next == piece);
+                let has_changed = match verdict {
+                    Ok(_) => self.failed.remove(&piece).is_some(),
+                    Err(reason) => self.failed.insert(piece, reason).is_none(),
+                };
+                if has_changed {
+                    self.audit_due = Instant(0);
+                }
+            }
+            Outcome::Failed(reason, _) => {
+                pass.failures = pass.failures.saturating_add(1);
+                pass.due = context.retry_at(pass.failures);
+                if pass.failures >= TRIES {
+                    (pass.has_skipped, self.read_failure) = (true, Some(reason));
+                    pass.left.pop();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The part of the leader's progress that it knows.
+    pub(super) fn progress(&self, now: Instant, policy: &Policy) -> Progress {
+        let vanished = self.vanished.iter().filter(|(_, until)| now < *until).map(|(what, _)| what);
+        // An audit also deletes, which takes long after an hour of log pieces.
+        let hangs = self.audit.is_some_and(|(_, since)| now.since(since) > patience(policy) * 10);
+        let hang = hangs.then(|| "the target does not respond".into());
+        Progress {
+            restorable_from: self.found.restorable_from,
+            verified: self.verified,
+            check_failure: self
+                .audit_failure
+                .as_ref()
+                .or(self.read_failure.as_ref())
+                .cloned()
+                .or(hang),
+            prune_failure: self.found.prune_failure.clone(),
+            losses: self.found.losses.iter().chain(vanished).take(NAMED_MAX).cloned().collect(),
+            rivals: self.found.rivals.iter().take(NAMED_MAX).copied().collect(),
+            leftovers: self.found.leftovers.iter().take(NAMED_MAX).copied().collect(),
+            ..Progress::default()
+        }
+    }
+}
