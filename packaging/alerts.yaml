@@ -96,6 +96,22 @@ groups:
           summary: "The backup of {{ $labels.job }} lacks the writes of the last 15 minutes."
           description: Run "quorractl doctor". Check the speed of the backup target.
 
+      - alert: QuorraBackupMemberUnable
+        expr: quorra_backup_can_take_over == 0 and quorra_backup_expected == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot take backups while it is the leader."
+          description: Run "quorractl doctor". Give every member the same backup flags, key and credentials.
+
+      - alert: QuorraBackupDamaged
+        expr: max by (job) (quorra_backup_damaged) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Parts of the backup of {{ $labels.job }} are damaged, missing or unreadable."
+          description: Run "quorractl doctor" and "quorractl backup verify".
+
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info
         labels: {severity: warning}

@@ -34,6 +34,9 @@ tests:
       - {series: 'process_max_fds{job="q", instance="b"}', values: 1024x70}
       - {series: 'quorra_repairing{job="q", instance="b"}', values: 0x70}
       - {series: 'quorra_damaged_files{job="q", instance="b"}', values: 3x70}
+      - {series: 'quorra_backup_expected{job="q", instance="b"}', values: 1x70}
+      - {series: 'quorra_backup_can_take_over{job="q", instance="b"}', values: 0x70}
+      - {series: 'quorra_backup_damaged{job="q", instance="b"}', values: 1x70}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 70m
@@ -46,5 +49,7 @@ tests:
           - {labels: '{alertname="QuorraFormatLevelLagging", instance="a"}', value: 1}
           - {labels: '{alertname="QuorraMixedVersions"}', value: 1}
           - {labels: '{alertname="QuorraSelfRepair", instance="b"}', value: 1}
+          - {labels: '{alertname="QuorraBackupMemberUnable", instance="b"}', value: 1}
+          - {labels: '{alertname="QuorraBackupDamaged"}', value: 1}
           - {labels: '{alertname="QuorraMemberRestarting", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraFileDescriptorsNearLimit", instance="b"}', value: 1}
