@@ -7,8 +7,16 @@ use quorra_core::time::WallTime;
 
 const MALFORMED: &str = "expected a date and a time of day that exist, such as \
                          2026-03-01T12:30:00Z or \"2026-03-01 13:30 +0100\"";
-const DATES: [&str; 6] =
-    ["%Y-%m-%d", "%Y/%m/%d", "%a %b %d %Y", "%a %d %b %Y", "%b %d %Y", "%d %b %Y"];
+const DATES: [&str; 8] = [
+    "%Y-%m-%d",
+    "%Y/%m/%d",
+    "%a %b %d %Y",
+    "%a %d %b %Y",
+    "%b %d %Y",
+    "%d %b %Y",
+    "%B %d %Y",
+    "%d %B %Y",
+];
 const CLOCKS: [&str; 2] = ["%H:%M:%S%.f", "%H:%M"];
 const CLOCKS_12_HOURS: [&str; 2] = ["%I:%M:%S%.f %p", "%I:%M %p"];
 /// No time zone is further from UTC.
@@ -53,6 +61,8 @@ fn split(text: &str) -> Option<(DateTime, Vec<&str>)> {
     let rest = &text[before.len()..];
     let after = rest.trim_start_matches(|it: char| it.is_ascii_digit() || ":.".contains(it));
     let mut clock = rest[..rest.len() - after.len()].to_owned();
+    // "12:3" is more likely a truncated 12:30 than 12:03.
+    clock.split('.').next()?.split(':').skip(1).all(|it| it.len() == 2).then_some(())?;
     let mut date = before.strip_suffix(['T', ' '])?.trim_end().to_owned();
     let (mut clocks, mut zone) = (CLOCKS, Vec::new());
     for word in after.split_whitespace() {
@@ -136,6 +146,7 @@ mod tests {
             "Sun Mar  1 09:30:00 -03 2026",
             "Sun 01 Mar 2026 01:30:00 PM CET",
             "Sun, 01 Mar 2026 13:30:00 +0100",
+            "March 1, 2026 12:30pm",
             "@1772368200",
         ] {
             assert_eq!(read(text).as_deref(), Some("2026-03-01T12:30:00Z"), "{text}");
@@ -160,6 +171,7 @@ mod tests {
             "@",
             "yesterday",
             "2026-03-01",
+            "2026-03-01 12:3",
             "26-03-01 12:00",
             "2026-02-30 12:00",
             "2026-03-01 25:00",
