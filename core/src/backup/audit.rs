@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::lineage::Group;
-use super::note::{Extent, Fact, Label, Note};
+use super::note::{EXPIRED, Extent, Fact, Label, Note};
 use super::retention::{Plan, Planner};
 use super::work::{list_once, store_note};
 use super::{Catalog, Piece, Retention, Series, Store};
@@ -72,9 +72,11 @@ impl Audit {
         self.failed.extend(empty.map(|piece| (*piece, "it is empty".into())));
         let intact = catalog.without(|piece| self.failed.contains_key(piece));
 
-        let is_gone = |full: &&Piece| !catalog.has(full) && !self.failed.contains_key(full);
+        // Retention may have chosen between two full backups of one state while the second was stored.
+        let is_gone = |full: &&Piece| catalog.fulls(full.series).all(|other| other.end != full.end);
         let mut found = Audited {
-            reaches: intact.reaches(self.series, self.tip),
+            reaches: intact.reaches(self.series, self.tip)
+                && catalog.floor(self.series) != Some(EXPIRED),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
             vanished: self.expected.iter().find(is_gone).copied(),
             ..Audited::default()

@@ -255,8 +255,9 @@ pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal)
         Goal::Latest => !group.is_succeeded(groups),
         // If a parent was still running when its child says that it began, a clock is wrong.
         Goal::Time(time) => {
-            let has_child = groups.iter().any(|it| it.born() <= time && it.succeeds(group, groups));
-            group.born() <= time && !(has_child && timeline(group).until() < Some(time))
+            let has_child =
+                groups.iter().any(|it| it.born(catalog) <= time && it.succeeds(group, groups));
+            group.born(catalog) <= time && !(has_child && timeline(group).until() < Some(time))
         }
         Goal::Revision(revision) => {
             // An entry adds at most one revision, so any lower ones came with a restore.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::note::{Branch, Extent, Label};
 use super::{Catalog, Series};
 use crate::plant::Bug;
+use crate::raft::Index;
 use crate::time::WallTime;
 
 /// The series of one branch of a history. A series without a label is a group of its own.
@@ -25,10 +26,16 @@ impl Group {
         self.series[self.series.len() - 1]
     }
 
-    /// When it began to back up, by its own clock.
-    pub(super) fn born(&self) -> WallTime {
+    /// When it began to back up, by its own clock. That may have been ahead then, and set back since.
+    pub(super) fn born(&self, catalog: &Catalog) -> WallTime {
         let first = self.series[0].begun;
-        self.label.map_or(first, |label| label.born.min(first))
+        let Some(label) = self.label else { return first };
+        let heartbeats =
+            self.series.iter().flat_map(|it| catalog.heartbeats(*it)).map(|it| it.time);
+        let logs = self.series.iter().flat_map(|it| catalog.logs_after(*it, Index(0)));
+        logs.map(|(_, log)| log.start_time())
+            .chain(heartbeats)
+            .fold(label.born.min(first), WallTime::min)
     }
 
     /// Whether it is a child of `other`, which has stored nothing since this one began. `all` are

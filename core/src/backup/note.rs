@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
-//! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY.meta
+//! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY-APPLIED.meta
 //! SERIES-floor-INDEX.meta
 //! SERIES-clock-INDEX-FROM-TO.meta
 //! ```
@@ -83,6 +83,8 @@ pub(crate) struct Heartbeat {
     pub(crate) time: WallTime,
     /// The key that the leader encrypts with.
     pub(crate) key: Option<KeyId>,
+    /// The last entry that was applied at the moment. Any after `index` are empty, and are not stored yet.
+    pub(crate) applied: Index,
 }
 
 /// Times that the leader's clock has skipped or repeated, or by which the stamps were off.
@@ -135,13 +137,14 @@ impl Note {
                     extent: Extent { index: Index(at(5)), term: Term(at(6)), uptime: at(7) },
                 }),
             }),
-            ("heartbeat", 6) => Fact::Heartbeat(Heartbeat {
+            ("heartbeat", 7) => Fact::Heartbeat(Heartbeat {
                 term: Term(at(0)),
                 uptime: at(1),
                 index: Index(at(2)),
                 stamp: time(3),
                 time: time(4),
                 key: KeyId::of_number(at(5)),
+                applied: Index(at(6)),
             }),
             ("floor", 1) => Fact::Floor(Index(at(0))),
             ("clock", 3) => Fact::Clock(Index(at(0)), Jump { from: time(1), to: time(2) }),
@@ -169,9 +172,9 @@ impl fmt::Display for Note {
                     write!(f, "-{history}-{revision:x}-{:x}-{:x}-{uptime:x}", index.0, term.0)?;
                 }
             }
-            Fact::Heartbeat(Heartbeat { term, uptime, index, stamp, time, key }) => {
+            Fact::Heartbeat(Heartbeat { term, uptime, index, stamp, time, key, applied }) => {
                 write!(f, "heartbeat-{:08x}-{uptime:010x}-{:x}", term.0, index.0)?;
-                write!(f, "-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key))?;
+                write!(f, "-{:x}-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key), applied.0)?;
             }
             Fact::Floor(index) => write!(f, "floor-{:x}", index.0)?,
             Fact::Clock(index, Jump { from, to }) => {

@@ -132,7 +132,7 @@ impl Piece {
     }
 
     /// The index before its first entry, if it is a log piece.
-    pub(super) fn log_start(&self) -> Option<Index> {
+    pub(crate) fn log_start(&self) -> Option<Index> {
         match self.content {
             Content::Log { after } => Some(after),
             Content::Full { .. } => None,

@@ -20,6 +20,10 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 
+/// So many emptied series keep their label. Without it, a former leader's late upload would pass for
+/// another history.
+const EMPTY_SERIES_KEPT: usize = 3;
+
 /// `--backup-keep`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
@@ -77,7 +81,7 @@ impl Ages {
 
     /// The place of the first heartbeat that includes an entry.
     fn first_with(&self, index: Index) -> Option<usize> {
-        self.0.iter().position(|(beat, ..)| beat.index >= index)
+        self.0.iter().position(|(beat, ..)| beat.applied >= index)
     }
 
     /// The entry was committed at least so long ago.
@@ -168,10 +172,16 @@ impl Planner<'_> {
             self.plan_pieces(*series, base, settled, &ages, &mut plan);
         }
         plan.obsolete.extend(ages.unneeded(&plan.kept).map(|note| note.to_string()));
-        for series in &own {
-            let start = base.map_or(Index(0), |base| base.end.index);
-            plan.obsolete.extend(self.obsolete_notes(*series, start).map(Note::to_string));
-        }
+        let start = base.map_or(Index(0), |base| base.end.index);
+        let (empty, used): (Vec<Series>, Vec<Series>) =
+            own.iter().partition(|it| self.is_empty(**it));
+        let outdated = used
+            .iter()
+            .chain(empty.iter().rev().take(EMPTY_SERIES_KEPT))
+            .flat_map(|series| self.obsolete_notes(*series, start));
+        plan.obsolete.extend(outdated.map(Note::to_string));
+        let forgotten = empty.iter().rev().skip(EMPTY_SERIES_KEPT);
+        plan.obsolete.extend(forgotten.flat_map(|series| self.catalog.files_of(*series)));
         plan
     }
 
@@ -214,24 +224,36 @@ impl Planner<'_> {
             false => plan.obsolete.extend(fulls.chain(logs)),
         }
         let before = |limit| move |it: &&Piece| it.series == series && it.end.index < limit;
-        let unmarked = catalog.unmarked.iter().filter(before(settled)).map(Piece::to_string);
+        // One that has only lost its marker may be all that the log after it can start from.
+        let spans = self.intact.spans(series);
+        let is_spare = |full: &&Piece| {
+            let index = full.end.index;
+            index < floor
+                || catalog.logs_after(series, index).next().is_none()
+                || spans.iter().any(|span| (span.first.end.index..=span.end.index).contains(&index))
+        };
+        let unmarked =
+            catalog.unmarked.iter().filter(before(settled)).filter(is_spare).map(Piece::to_string);
         let past_floor = Index(floor.0.saturating_add(1));
         let vanished = catalog.vanished.iter().filter(before(past_floor)).map(Piece::marker);
         let temporary = catalog.temporary.iter().filter(|it| it.0 == series && it.1 < settled);
         plan.obsolete.extend(unmarked.chain(vanished).chain(temporary.map(|it| it.2.clone())));
     }
 
+    fn is_empty(&self, series: Series) -> bool {
+        series != self.current
+            && self.catalog.extent(series).index == Index(0)
+            && self.catalog.temporary.iter().all(|it| it.0 != series)
+    }
+
     /// The notes of a series, other than heartbeats, that say nothing about what is kept. `start` is
-    /// the first entry of the window. A label goes last, so that nothing is left without one.
+    /// the first entry of the window.
     fn obsolete_notes(&self, series: Series, start: Index) -> impl Iterator<Item = &Note> {
         let (catalog, notes) = (self.catalog, self.catalog.notes_of(series));
-        let is_empty = series != self.current
-            && catalog.extent(series).index == Index(0)
-            && catalog.temporary.iter().all(|it| it.0 != series);
+
         let floor = catalog.floor(series);
         let newest_jump = notes.last().map(|note| note.fact);
         notes.iter().rev().filter(move |note| match (note.fact, newest_jump) {
-            _ if is_empty => true,
             (Fact::Floor(index), _) => Some(index) < floor,
             (Fact::Clock(index, jump), Some(fact @ Fact::Clock(_, newest))) => {
                 index < start || note.fact != fact && newest.join(jump) == newest

@@ -11,7 +11,7 @@ use super::audit::{Audit, Audited};
 use super::note::{Branch, Fact, Label, Note};
 use super::reading::{self, FullCheck};
 use super::survey::{self, Survey};
-use super::{Done, Fault, KeyId, KeyRing, Listing, Parts, Piece, Series, Store, Task};
+use super::{Done, Fault, KeyId, KeyRing, Listing, Parts, Piece, Point, Series, Store, Task};
 use crate::disk::File;
 use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
@@ -29,13 +29,33 @@ pub struct Performed(pub(crate) Outcome);
 /// Each step that writes names the key that the leader has accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    Survey { cluster: ClusterId, history: History, creates: bool },
-    Probe { member: MemberId, expected: Option<(Branch, Index)> },
-    StoreLog { key: Option<KeyId>, piece: Piece, bytes: Bytes, is_retry: bool },
-    StoreNote { key: Option<KeyId>, note: Note },
-    StoreFull { key: Option<KeyId>, file: File, full: FullOrder },
+    Survey {
+        cluster: ClusterId,
+        history: History,
+        creates: bool,
+    },
+    Probe {
+        member: MemberId,
+        expected: Option<(Branch, Index)>,
+    },
+    StoreLog {
+        key: Option<KeyId>,
+        piece: Piece,
+        bytes: Bytes,
+        is_retry: bool,
+    },
+    StoreNote {
+        key: Option<KeyId>,
+        note: Note,
+    },
+    StoreFull {
+        key: Option<KeyId>,
+        file: File,
+        full: FullOrder,
+    },
     Audit(Audit),
-    Verify(Piece),
+    /// With the ends of the branch's pieces that lie within it.
+    Verify(Piece, Vec<Point>),
 }
 
 /// A full backup that is to be stored.
@@ -58,6 +78,8 @@ pub(crate) enum Outcome {
     Audited(Audited),
     /// The size of the piece, or why it cannot be restored.
     Verified(Piece, Result<u64, String>),
+    /// Another piece of the branch has other entries than this one.
+    Mixed(Piece),
     /// The key file has another key now. Nothing was written.
     KeyChanged,
     /// With the full backup that may have been stored all the same.
@@ -74,7 +96,7 @@ impl Task {
         match self.step() {
             Some(Step::StoreFull { .. }) => 1,
             Some(Step::Audit(_) | Step::Probe { .. }) => 2,
-            Some(Step::Verify(_)) => 3,
+            Some(Step::Verify(..)) => 3,
             _ => 0,
         }
     }
@@ -120,6 +142,11 @@ impl Done {
             Outcome::Probed(_, Err(reason)) => {
                 [Some(format!("this member could not take over the backup: {reason}"))].into()
             }
+            Outcome::Mixed(piece) => [Some(format!(
+                "{piece} contradicts another piece, so the backup starts a new series. Check \
+                 whether a copy of this cluster's data directories backs up to the same target"
+            ))]
+            .into(),
             Outcome::Audited(found) => {
                 let gone = "the backup starts a new series, because pieces are damaged or have \
                             disappeared. Check that the target is mounted, and that nothing else \
@@ -185,11 +212,13 @@ fn run(step: Step, store: &mut dyn Store, checkpoint: Parts<'_>) -> Result<Outco
             Err(reason) => Outcome::Failed(reason, full.attempted),
         },
         Step::Audit(audit) => Outcome::Audited(audit.run(store)?),
-        Step::Verify(piece) => match check(store, &keys, &piece) {
+        Step::Verify(piece, ends) => match verify(store, &keys, &piece, &ends) {
+            Ok((size, true)) => Outcome::Verified(piece, Ok(size)),
+            Ok((_, false)) => Outcome::Mixed(piece),
             Err(Fault::Unavailable(reason)) => {
                 return Err(format!("cannot read {piece}: {reason}"));
             }
-            verdict => Outcome::Verified(piece, verdict.map_err(|fault| fault.to_string())),
+            Err(fault) => Outcome::Verified(piece, Err(fault.to_string())),
         },
     })
 }
@@ -250,6 +279,24 @@ fn is_sealed(keys: &KeyRing, piece: &Piece) -> bool {
 /// Checks a stored piece as far as the keys allow, and returns its size.
 pub(super) fn check(store: &mut dyn Store, keys: &KeyRing, piece: &Piece) -> Result<u64, Fault> {
     if is_sealed(keys, piece) { store.inspect(piece) } else { reading::check(piece, store) }
+}
+
+/// Checks a piece, and returns its size and whether it agrees with these points.
+fn verify(
+    store: &mut dyn Store,
+    keys: &KeyRing,
+    piece: &Piece,
+    points: &[Point],
+) -> Result<(u64, bool), Fault> {
+    let agrees = |own: Point| points.iter().all(|it| it.index != own.index || *it == own);
+    if piece.taken().is_some() || is_sealed(keys, piece) {
+        let is_ordered = points.iter().all(|point| point.term <= piece.end.term);
+        return Ok((check(store, keys, piece)?, is_ordered && agrees(piece.end)));
+    }
+    let (start, entries) = reading::read_log(piece, store)?;
+    let end =
+        entries.iter().try_fold(start, |point, entry| agrees(point).then(|| point.after(entry)));
+    Ok((entries.iter().map(|entry| entry.payload.len() as u64).sum(), end.is_some_and(agrees)))
 }
 
 /// Whether an earlier attempt has stored the piece. A damaged copy is deleted.

@@ -72,6 +72,7 @@ pub(super) struct Moment {
     pub(super) now: Now,
     /// By the clock that stamps commands.
     pub(super) time: WallTime,
+    pub(super) applied: Index,
 }
 
 /// Confirms moments with read-index rounds. Without that, a deposed leader would state that nothing

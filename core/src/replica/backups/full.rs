@@ -108,13 +108,9 @@ impl FullUpload {
         match (core::mem::replace(&mut self.stage, Stage::Idle), outcome) {
             (Stage::Storing(_, index, order), Outcome::Failed(reason, attempted)) => {
                 let order = FullOrder { attempted: attempted.or(order.attempted), ..order };
-                // The file may be damaged, so the next backup that is due asks for a new checkpoint.
-                let is_due = context.now.monotonic
-                    >= self.due.max(self.since + context.policy.full_interval);
-                let index = if is_due { context.applied } else { index };
-                if is_due {
-                    self.since = context.now.monotonic;
-                }
+                // The file may be damaged, so ask for a new checkpoint, but ever more rarely.
+                let is_suspect = self.failures >= 2 && self.failures.is_power_of_two();
+                let index = if is_suspect { context.applied } else { index };
                 self.stage = Stage::Waiting(index, order, Some(context.retry_at(self.failures)));
                 self.failures = self.failures.saturating_add(1);
                 Some(Err(reason))

@@ -162,11 +162,11 @@ impl LogUpload {
         if !entries.is_empty() {
             let (piece, bytes) = log_piece::encode(self.series, self.tip, &entries);
             self.store(Step::StoreLog { key, piece, bytes, is_retry: false }, context);
-        } else if let Some(Moment { now, time }) = self.moment {
+        } else if let Some(Moment { now, time, applied }) = self.moment {
             let Leadership { term, since } = self.leadership;
             let uptime = now.monotonic.since(since).as_millis() as u64;
             let Point { index, time: stamp, .. } = self.tip;
-            let heartbeat = Heartbeat { term, uptime, index, stamp, time, key };
+            let heartbeat = Heartbeat { term, uptime, index, stamp, time, key, applied };
             self.store_note(Fact::Heartbeat(heartbeat), context);
         }
         None

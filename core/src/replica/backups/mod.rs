@@ -181,7 +181,8 @@ impl Replica {
             return;
         };
         let term = self.leads_in().filter(|_| !self.is_importing());
-        let moment = Moment { now: self.now, time: self.keep_time() };
+        let applied = self.machine.applied().index;
+        let moment = Moment { now: self.now, time: self.keep_time(), applied };
         let due = self.with_backups(effects, |schedule, context| {
             schedule.advance(term, moment, context);
             let round = if is_stopping { None } else { context.barrier.due(moment) };

@@ -12,7 +12,7 @@ use super::full::FullUpload;
 use super::log::{Event, Leadership, LogUpload};
 use super::takeover::{Start, Takeover};
 use super::upkeep::Upkeep;
-use crate::backup::note::Label;
+use crate::backup::note::{Branch, Label};
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{KeyId, Policy, Progress, Record};
 use crate::disk::{DiskFailure, DiskRead};
@@ -59,12 +59,23 @@ pub(super) struct Session {
     /// Of the takeover, in a row.
     failures: u32,
     wants_full: bool,
+    /// A branch that a copy of this cluster has also written to.
+    mixed: Option<Branch>,
 }
 
 impl Session {
     pub(super) fn new(leadership: Leadership, status: BackupStatus) -> Self {
         let (stage, upkeep) = (Stage::Waiting(Instant(0)), Upkeep::default());
-        Self { leadership, status, stage, upkeep, complete: None, failures: 0, wants_full: false }
+        Self {
+            leadership,
+            status,
+            stage,
+            upkeep,
+            complete: None,
+            failures: 0,
+            wants_full: false,
+            mixed: None,
+        }
     }
 
     fn uploads(&self) -> Option<&Uploads> {
@@ -231,12 +242,19 @@ impl Session {
     ) {
         match (&mut self.stage, outcome) {
             (Stage::Surveying(own), Outcome::Surveyed(survey)) if *own == id => {
-                self.stage = Stage::Confirming(context.barrier.ask(), Takeover::new(survey).into());
+                self.stage = Stage::Confirming(
+                    context.barrier.ask(),
+                    Takeover::new(survey, self.mixed).into(),
+                );
             }
             (Stage::Surveying(own), Outcome::Failed(reason, _)) if *own == id => {
                 self.retry_takeover(reason, context);
             }
             (Stage::Writing(_), Outcome::KeyChanged) => self.stage = Stage::Waiting(Instant(0)),
+            (Stage::Writing(uploads), Outcome::Mixed(_)) if self.upkeep.is_verifying(id) => {
+                self.mixed = Some(uploads.label.branch);
+                self.stage = Stage::Waiting(Instant(0));
+            }
             (Stage::Writing(uploads), outcome) => match &mut uploads.log {
                 Some(log) if log.owns(id) => {
                     let event = log.on_done(outcome, clock, context);

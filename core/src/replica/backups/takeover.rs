@@ -32,11 +32,19 @@ pub(super) struct Takeover {
     /// Those that the log neither confirms nor contradicts, because it no longer has their entries.
     undecided: Vec<Candidate>,
     confirmed: Option<Candidate>,
+    /// It is not continued, even if its end fits.
+    mixed: Option<Branch>,
 }
 
 impl Takeover {
-    pub(super) fn new(survey: Survey) -> Self {
-        Self { left: survey.candidates.len(), survey, undecided: Vec::new(), confirmed: None }
+    pub(super) fn new(survey: Survey, mixed: Option<Branch>) -> Self {
+        Self {
+            left: survey.candidates.len(),
+            survey,
+            undecided: Vec::new(),
+            confirmed: None,
+            mixed,
+        }
     }
 
     /// Asks for the next entry to compare. None if the search is over. The member must have led in
@@ -54,6 +62,7 @@ impl Takeover {
             if candidate.extent.index > context.applied
                 || candidate.extent.term > term
                 || may_be_parent
+                || candidate.label.is_some_and(|label| Some(label.branch) == self.mixed)
             {
                 continue;
             }

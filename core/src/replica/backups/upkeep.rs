@@ -95,6 +95,10 @@ impl Upkeep {
         self.audit = Some((context.begin(Step::Audit(audit)), now));
     }
 
+    pub(super) fn is_verifying(&self, id: JobId) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.job == Some(id))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.pass.as_ref().filter(|pass| pass.job.is_none()).map(|pass| pass.due)
     }
@@ -105,7 +109,11 @@ impl Upkeep {
             return;
         };
         if let Some(piece) = pass.left.last() {
-            pass.job = Some(context.begin(Step::Verify(*piece)));
+            let (all, first) = (&self.found.pieces, piece.log_start().unwrap_or(piece.end.index));
+            let ends =
+                all[all.partition_point(|it| it.end.index < first)..].iter().map(|it| it.end);
+            let ends = ends.take_while(|end| end.index <= piece.end.index).collect();
+            pass.job = Some(context.begin(Step::Verify(*piece, ends)));
             return;
         }
         // A small backup is read more often: one piece or one MiB in each log interval.
