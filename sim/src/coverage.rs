@@ -233,6 +233,9 @@ impl Coverage {
 
 /// Everything that a world should reach. The core world has no API.
 fn items(world: World) -> BTreeSet<Item> {
+    if world == World::Backup {
+        return BTreeSet::new();
+    }
     if world == World::Operator {
         return Fault::OF_OPERATOR_WORLD.into_iter().map(Item::Fault).collect();
     }

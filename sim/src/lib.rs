@@ -5,7 +5,8 @@
 //! one seed can be lived through again, step by step, on any machine. Two worlds share faults,
 //! workloads, models and checkers: the [`core_world`] drives replicas by messages, the
 //! [`host_world`] drives whole hosts by the bytes of their connections. A third, the operator world,
-//! runs the production procedures on such hosts, and has rules of its own for several histories.
+//! runs the production procedures on such hosts, and has rules of its own for several histories. The
+//! backup world has several clusters on one backup target.
 //!
 //! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
 //! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
@@ -14,6 +15,8 @@
 //! Deliberately absent: any knowledge of how a member works inside. The worlds know the doors, the
 //! checkers know what a correct cluster shows.
 
+mod backup_target;
+mod backup_world;
 pub mod callers;
 pub mod case;
 pub mod chance;

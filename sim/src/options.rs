@@ -17,6 +17,8 @@ pub enum World {
     Host,
     /// Whole hosts under an operator who runs the production procedures.
     Operator,
+    /// Several clusters on one backup target.
+    Backup,
 }
 
 impl World {
@@ -27,6 +29,7 @@ impl World {
             Self::Core => "core",
             Self::Host => "host",
             Self::Operator => "operator",
+            Self::Backup => "backup",
         }
     }
 }
@@ -121,7 +124,8 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
        cargo plants --all  find a seed for every planted bug
 
   --world WORLD      core: replicas and messages (default); host: whole servers and bytes;
-                     operator: first starts and procedures, which odd host seeds run as well
+                     operator: first starts and procedures, which odd host seeds run as well;
+                     backup: restores and forks, which core seeds that end in 3 run as well
   --plant BUG        plant one of the bugs below
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
@@ -227,6 +231,7 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
         "core" => Ok(World::Core),
         "host" => Ok(World::Host),
         "operator" => Ok(World::Operator),
+        "backup" => Ok(World::Backup),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }
 }

@@ -27,6 +27,11 @@ impl<Event> Queue<Event> {
         self.events.retain(|_, event| !is_void(event));
     }
 
+    /// When the next event is due.
+    pub(crate) fn next_time(&self) -> Option<u64> {
+        self.events.first_key_value().map(|((time, _), _)| *time)
+    }
+
     /// The next event, and its time. madsim's clock moves to that time.
     pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
         let ((time, _), event) = self.events.pop_first()?;

@@ -99,14 +99,19 @@ pub(crate) fn onto(
     let v2 = import_v2(&bolt).map_err(refused)?.unwrap_or_default();
     let (mut state, _) = import(&bolt, membership, v2, -1, SLICE_KEYS).map_err(refused)?;
     state.check();
+    install(disk, &mut state, bootstrap);
+    Ok((index, state))
+}
+
+/// Makes an empty disk the data directory of an initial member that starts with this state.
+pub(crate) fn install(disk: &mut Disk, state: &mut State, bootstrap: &Bootstrap) {
     let at = Bootstrap::FOUNDED_BEHIND;
     let file = File::Checkpoint(at.index.0);
     let mut checkpoint = state.begin_checkpoint(at).expect("nothing is done to a new state");
-    let chunks: Vec<_> = std::iter::from_fn(|| checkpoint.next_chunk(&mut state)).collect();
+    let chunks: Vec<_> = std::iter::from_fn(|| checkpoint.next_chunk(state)).collect();
     let write = DiskOp::Write { file, offset: 0, bytes: chunks.concat().into() };
     disk.write_at_start(vec![DiskOp::Create(file), write, DiskOp::Publish(file)]);
     disk.write_at_start(bootstrap.operations());
-    Ok((index, state))
 }
 
 fn start_on(

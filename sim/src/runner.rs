@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
+use crate::backup_world::BackupWorld;
 use crate::check::memory::{self, Healed};
 use crate::check::{Rule, Under, Verdict, Violation};
 use crate::core_world::CoreWorld;
@@ -123,16 +124,21 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
-/// Odd seeds of the host world go on in the operator world, so that its gates cover both.
+/// Some seeds of the host world and the core world go on in another one, so that their gates cover it.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
-    if options.world == World::Host && seed % 2 == 1 && report.verdict.is_ok() {
-        let operated = live_in(World::Operator, seed, options);
-        if operated.verdict.is_err() {
-            return operated;
+    let next = match options.world {
+        World::Host if seed % 2 == 1 => Some(World::Operator),
+        World::Core if seed % 10 == 3 => Some(World::Backup),
+        _ => None,
+    };
+    if let Some(world) = next.filter(|_| report.verdict.is_ok()) {
+        let second = live_in(world, seed, options);
+        if second.verdict.is_err() {
+            return second;
         }
-        report.hash ^= operated.hash;
-        report.counts.extend(operated.counts);
+        report.hash ^= second.hash;
+        report.counts.extend(second.counts);
     }
     report
 }
@@ -152,6 +158,11 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
             let mut world = HostWorld::of_case(seed, options.plant, &options.case, trace);
             let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm().clone(), world.trace, world.healed)
+        }
+        World::Backup => {
+            let mut world = BackupWorld::of_case(seed, &options.case, trace);
+            let verdict = in_madsim(seed, async { world.run() });
+            (verdict, world.swarm, world.trace, Vec::new())
         }
         #[cfg(madsim)]
         World::Operator => {

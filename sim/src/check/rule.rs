@@ -29,6 +29,11 @@ pub enum Rule {
     Salvage,
     Checkpoint,
     Backup,
+    ExactRestore,
+    BackupHealth,
+    Retention,
+    Encrypted,
+    LastUpload,
     FormatLevel,
     Linearizable,
     MonotonicRead,
@@ -71,6 +76,19 @@ impl Rule {
             Self::Backup => {
                 "A backup catches up, and each of its points restores the committed state."
             }
+            Self::ExactRestore => {
+                "A restore gives the requested point of the intended history, or refuses."
+            }
+            Self::BackupHealth => {
+                "A backup is restorable, or its cluster reports in time why it is not."
+            }
+            Self::Retention => {
+                "Retention deletes what is obsolete in its own history, and nothing else."
+            }
+            Self::Encrypted => {
+                "An encrypted backup never continues in plaintext or with a wrong key."
+            }
+            Self::LastUpload => "A cluster that is stopped cleanly uploads the rest of its log.",
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
             Self::LogMatching => "An index and a term identify one log entry, and all before it.",

@@ -1,25 +1,23 @@
-//! A backup target that is slow and sometimes unreachable, and the check of all that it holds.
-//!
-//! A task takes effect when it is due, even if its member has crashed or lost its leadership since.
+//! Backs up one cluster under all faults of the core world, and checks what the target holds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorra_core::backup::{
-    self, Catalog, Content, Done, Goal, Hole, Piece, Policy, Retention, Series, Source, Task,
+    self, Catalog, Goal, Piece, Policy, Request, Retention, Safeguards, Series, Task,
 };
-use quorra_core::disk::DiskRead;
 use quorra_core::plant::Bug;
-use quorra_core::raft::{Entry, Index, Term};
+use quorra_core::raft::{Entry, Index};
 use quorra_core::replica::{Input, JobId, JobResult, Replica};
 use quorra_core::store::State;
 
-use super::CoreWorld;
 use super::event::Event;
+use super::{CoreWorld, Waiting, member};
+use crate::backup_target::{Change, Pending, Target};
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict};
 use crate::coverage::Rare;
+use crate::world::World;
 
 /// One seed in so many takes backups.
 const SEEDS: u64 = 7;
@@ -29,51 +27,11 @@ const PATIENCE: Duration = Duration::from_secs(30 + 15);
 
 pub(super) struct Backups {
     policy: Policy,
-    retention: Retention,
+    safeguards: Safeguards,
     chance: Chance,
-    files: Files,
-    /// The target is unreachable until then.
-    away_until: u64,
-    /// The highest term whose leader has used the target.
-    term: Term,
-    /// Log pieces that arrived after a later leader had used the target.
-    late: Vec<Piece>,
-}
-
-/// A task on its way to the target.
-#[derive(Debug)]
-pub(super) struct Pending {
-    task: Task,
-    /// The term of the leader that began it.
-    term: Term,
-    /// The checkpoint, for a full backup.
-    content: Option<Bytes>,
-}
-
-#[derive(Default)]
-struct Files(BTreeMap<String, Bytes>);
-
-impl Source for Files {
-    fn read(
-        &mut self,
-        piece: &Piece,
-        take: &mut dyn FnMut(Bytes) -> Result<(), String>,
-    ) -> Result<(), String> {
-        take(self.0.get(&piece.to_string()).ok_or("it is missing")?.clone())
-    }
-}
-
-impl Files {
-    fn catalog(&self) -> Catalog {
-        Catalog::of(self.0.keys().map(String::as_str))
-    }
-
-    fn store(&mut self, piece: Piece, bytes: Bytes) -> Result<Done, String> {
-        backup::verify(&piece, &mut Self([(piece.to_string(), bytes.clone())].into()))?;
-        self.0.insert(piece.to_string(), bytes);
-        self.0.extend(piece.taken().map(|_| (piece.marker(), Bytes::new())));
-        Ok(Done::Stored(piece))
-    }
+    target: Target,
+    /// When a leader may next propose a cluster key.
+    key_due: u64,
 }
 
 impl Backups {
@@ -89,45 +47,36 @@ impl Backups {
             piece_bytes: chance.pick(&[100, 1 << 20]),
         };
         let window = milliseconds(&mut chance, &[0, 5_000, 3_600_000]);
-        let retention = Retention { window, days: chance.index(2), weeks: 0 };
-        let files = Files::default();
-        (seed % SEEDS == 1).then_some(Self {
-            policy,
-            retention,
-            chance,
-            files,
-            away_until: 0,
-            term: Term(0),
-            late: Vec::new(),
-        })
+        let mut safeguards = Safeguards::default();
+        safeguards.retention = Retention { window, days: chance.index(2), weeks: 0 };
+        let target = Target::new(chance.fork());
+        (seed % SEEDS == 1).then_some(Self { policy, safeguards, chance, target, key_due: 0 })
     }
 
     pub(super) fn enable(&self, replica: &mut Replica) {
-        replica.enable_backups(self.policy.clone());
+        replica.enable_backups_with(self.policy.clone(), self.safeguards);
     }
 }
 
 impl CoreWorld {
-    /// Takes a task. A checkpoint is opened at once, as a file that stays readable when it is removed.
-    pub(super) fn begin_backup(&mut self, seat: usize, id: JobId, task: Task) {
-        let (Some(backups), member) = (&mut self.backups, &mut self.members[seat]) else { return };
-        let term = member.replica().expect("it has begun the task").status().term;
-        let content = match task {
-            Task::StoreFull { file, .. } => {
-                member.disk.read(DiskRead { file, offset: 0, length: u32::MAX.into() }).ok()
-            }
-            _ => None,
-        };
-        if self.troubled && backups.chance.per_mille(30) {
-            backups.away_until = self.now + nanos(backups.chance.spell());
+    /// A cluster backs up only once it has a cluster key, which its host would propose.
+    pub(super) fn begin_history(&mut self) {
+        let Some(seat) = self.backups.as_ref().and_then(|_| self.leader()) else { return };
+        if let Some(backups) = self.backups.as_mut().filter(|it| it.key_due <= self.now)
+            && let Some(replica) = self.members[seat].replica().filter(|it| it.lacks_key())
+        {
+            backups.key_due = self.now + nanos(Duration::from_secs(1));
+            let request = member::propose_key(replica, &mut backups.chance);
+            self.ask(seat, request, Waiting::Nemesis);
         }
-        let longest = if self.troubled && backups.chance.per_mille(100) { 3_000 } else { 30 };
-        let due =
-            self.now + nanos(backups.chance.time(Duration::ZERO, Duration::from_millis(longest)));
-        self.queue.push(
-            due,
-            Event::Backup(seat, member.incarnation, id, Box::new(Pending { task, term, content })),
-        );
+    }
+
+    pub(super) fn begin_backup(&mut self, seat: usize, id: JobId, task: Task) {
+        let (Some(backups), member) = (&mut self.backups, &self.members[seat]) else { return };
+        backups.target.failure_rate = if self.troubled { 40 } else { 0 };
+        let task = Box::new(Pending::new(task, &member.disk));
+        let due = self.now + backups.target.latency();
+        self.queue.push(due, Event::Backup(seat, member.incarnation, id, task));
     }
 
     pub(super) fn on_backup(
@@ -135,53 +84,21 @@ impl CoreWorld {
         seat: usize,
         incarnation: u64,
         id: JobId,
-        Pending { task, term, content }: Pending,
+        task: Pending,
     ) -> Verdict {
-        let Some(Backups { files, retention, away_until, chance, term: highest, late, .. }) =
-            &mut self.backups
-        else {
-            return Ok(());
-        };
-        *highest = term.max(*highest);
-        let outcome = match task {
-            _ if self.troubled && self.now < *away_until => Err("it is away".into()),
-            Task::FindTip(cluster) => Ok(Done::Tip(files.catalog().tip(cluster))),
-            Task::Audit(series, index) => Ok(Done::Audited(files.catalog().reaches(series, index))),
-            Task::StoreLog(piece, bytes) => {
-                if term < *highest {
-                    late.push(piece);
-                } else {
-                    let has_full = files.catalog().fulls(piece.series).next().is_some();
-                    Rule::Backup.require(has_full, || {
-                        format!("m{seat} writes {piece} to a deleted series")
-                    })?;
+        let Some(Backups { target, .. }) = &mut self.backups else { return Ok(()) };
+        let (done, changes) = task.perform(target.client(self.now, &[]));
+        for change in changes {
+            self.trace.record(self.now, &format!("m{seat}: {change:?}").as_str());
+            match change {
+                Change::Created(name, _) => check_piece(target, &name, self.consensus.ledger())?,
+                Change::Deleted(name) if Piece::parse(&name).is_some() => {
+                    self.trace.sometimes(Rare::BackupPruned)
                 }
-                let done = files.store(piece, bytes);
-                Rule::Backup
-                    .require(done.is_ok(), || format!("m{seat} writes {piece}: {done:?}"))?;
-                done
+                Change::Deleted(_) => {}
             }
-            Task::StoreFull { series, taken, .. } => {
-                let bytes = content.unwrap_or_default();
-                let piece =
-                    Piece::of_checkpoint(series, taken, &bytes).map_err(|error| error.rule.into());
-                piece.and_then(|piece| files.store(piece, bytes))
-            }
-            Task::Prune(stored) => {
-                for name in files.catalog().obsolete(&stored, *retention) {
-                    files.0.remove(&name);
-                    self.trace.sometimes(Rare::BackupPruned);
-                }
-                Ok(Done::Pruned)
-            }
-        };
-        let is_lost = self.troubled && chance.per_mille(30);
-        let done =
-            outcome.and_then(|done| if is_lost { Err("no response".into()) } else { Ok(done) });
-        if let Ok(Done::Stored(piece)) = &done {
-            check_piece(files, piece, self.consensus.ledger())?;
         }
-        let result = JobResult::Backup(done.unwrap_or_else(Done::Failed));
+        let result = JobResult::Backup(done);
         self.tell(seat, incarnation, |inbox| &mut inbox.disk, Input::Job(id, result));
         Ok(())
     }
@@ -195,7 +112,7 @@ impl CoreWorld {
         let reaches = |world: &Self| {
             let leader = world.members.iter().filter_map(|member| member.replica()?.backups());
             let is_idle = leader.into_iter().any(|(_, status)| status.complete_until.is_some());
-            let catalog = world.backups.as_ref().map(|it| it.files.catalog()).unwrap_or_default();
+            let catalog = world.backups.as_ref().map(|it| it.target.catalog()).unwrap_or_default();
             is_idle && catalog.series().any(|series| catalog.reaches(series, last))
         };
         let end = self.now + nanos(PATIENCE);
@@ -207,7 +124,8 @@ impl CoreWorld {
         let (Some(backups), ledger) = (&mut self.backups, self.consensus.ledger()) else {
             return Ok(());
         };
-        let catalog = backups.files.catalog();
+        backups.target.failure_rate = 0;
+        let catalog = backups.target.catalog();
         if catalog.series().count() > 1 {
             self.trace.sometimes(Rare::BackupSeriesRestarted);
         }
@@ -220,9 +138,13 @@ fn last_command(ledger: &BTreeMap<Index, Entry>) -> Option<Index> {
 }
 
 /// A log piece holds only committed entries. So every point in it is right if its series' full backups are.
-fn check_piece(files: &Files, piece: &Piece, ledger: &BTreeMap<Index, Entry>) -> Verdict {
-    let Ok((_, entries)) = backup::log_piece::decode(piece, &files.0[&piece.to_string()]) else {
+fn check_piece(target: &Target, name: &str, ledger: &BTreeMap<Index, Entry>) -> Verdict {
+    let Some(piece) = Piece::parse(name).filter(|piece| piece.taken().is_none()) else {
         return Ok(());
+    };
+    let decoded = target.objects.get(name).map(|it| backup::log_piece::decode(&piece, &it.bytes));
+    let Some(Ok((_, entries))) = decoded else {
+        return Err(Rule::Backup.broken(&format!("{piece} is written damaged")));
     };
     let wrong = entries.iter().find(|entry| ledger.get(&entry.index) != Some(entry));
     Rule::Backup
@@ -236,15 +158,9 @@ fn check_series(
     series: Series,
     ledger: &BTreeMap<Index, Entry>,
 ) -> Verdict {
-    // No leader can prevent a gap beside a former leader's late upload. No restore point is lost by it.
-    let borders = |piece: &Piece, hole: &Hole| {
-        piece.series == series
-            && (piece.end == hole.after || piece.content == Content::Log { after: hole.last })
-    };
-    let mut holes = catalog.holes(series);
-    holes.retain(|hole| !backups.late.iter().any(|piece| borders(piece, hole)));
-    Rule::Backup.require(holes.is_empty(), || format!("{series} has lost {holes:?}"))?;
-    let mut goals = Vec::from_iter(catalog.fulls(series).next().map(|_| Goal::Latest));
+    let losses = catalog.losses(series);
+    Rule::Backup.require(losses.is_empty(), || format!("{series} has lost {losses:?}"))?;
+    let mut goals = vec![Goal::Latest];
     for span in catalog.spans(series) {
         let range = Vec::from_iter(span.first.end.index.0..=span.end.index.0);
         let middle = Index(backups.chance.pick(&range));
@@ -252,7 +168,8 @@ fn check_series(
         goals.extend([span.first.end.index, middle, span.end.index].map(revision));
     }
     for goal in goals {
-        let restored = backup::restore(catalog, series, goal, &mut backups.files);
+        let restored =
+            Request::new(goal).restore(&mut backups.target.client(0, &[])).map(|it| it.restored);
         let restored = restored
             .map_err(|error| Rule::Backup.broken(&format!("{goal:?} of {series}: {error:?}")))?;
         let index = restored.point.index;

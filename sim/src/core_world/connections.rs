@@ -97,6 +97,7 @@ impl CoreWorld {
         self.advance_figure_8();
         self.replace_wiped();
         self.free_space();
+        self.begin_history();
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use quorra_core::disk::DiskRead;
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{JobId, Message, ReadId};
 
-use super::backups::Pending;
+use crate::backup_target::Pending;
 use crate::world::Planned;
 
 /// Something that is going to happen.

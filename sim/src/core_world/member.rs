@@ -5,14 +5,18 @@ use std::fmt;
 use bytes::Bytes;
 use quorra_core::disk::{DiskOp, DiskRead};
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::peer_key::PeerKey;
 use quorra_core::raft::{self, Index};
 use quorra_core::replica::{
-    Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica, needs_bootstrap,
+    Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica, Request,
+    needs_bootstrap,
 };
+use quorra_core::store::command::Body;
 use quorra_core::store::membership::Member as Identity;
 use quorra_core::time::{Duration, Now};
 
 use super::clock::Clock;
+use crate::chance::Chance;
 use crate::check::view::View;
 use crate::disk::Disk;
 use crate::faults::Knobs;
@@ -153,6 +157,12 @@ pub(crate) fn options(knobs: &Knobs, id: MemberId, incarnation: u64, seed: u64) 
         token_ttl: Some(Duration::from_secs(300)),
         version: "3.7.4".into(),
     }
+}
+
+/// What a host asks of a leader that [lacks a cluster key](Replica::lacks_key).
+pub(crate) fn propose_key(replica: &Replica, chance: &mut Chance) -> Request {
+    let random = PeerKey::of_text(&chance.bits().to_le_bytes());
+    Request::Write(Body::ClusterKey(replica.first_key(random)))
 }
 
 /// What a member is started with when its disk is empty.
