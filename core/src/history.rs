@@ -3,11 +3,12 @@
 //!
 //! Cluster and member IDs are derived from flags, so two histories can have the same ones. A history's
 //! ID is random. It is derived from the cluster key, which the first leader draws and every version
-//! replicates, so it needs no [format level](crate::format). From level 3 on, the state also records
-//! the parent history, and `--force-new-cluster` begins a new history although it keeps the key.
+//! replicates, so it needs no [format level](crate::format). `--force-new-cluster` begins a new history
+//! although it keeps the key. From level 3 on, the state also records the parent history.
 //!
 //! [`Standing`] decides which members may talk to each other.
 
+pub(crate) mod marker;
 mod standing;
 
 use core::fmt;

@@ -1,6 +1,8 @@
 //! Clusters whose members support different format levels.
 
 use quorra_core::format::Level;
+use quorra_core::history::{Conflict, Root, Stage, Standing};
+use quorra_core::peer_key::PeerKey;
 use quorra_core::store::membership::{Change, Member};
 use quorra_core::time::Duration;
 
@@ -173,4 +175,45 @@ fn one_member_can_forbid_automatic_finalization() {
     let mut cluster = upgraded([Some(0), None, Some(0)]);
     pass_seconds(&mut cluster, 10);
     assert_eq!(levels(&cluster), [Level::Two; 3]);
+}
+
+#[test]
+fn each_forced_start_begins_a_history_before_the_upgrade_is_finalized() {
+    let mut cluster = upgraded([None; 3]);
+    let key = Request::Write(Body::ClusterKey(PeerKey::of_text(b"drawn")));
+    assert!(cluster.call(OLD, key).outcome.is_ok());
+    let standing = |it: &Cluster| it.nodes[&OLD].replica.as_ref().expect("it runs").standing();
+    let mut earlier = vec![standing(&cluster)];
+    (1..=2).for_each(|id| cluster.kill(MemberId(id)));
+    for _ in 0..2 {
+        cluster.alone = true;
+        replace_version(&mut cluster, OLD, Level::Three);
+        let forced = standing(&cluster);
+        assert!(earlier.iter().all(|it| it.conflict(&forced) == Some(Conflict::Forked)));
+        earlier.push(forced);
+    }
+    cluster.alone = false;
+    replace_version(&mut cluster, OLD, Level::Two);
+    replace_version(&mut cluster, OLD, Level::Three);
+    assert_eq!(standing(&cluster).stage, earlier[2].stage, "a rollback keeps the ID");
+    assert_eq!(levels(&cluster), [Level::Two]);
+}
+
+#[test]
+fn a_late_initial_member_of_an_older_cluster_does_not_claim_a_new_history() {
+    for (others, is_new) in [(Level::Two, false), (Level::Three, true)] {
+        let mut cluster = Cluster::new(3);
+        cluster.nodes.values_mut().take(2).for_each(|node| node.level = others);
+        (1..=2).for_each(|id| cluster.start(MemberId(id)));
+        pass_seconds(&mut cluster, 3);
+        assert!(cluster.call(MemberId(1), put("key", b"value")).outcome.is_ok());
+        cluster.start(MemberId(3));
+        pass_seconds(&mut cluster, 3);
+        let late = cluster.nodes[&MemberId(3)].replica.as_ref().expect("it runs");
+        let root = Root::of(&late.first_key(PeerKey::of_text(b"drawn")));
+        let [keyed, keyless] =
+            [Stage::Member { root, id: None }, Stage::Upgraded { proposed: None }]
+                .map(|stage| Standing::new(stage, 1, 1));
+        assert_eq!(keyed.conflict(&keyless), is_new.then_some(Conflict::Separate));
+    }
 }

@@ -198,7 +198,8 @@ impl Ledger {
     fn note_members(&mut self, state: &State, joined_after: usize) {
         let membership = state.membership();
         self.removed.extend(&membership.removed);
-        for (id, listed) in &membership.members {
+        // The marker of a forced start is no machine.
+        for (id, listed) in membership.members.iter().filter(|(_, it)| !it.peer_urls.is_empty()) {
             let member = self.members.entry(*id).or_insert_with(|| {
                 let (machine, _) = address_of(&listed.peer_urls[0]).expect("members are machines");
                 Member { machine, name: String::new(), is_voter: false, joined_after }

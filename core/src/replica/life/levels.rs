@@ -127,8 +127,13 @@ impl Levels {
     /// Whether the cluster was upgraded or restored, and the upgrade is not finalized.
     #[must_use]
     pub fn awaits_finalization(&self, state: &State) -> bool {
-        let is_new = state.level() == Level::One && self.tenure.provenance < Provenance::Upgraded;
+        let is_new = state.level() == Level::One && !self.is_upgraded();
         self.is_pending(state) && !is_new
+    }
+
+    /// Whether an older version has taken part in the cluster, or it began with restored data.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.tenure.provenance == Provenance::Upgraded
     }
 
     fn readiness_of_all(&self, state: &State, now: Instant) -> Option<Vec<Readiness>> {

@@ -11,7 +11,7 @@ use super::State;
 use crate::backup;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::Level;
-use crate::history::{History, HistoryId, Lineage};
+use crate::history::{History, Lineage, marker};
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
@@ -113,7 +113,8 @@ impl State {
     #[must_use]
     pub fn history(&self) -> Option<History> {
         let (key, lineage) = (self.cluster_key()?, self.particulars.lineage);
-        let id = lineage.and_then(|it| it.forced).unwrap_or_else(|| HistoryId::of_key(key));
+        let forced = lineage.and_then(|it| it.forced);
+        let id = forced.unwrap_or_else(|| marker::history_id(key, self.membership()));
         Some(History { id, parent: lineage.map(|it| it.parent) })
     }
 

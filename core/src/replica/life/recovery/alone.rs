@@ -3,7 +3,7 @@
 //! The whole log stays, because the commit index on disk lags behind the acknowledged writes. So do
 //! the ids of the member and of its cluster. The others are removed by entries that count as committed from the start:
 //! the member alone decides. Those that come back are told that they were removed, and end, however many they are:
-//! what they have written in the meantime goes with them. From format level 3 on, the last entry begins a
+//! what they have written in the meantime goes with them. The last entries begin a
 //! new [history](crate::history).
 
 use alloc::vec::Vec;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::RecoveryError;
 use crate::format::Level;
-use crate::history::HistoryId;
+use crate::history::{HistoryId, marker};
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Term};
 use crate::store::State;
@@ -42,12 +42,7 @@ pub(crate) fn batch(
     let others = members.keys().filter(|other| **other != member);
     let changes = promotion.into_iter().chain(others.map(|other| Change::Remove(*other)));
     let mut entries: Vec<Entry> = Vec::new();
-    let keyed = state.cluster_key().zip(state.history()).filter(|_| state.level() >= Level::Three);
-    let fork = keyed.map(|(key, parent)| Body::Fork {
-        id: HistoryId::of_forced(key, parent.id, seed),
-        last: applied,
-    });
-    for body in changes.map(Body::Membership).chain(fork) {
+    for body in changes.map(Body::Membership).chain(fork(state, applied, seed)) {
         let index = Index(applied.0 + 1 + entries.len() as u64);
         let (identity, user) = (Identity::default(), Caller::Member.encode());
         let (stamp, kind) = (state.stamp(), command::entry_kind(&body));
@@ -60,4 +55,14 @@ pub(crate) fn batch(
     let commit_index = Index(applied.0 + entries.len() as u64);
     let hard_state = Some(HardState { term, vote: None });
     Ok(LogBatch { hard_state, reset: None, entries, commit_index })
+}
+
+/// The commands that begin a new history after the entry `last`. Without a cluster key, the one that
+/// this member draws as the leader does that.
+fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
+    let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
+    match state.level() >= Level::Three {
+        true => [Body::Fork { id: HistoryId::of_forced(key, parent.id, seed), last }].into(),
+        false => marker::changes(key, parent.id, seed).map(Body::Membership).into(),
+    }
 }
