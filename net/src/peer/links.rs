@@ -423,6 +423,9 @@ impl Links {
 
     /// Sends a message, or drops it if there is no connection or too much waits for it.
     pub fn send(&mut self, now: Instant, to: MemberId, message: Message) {
+        if self.is_unchecked(to) {
+            return;
+        }
         let wanted = match &message {
             Message::Raft(raft::Message::Chunk { .. }) => Lane::Bulk,
             _ if Bug::SharedLane.is_planted() => Lane::Control,

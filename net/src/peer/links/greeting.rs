@@ -15,8 +15,9 @@ use crate::peer::codes::Coded;
 use crate::peer::frame::Kind;
 use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 
-const MAY_BE_MISSED: &str = "this cluster was restored, and the member runs a version before 0.3.0, \
-    which cannot show that it was restored too. Restore and start it with this version";
+const MAY_BE_MISSED: &str = "the member runs a version before 0.3.0, which cannot show whether its \
+    data is from before this cluster was bootstrapped, restored or forced. Start it with this \
+    version";
 
 impl Links {
     pub(super) fn refuse(&mut self, now: Instant, connection: ConnectionId, refusal: Rejection) {

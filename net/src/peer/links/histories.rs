@@ -72,12 +72,26 @@ impl Links {
         self.standing.conflict(&self.standing_of(connection)?)
     }
 
-    /// Whether this history began with a restore, and the voter has not started in it yet. Its host
-    /// may be one that the restore missed.
+    /// Whether a peer may still hold the history that this one has replaced: it is not listed, or is a
+    /// voter that has not started in this history. A restore may have missed its host. After a
+    /// bootstrap the drawn keys keep it apart, unless a peer secret takes their place.
     pub(super) fn may_be_missed(&self, id: MemberId) -> bool {
-        let member = self.membership.members.get(&id);
-        self.standing.is_restored()
-            && member.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
+        let has_begun = self.standing.foundation().is_some() && self.standing.is_final();
+        let is_new = self.standing.is_restored() || has_begun && self.keys.is_given();
+        match (self.membership.members.get(&id), self.standing.stage) {
+            (Some(member), _) => is_new && !member.is_learner && member.client_urls.is_empty(),
+            // A member that catches up for the first time may not know its leader yet.
+            (None, Stage::Member { id: None, .. }) => false,
+            // A forced start has removed only the members that it knew.
+            (None, Stage::Member { root, id: Some(own) }) if own != root.id() => true,
+            (None, _) => is_new,
+        }
+    }
+
+    /// Whether nothing may be sent to a peer until its own handshake is accepted. A version before 0.3.0
+    /// welcomes any history, and would append its entries.
+    pub(super) fn is_unchecked(&self, id: MemberId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty()) && self.may_be_missed(id)
     }
 
     /// A caller that does not say what it holds cannot be told from a host that a restore missed. It

@@ -1,5 +1,6 @@
 //! Members wired together by hand: bytes are carried, time is told.
 
+mod histories;
 mod strangers;
 mod versions;
 
