@@ -71,9 +71,14 @@ pub(super) struct Run {
 impl OperatorWorld {
     /// Starts a command, and returns its number.
     pub(super) fn start_command(&mut self, command: Command) -> usize {
+        let is_taken = |name: &str| self.ledger.current_members().any(|(_, it)| it.name == name);
         let leaving = self.ledger.current_members().filter(|(_, member)| match &command {
             Command::Replace { name, to, gives_url: true } => {
                 member.name == *name && member.machine != *to
+            }
+            // During a move, the name means the old member until its successor has started.
+            Command::Retire(Naming::Names, machines) if member.name.is_empty() => {
+                machines.iter().any(|(name, at)| *at == member.machine && !is_taken(name))
             }
             Command::Retire(naming, machines) => naming.retires(machines, member.machine),
             _ => false,

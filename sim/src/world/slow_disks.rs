@@ -44,6 +44,7 @@ pub(crate) struct Scene {
     pub(crate) writer: usize,
     term: Term,
     last: Index,
+    v2_index: u64,
     deadline: u64,
 }
 
@@ -54,7 +55,7 @@ impl Scene {
         let is_drawn = world.stage().swarm.draws(Fault::AllDisksSlow);
         let leader = world.leader().filter(|_| is_drawn)?;
         let (stage, member) = world.at(leader);
-        let raft = member.replica?.raft();
+        let (raft, v2_index) = (member.replica?.raft(), member.replica?.header().v2_index);
         let (term, last) = (raft.term(), raft.last().index);
         stage.trace.record(stage.now, &Step::Phase("all disks are slow"));
         stage.shared.keeps_disks_slow = true;
@@ -71,14 +72,16 @@ impl Scene {
             world.crash(seat, Crash::Process);
             world.start_within(seat, 5_000);
         }
-        Some(Self { writer: leader, term, last, deadline })
+        Some(Self { writer: leader, term, last, v2_index, deadline })
     }
 
-    /// Whether more entries are committed than the empty one of each new term.
+    /// Whether a v2 write was applied, or more entries are committed than an empty one for each new
+    /// term. A term without a leader has none, so the count alone can miss a single write.
     fn has_committed(&self, world: &impl World) -> bool {
-        let mut rafts = world.replicas().filter_map(|(_, replica)| Some(replica?.raft()));
-        rafts.any(|raft| {
-            raft.commit_index().0 > self.last.0 + raft.term().0.saturating_sub(self.term.0)
+        world.replicas().filter_map(|(_, replica)| replica).any(|replica| {
+            let raft = replica.raft();
+            replica.header().v2_index > self.v2_index
+                || raft.commit_index().0 > self.last.0 + raft.term().0.saturating_sub(self.term.0)
         })
     }
 

@@ -73,6 +73,10 @@ pub(super) fn outcome(status: u16, body: &[u8]) -> Result<Outcome, Violation> {
         |result| Outcome::Answered(Default::default(), Box::new(Response::V2Auth(result)));
     match status {
         500 => Ok(Outcome::Refused(Failure::Timeout)),
+        // The same timeout, on a member that has not caught up once.
+        503 if String::from_utf8_lossy(body).contains("has not yet caught up") => {
+            Ok(Outcome::Refused(Failure::Timeout))
+        }
         200 | 201 => answer(status, body).map(|answer| answered(Ok(answer))),
         _ => {
             let text = String::from_utf8_lossy(body).into_owned();
