@@ -62,6 +62,7 @@ class Pod:
         self.address, self.home = str(NETWORK[number]), home
         self.process: subprocess.Popen[bytes] | None = None
         self.started, self.status = 0.0, {}
+        self.init_containers: list[Json] = list(self.spec.get("initContainers", []))
         self.sandbox = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
         own, its = (Path(f"/proc/{it}/ns/net") for it in ("self", self.sandbox.pid))
         wait_for("a network namespace", lambda: own.readlink() != its.readlink())
@@ -113,18 +114,19 @@ class Pod:
         return False
 
     def step(self, programs: Path) -> None:
-        """Starts the container unless it runs or is done, and reports its state."""
+        """Starts the next container unless one runs, and reports the state. An init container may await other pods."""
         code = self.process.poll() if self.process else -1
+        if code == 0 and self.init_containers:
+            self.init_containers.pop(0)
+            self.process, self.started, code = None, 0.0, -1
         is_done = code == 0 and self.spec["restartPolicy"] != "Always"
         if code is not None and not is_done and time.monotonic() > self.started + 2:
             with (self.home / f"{self.name}.log").open("a") as log:
-                for first in [] if self.process else self.spec.get("initContainers", []):
-                    command = self.command(programs, *first["command"], container=first)
-                    subprocess.run(command, stdout=log, stderr=log, check=True)
-                command = self.command(programs, *self.container["command"])
+                container = next(iter(self.init_containers), self.container)
+                command = self.command(programs, *container["command"], container=container)
                 self.process, self.started = subprocess.Popen(command, stdout=log, stderr=log), time.monotonic()
         kinds = [kind for kind in ("startup", "liveness", "readiness") if f"{kind}Probe" in self.container]
-        is_ready = code is None and all(map(self.passes, kinds))
+        is_ready = code is None and not self.init_containers and all(map(self.passes, kinds))
         self.report("Succeeded" if is_done else "Running", is_ready=is_ready)
 
     def report(self, phase: str, *, is_ready: bool) -> None:
