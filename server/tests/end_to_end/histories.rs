@@ -147,3 +147,19 @@ fn restore_if_new_fills_a_new_cluster_but_not_a_lost_volume() {
     let said = restore(&cluster.members[2]).expect("it succeeds");
     assert!(said.contains("nothing was restored"), "{said}");
 }
+
+#[test]
+fn doctor_shows_the_last_log_entry_by_which_a_survivor_is_chosen() {
+    let mut cluster = Cluster::start("last-entry", 1);
+    let member = &mut cluster.members[0];
+    member.wait_for_line(&["raised the format level"]);
+    member.wait_for_line(&["belongs to history"]);
+    put(member, "acknowledged");
+    let status = ["--endpoints", &member.client.to_string(), "endpoint", "status", "-w", "json"];
+    let status: Value =
+        serde_json::from_str(&quorractl(&status).expect("it responds")).expect("it is JSON");
+    member.kill();
+    let (term, index) = (&status[0]["Status"]["raftTerm"], &status[0]["Status"]["raftIndex"]);
+    let report = doctor(&["--data-dir", &member.data_dir.display().to_string()]).to_string();
+    assert!(report.contains(&format!("Last log entry: term {term}, index {index}.")), "{report}");
+}

@@ -278,8 +278,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Accept only client certificates that are valid for one of these host names or IP \
          addresses. By default, any name is accepted."),
     (SECURITY, "client-cert-file", "FILE", Text, "",
-        "PEM file with the certificate that etcd's JSON gateway presents to its own member. A \
-         Quorra member does not need it, because its gateway opens no connection."),
+        "PEM file with the certificate that etcd's JSON gateway presents to its own member. \
+         Quorra presents it only to other members, for --rejoin-wiped."),
     (SECURITY, "client-key-file", "FILE", Text, "",
         "PEM file with the private key for --client-cert-file."),
     (SECURITY, "auto-tls", "BOOL", Bool, "false",

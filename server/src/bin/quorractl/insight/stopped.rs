@@ -64,7 +64,9 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
             "id": "member-removed", "level": "bad",
             "what": format!("Member {} was removed from its cluster", replica.id()),
             "evidence": "A removed member's ID can never be used again.",
-            "follows": "To rejoin, delete the data directory, and add the member again.",
+            "follows": "If --force-new-cluster removed it, it may hold writes that the new cluster \
+                        lacks: export them first with \"quorractl snapshot save --data-dir\". To rejoin, \
+                        delete the data directory, and add the member again.",
             "mend": inspection.directory.deletion_command(),
         }));
     }
@@ -108,9 +110,17 @@ fn set_aside(state: &SetAside) -> Value {
 fn contents(replica: &Replica) -> String {
     let (status, header) = (replica.status(), replica.header());
     let history = replica.state().history().map(|it| format!(" History {it}.")).unwrap_or_default();
+    let last = replica.raft().last();
     format!(
-        "Cluster ID {}, term {}, commit index {}, v3 revision {}, v2 index {}.{history}",
-        status.cluster, status.term.0, status.commit_index.0, header.revision, header.v2_index
+        "Cluster ID {}, term {}, commit index {}, v3 revision {}, v2 index {}. Last log entry: term {}, \
+         index {}.{history}",
+        status.cluster,
+        status.term.0,
+        status.commit_index.0,
+        header.revision,
+        header.v2_index,
+        last.term.0,
+        last.index.0
     )
 }
 

@@ -16,8 +16,9 @@ use crate::flags::{Flags, boolean, valued, verb};
 
 /// The verbs.
 pub(super) fn commands() -> [Command; 2] {
-    let about = "Replace a member: add a learner, wait until it has started, promote it, and remove \
-                 the old member. If it is interrupted, run it again with --peer-urls.";
+    let about = "Replace a member: add a learner, wait until it has started, and promote it. The old \
+                 member is removed first if it is down, and otherwise last. After an interruption, run \
+                 it again with --peer-urls.";
     let peer_urls = "Peer URLs of the new member, separated by commas. The default is those of the old \
                      member, which must then be down.";
     let retire = "Remove members, one at a time. Each is given by its name, its ID, or as NAME=PEER_URL, \
