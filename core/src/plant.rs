@@ -146,6 +146,18 @@ bugs! {
     DiscardedState,
     /// A salvage claims to have the entries behind the damage.
     HopefulSalvage,
+    /// A finished import does not raise its fence again after it was disarmed.
+    TrustedFence,
+    /// An imported lease expires although it is renewed at the source.
+    UnsharedLease,
+    /// An import lists users only when the auth revision changes, which `auth enable` does not do.
+    MissedAuthEnable,
+    /// An import goes on with a source that has another history.
+    UncheckedSource,
+    /// The switch of an import is applied after its abort.
+    SwitchAfterAbort,
+    /// The driver of an import goes on finishing after an abort, and never removes its fence.
+    UnnoticedAbort,
     /// `member retire` skips members that have never started, because they have no name.
     RetireSkipsUnstarted,
     /// An empty member bootstraps although it must hear from all members, and some are silent.

@@ -5,7 +5,7 @@
 //! one is unavailable; what writes only if nothing was sent, so that nothing is done twice.
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -116,6 +116,8 @@ struct Contact {
     connections: Mutex<Vec<Option<Connection>>>,
     /// The endpoint to ask first.
     pinned: AtomicUsize,
+    /// See [`Failover::stop_reconnecting`].
+    is_final: AtomicBool,
     /// Why the last endpoint gave no answer.
     reason: Mutex<String>,
 }
@@ -152,6 +154,11 @@ impl Failover {
         lock(&state.token).clone_from(&lock(&self.state.token));
         let endpoints = [endpoint.clone()].into();
         Self { settings: self.settings.clone(), endpoints, state: Arc::new(state) }
+    }
+
+    /// From now on a lost connection fails all calls. A new one could lead to another server.
+    pub(crate) fn stop_reconnecting(&self) {
+        self.state.is_final.store(true, Ordering::Relaxed);
     }
 
     /// The same client with connections of its own.
@@ -341,6 +348,9 @@ impl Failover {
         {
             return Ok(call);
         }
+        if self.state.is_final.load(Ordering::Relaxed) {
+            return Err(Silence::Refused(Status::new(Code::Aborted, "the connection was lost")));
+        }
         let url = &self.endpoints[at].url;
         let opened = Connection::open(url, &self.settings.dialer).await;
         let connection = opened.map_err(Silence::Unreached)?;
@@ -368,6 +378,9 @@ impl Failover {
                         let next = (at + 1) % self.endpoints.len();
                         self.state.pinned.store(next, Ordering::Relaxed);
                         return Ok(call);
+                    }
+                    Err(Silence::Refused(status)) if status.code == Code::Aborted => {
+                        return Err(CallError::Refused(status));
                     }
                     Err(Silence::Refused(status)) => self.note(at, &status.message),
                     Err(Silence::Unreached(error)) if reason::is_distrust(&error) => {

@@ -202,7 +202,9 @@ impl Connection for SourceMember {
         // The future is large, and would be part of that of every caller.
         let answer =
             self.failover.within(limit, Box::pin(self.failover.ask(method, request, Kind::Read)));
-        answer.await.map_err(|error| self.failed(&error))
+        let answer = answer.await.map_err(|error| self.failed(&error))?;
+        self.failover.stop_reconnecting();
+        Ok(answer)
     }
 
     async fn watch(&self, request: WatchCreateRequest) -> Result<Events, CallError> {

@@ -351,7 +351,8 @@ impl Replica {
         let (now, applied) = (self.now.monotonic, self.machine.applied().index);
         let store = self.machine.state().v3();
         let mut batch = self.leases.checkpoints.next_batch(now, applied, store, clock);
-        batch.retain(|checkpoint| checkpoint.remaining == 0 || !self.storage.is_short());
+        let is_wanted = |lease| !self.storage.is_short() && !self.shares_imported_lease(lease);
+        batch.retain(|checkpoint| checkpoint.remaining == 0 || is_wanted(checkpoint.lease));
         if batch.is_empty() {
             return;
         }

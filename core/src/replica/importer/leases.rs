@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::limits::{IMPORT_GRACE_SECONDS, IMPORT_LEASES_PER_CHECK};
+use crate::plant::Bug;
 use crate::store::State;
 use crate::store::live_import::Contact;
 use crate::store::v3::LeaseId;
@@ -62,15 +63,22 @@ impl SourceLeases {
 
     /// Whether a lease whose time is up must not be revoked yet.
     pub(super) fn holds(&mut self, id: LeaseId, now: Instant, state: &State) -> bool {
-        let Some(ttl) = state.imported_lease_ttl(id) else { return false };
-        if self.expired.get(&id).is_some_and(|at| now < *at + CONFIRMATION) {
+        let has_expired = self.expired.get(&id).is_some_and(|at| now < *at + CONFIRMATION);
+        if has_expired || !self.is_shared(id, now, state) || Bug::UnsharedLease.is_planted() {
             return false;
         }
         if state.shares_leases_with_source() {
             self.held.insert(id);
-            return true;
         }
-        self.shared_at.is_some_and(|at| now < at + Duration::from_secs(ttl))
+        true
+    }
+
+    /// Whether the source may have promised this lease more time than it has here.
+    pub(super) fn is_shared(&self, id: LeaseId, now: Instant, state: &State) -> bool {
+        state.imported_lease_ttl(id).is_some_and(|ttl| {
+            state.shares_leases_with_source()
+                || self.shared_at.is_some_and(|at| now < at + Duration::from_secs(ttl))
+        })
     }
 
     /// The leases whose remaining time the driver should read next.

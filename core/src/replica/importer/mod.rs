@@ -31,6 +31,8 @@ use crate::time::{Duration, Instant};
 pub(super) const HASH_REQUEST: RequestId = RequestId(u64::MAX);
 /// How long the leader waits when it cannot propose.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How often a follower asks for the import to begin.
+const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
 const NO_ROOM: &str = "a member has reached its memory limit, or the leader's disk is full. Raise \
                        --memory-limit or free disk space, and the import continues";
 const NO_FLAGS: &str =
@@ -112,6 +114,8 @@ pub(super) struct Importer {
     contact_entry: Index,
     /// When that has to be looked at again.
     contact_due: Option<Instant>,
+    /// When this member may next ask the leader to begin the import.
+    begin_due: Instant,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -182,8 +186,28 @@ impl Replica {
             Phase::Releasing => Some("the import from etcd is removing its fence"),
             Phase::Aborted => Some("the import from etcd is aborted"),
             _ if !import.problem.is_empty() => Some("the import from etcd does not advance"),
+            _ if self.import_hides_keys() => Some("the import from etcd cannot read its users"),
             Phase::Following | Phase::Finishing | Phase::Finished => None,
         }
+    }
+
+    /// Whether the keys are incomplete, or the source's users are not known.
+    #[must_use]
+    pub fn import_hides_keys(&self) -> bool {
+        let lacks_users = |watch: &SourceWatch| watch.observed.are_users_unknown;
+        self.is_loading_import()
+            || self.is_importing() && self.state().source_watch().is_some_and(lacks_users)
+    }
+
+    /// Like [`Self::import_hides_keys`], but `root` can save a complete copy, which may be the last one.
+    #[must_use]
+    pub fn import_forbids_snapshot(&self) -> bool {
+        self.is_loading_import() || self.import_hides_keys() && !self.state().v3_auth().is_enabled()
+    }
+
+    fn is_loading_import(&self) -> bool {
+        self.is_importing()
+            && self.state().live_import().is_none_or(|it| it.phase == Phase::Loading)
     }
 
     /// What an import waits for that has not begun, if this member knows.
@@ -219,6 +243,7 @@ impl Replica {
             _ if !self.is_importing() => false,
             Read::V3Watch { .. } => true,
             _ if !reads_keys(read) => false,
+            _ if self.import_hides_keys() => true,
             _ if read.is_linearizable() => self.import_obstacle().is_some(),
             _ => {
                 let import = self.state().live_import();
@@ -233,6 +258,30 @@ impl Replica {
         self.importer.as_mut().is_some_and(|importer| importer.leases.holds(id, now, state))
     }
 
+    /// Whether a lease can be renewed unnoticed. A checkpoint of its time would let the next leader end it early.
+    pub(super) fn shares_imported_lease(&self, id: LeaseId) -> bool {
+        let (now, state) = (self.now.monotonic, self.machine.state());
+        match &self.importer {
+            Some(importer) => importer.leases.is_shared(id, now, state),
+            None => SourceLeases::default().is_shared(id, now, state),
+        }
+    }
+
+    /// A leader that was started without `--import-from` would serve as an empty, writable cluster.
+    fn ask_leader_to_begin(&mut self, effects: &mut Effects) {
+        let (now, state) = (self.now.monotonic, self.machine.state());
+        let follows = self.raft.leader().is_some_and(|leader| leader != self.member);
+        if follows
+            && state.level() >= Level::Three
+            && state.live_import().is_none()
+            && state.is_unused()
+            && let Some(importer) = self.importer.as_mut().filter(|it| it.begin_due <= now)
+        {
+            importer.begin_due = now + BEGIN_INTERVAL;
+            self.write_own(Body::Import(Box::new(Command::Begin(self.new_import_id()))), effects);
+        }
+    }
+
     /// Reports to the driver if it is its turn. `term` is that in which this member leads.
     pub(super) fn advance_import(&mut self, term: Option<Term>, effects: &mut Effects) {
         let state = self.machine.state();
@@ -240,12 +289,12 @@ impl Replica {
             self.importer.get_or_insert_default();
         }
         let Some(importer) = &mut self.importer else { return };
-        let has_driver = importer.has_driver;
+        let Importer { has_driver, begin_due, .. } = *importer;
         if term != Some(importer.term) {
             let term = term.unwrap_or_default();
-            *importer = Importer { has_driver, term, ..Importer::default() };
+            *importer = Importer { has_driver, term, begin_due, ..Importer::default() };
         }
-        let Some(term) = term else { return };
+        let Some(term) = term else { return self.ask_leader_to_begin(effects) };
         self.record_contact(effects);
         let (Some(importer), state) = (&mut self.importer, self.machine.state()) else { return };
         let is_due = match state.live_import().map(|import| import.phase) {

@@ -261,6 +261,8 @@ impl Observation {
     fn write(&self, out: &mut impl Write) {
         out.put_block(self.unverified.as_bytes());
         out.put_varint(self.raft_index);
+        out.put_i64(self.revision);
+        out.put_flag(self.are_users_unknown);
         out.put_flag(self.is_replaced);
         out.put_flag(self.has_other_fence);
         out.put_i64(self.slipped_revisions);
@@ -276,6 +278,8 @@ impl Observation {
         Ok(Self {
             unverified: reader.text()?,
             raft_index: reader.varint()?,
+            revision: reader.i64()?,
+            are_users_unknown: reader.flag()?,
             is_replaced: reader.flag()?,
             has_other_fence: reader.flag()?,
             slipped_revisions: reader.i64()?,

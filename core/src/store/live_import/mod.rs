@@ -37,6 +37,7 @@ use super::v3::{self, LeaseId, Pair};
 use super::{State, WorkId, hash};
 use crate::codec::Reader;
 use crate::format::Level;
+use crate::plant::Bug;
 
 /// How far an import is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -305,6 +306,9 @@ impl State {
         use Phase::{Finishing, Following, Loading, Releasing};
         match (step, import.phase) {
             (Step::Released, Releasing) => import.phase = import.after_release,
+            (Step::Switch { .. }, Releasing) if Bug::SwitchAfterAbort.is_planted() => {
+                import.phase = Phase::Finished;
+            }
             (_, Releasing) => return Ok(false),
             (Step::Reset { origin, revision }, Loading | Following) => {
                 let store = v3::Store::starting_at(revision, self.slice_keys());

@@ -250,6 +250,8 @@ fn the_source_is_watched_from_the_switch_until_the_operator_ends_that() {
     assert_eq!(watch.switch_revision, 2);
     assert_eq!(watch.sample, [Witness::new("k".into(), Some(&pair("k", 2, 2)))]);
     let seen = Observation {
+        revision: 2,
+        are_users_unknown: true,
         slipped_revisions: 1,
         slipped_keys: vec!["k".into()],
         renewed_leases: vec![LeaseId(5)],

@@ -1,5 +1,5 @@
 //! The part of an import's replicated state that needs format level 3: its random ID, and what the
-//! leader has seen of the source since the import was finished or aborted.
+//! leader has seen of the source.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -38,8 +38,12 @@ pub struct SourceWatch {
 pub struct Observation {
     /// Why the fence could not be checked. Empty if it is as it should be.
     pub unverified: String,
-    /// The source's Raft index before the switch. A cluster that was restored from a snapshot starts lower.
+    /// The source's Raft index at some time before the switch. Zero until the first snapshot.
     pub raft_index: u64,
+    /// The source's revision, read after that index.
+    pub revision: i64,
+    /// The source's users could not be read, so nobody is known to have permission to read the copy.
+    pub are_users_unknown: bool,
     /// A cluster with the source's ID but another history has answered.
     pub is_replaced: bool,
     /// The source has a CORRUPT alarm that is not this import's.
@@ -52,6 +56,16 @@ pub struct Observation {
     pub renewed_leases: Vec<LeaseId>,
     /// The number of watchers at the source, if its metrics can be read.
     pub watchers: Option<u64>,
+}
+
+impl Observation {
+    /// Whether a cluster with this revision, and with this Raft index after it, cannot have the source's
+    /// log. Every revision takes an entry, and a restore keeps or raises the revision but begins a new log.
+    #[must_use]
+    pub fn rules_out(&self, revision: i64, raft_index: u64) -> bool {
+        let revisions = revision.saturating_sub(self.revision).max(0).unsigned_abs();
+        self.raft_index > 0 && raft_index < self.raft_index.saturating_add(revisions)
+    }
 }
 
 /// Whether the leader hears from the source.

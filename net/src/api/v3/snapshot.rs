@@ -129,6 +129,9 @@ impl Exchange for Snapshot {
         let status = view.replica.status();
         let at = Position { term: status.term, index: status.applied_index };
         if self.export.is_none() {
+            if view.replica.import_forbids_snapshot() {
+                return self.stream.end(Err(errors::of_replica(Failure::Importing)), view);
+            }
             let Some(scope) = self.scope(view) else {
                 return self.stream.end(Err(errors::of_auth(Refusal::OldRevision)), view);
             };

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use quorra_core::plant::Bug;
 use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
@@ -65,8 +66,9 @@ impl<'a, E: Environment> Access<'a, E> {
         if listed.is_some_and(|((_, revision), at)| revision.is_none() && is_recent(at)) {
             return Ok(None);
         }
-        let status @ (is_enabled, revision) = self.source.auth_status().await?;
+        let (is_enabled, revision) = self.source.auth_status().await?;
         let mut users = downloaded.unwrap_or_else(|| self.users.clone());
+        let status = (is_enabled || Bug::MissedAuthEnable.is_planted(), revision);
         // A snapshot is older than the last listing, and must not bring back a deleted user.
         if revision.is_none() || listed.is_none_or(|(known, _)| known != status) {
             users = self.listed_on(&users, is_enabled).await?;
@@ -107,7 +109,7 @@ impl<'a, E: Environment> Access<'a, E> {
         }
         let mut users = self.users.clone();
         let is_same = revision.is_some_and(|it| users.are_from_revision(it));
-        if !is_same || users.is_enabled() != is_enabled {
+        if !is_same || users.is_enabled() != is_enabled && !Bug::MissedAuthEnable.is_planted() {
             users = self.listed_on(&users, is_enabled).await?;
         }
         if lacks_passwords(&users, revision) {

@@ -1,5 +1,6 @@
 //! The driver's connection to its member: each answer is followed by a new report.
 
+use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
 use quorra_core::store::live_import::{Observation, Phase, Step};
 use quorra_core::time::Duration;
@@ -47,12 +48,19 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.report().progress.phase
     }
 
-    /// Answers, and waits for the next report of the same term.
+    /// Answers, and waits for the next report of the same term. An abort interrupts the caller, because
+    /// its next steps would never be applied.
     pub(super) async fn exchange(&mut self, next: ImportNext) -> Result<(), Stop> {
         let (term, job) = (self.report().term, self.job.take().ok_or(Stop::Interrupted)?);
+        let before = self.phase();
+        let is_abandoned = |phase| {
+            phase != before
+                && matches!(phase, Phase::Releasing | Phase::Aborted)
+                && !Bug::UnnoticedAbort.is_planted()
+        };
         self.member.answer(job, next);
         match within(self.env, PATIENCE, self.await_job()).await {
-            Some(true) if self.report().term == term => Ok(()),
+            Some(true) if self.report().term == term && !is_abandoned(self.phase()) => Ok(()),
             _ => Err(Stop::Interrupted),
         }
     }
@@ -84,6 +92,21 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         let is_known = self.report().progress.problem == text;
         self.exchange(if is_known { ImportNext::Report } else { ImportNext::Problem(text.into()) })
             .await
+    }
+
+    /// What is recorded about the source.
+    pub(super) fn seen(&self) -> Observation {
+        self.report().watch.as_ref().map(|watch| watch.observed.clone()).unwrap_or_default()
+    }
+
+    /// Has a part of that changed.
+    pub(super) async fn record(
+        &mut self,
+        change: impl FnOnce(&mut Observation),
+    ) -> Result<(), Stop> {
+        let mut seen = self.seen();
+        change(&mut seen);
+        self.observed(&seen).await
     }
 
     /// Has the result of a check recorded, unless the import has no replicated state for it.

@@ -64,7 +64,8 @@ pub trait Environment {
     fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
 }
 
-/// One endpoint of the source. It may connect again between two calls, so another process can answer.
+/// One endpoint of the source. After its first successful call it never connects again, so the process
+/// that was checked gives all later responses.
 pub trait Connection {
     /// See [`Events`].
     type Events: Events;

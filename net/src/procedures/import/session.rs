@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use quorra_core::limits::ENTRY_BYTES_MAX;
+use quorra_core::plant::Bug;
 use quorra_core::replica::ImportNext;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::Feed;
@@ -16,6 +17,7 @@ use super::access::Access;
 use super::changes::Changes;
 use super::concurrency::{both, race};
 use super::link::Link;
+use super::source::GIVE_PASSWORD;
 use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
 
 /// How long the source's events are awaited before the phase is looked at again.
@@ -45,6 +47,10 @@ pub(super) async fn run<E: Environment, M: Member>(
     };
     if link.report().progress.problem != reason {
         env.log(true, &format!("the import has failed, and is retried: {reason}"));
+    }
+    // Authentication was enabled, or the password was changed. Others may have lost their access too.
+    if reason.ends_with(GIVE_PASSWORD) {
+        link.record(|seen| seen.are_users_unknown = true).await?;
     }
     match link.phase() {
         Phase::Finishing => link.step(Step::Fail { reason, reloads: is_outdated }).await,
@@ -140,18 +146,38 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
 
     /// Fails unless the source continues the history of the copy.
     async fn check_history(&mut self) -> Result<(), Stop> {
-        let sample = self.link.inspect().await?.sample;
+        if Bug::UncheckedSource.is_planted() {
+            return Ok(());
+        }
+        let (sample, seen) = (self.link.inspect().await?.sample, self.link.seen());
         let (revision, copied) =
             (self.source.header().await?.revision, self.link.report().revision);
+        // This is remembered, because a replacement's revision and Raft index grow.
         if revision < copied {
+            self.link.record(|seen| seen.is_replaced = true).await?;
             return Err(gone_back(revision, copied));
         }
-        let finding = match self.source.lineage(copied, &sample).await? {
-            Lineage::Same => return Ok(()),
+        let is_replaced =
+            seen.is_replaced || seen.rules_out(revision, self.source.status().await?.raft_index);
+        let (lineage, is_exact) = self.source.lineage(copied, &sample).await?;
+        // An older backup also has the old keys. Only the newest changes show that it lacks nothing.
+        let has_all = is_exact && !sample.is_empty() && self.link.phase() != Phase::Loading;
+        let is_replaced = lineage == Lineage::Different || is_replaced && !has_all;
+        self.link.record(|seen| seen.is_replaced = is_replaced).await?;
+        let finding = match lineage {
+            Lineage::Same if !is_replaced => return Ok(()),
+            Lineage::Same => "has begun a new Raft log, and may lack the changes up to",
             Lineage::Different => "has other keys than the copy at",
             Lineage::Unknown => "has none of the compared keys left, and is compacted beyond",
         };
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {COPY_IS_KEPT}")))
+    }
+
+    /// Records how long the source's log is, by which a restored source is recognized.
+    async fn record_position(&mut self) -> Result<(), Stop> {
+        let position =
+            (self.source.status().await?.raft_index, self.source.header().await?.revision);
+        self.link.record(|seen| (seen.raft_index, seen.revision) = position).await
     }
 
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
@@ -179,6 +205,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             return Err(gone_back(feed.revision, self.link.report().revision));
         }
         self.check_history().await?;
+        self.record_position().await?;
         if !matches!(self.link.phase(), Phase::Loading | Phase::Following) {
             return Err(Stop::Interrupted);
         }
@@ -194,11 +221,13 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             self.propose(step).await?;
         }
         // Nobody may read the copy with the users of a snapshot that has taken long to load.
-        if let Ok(Some(users)) = self.access.follow().await
-            && source.header().await.is_ok_and(|it| it.revision >= feed.revision)
-        {
+        let users = self.access.follow().await;
+        let is_same = source.header().await.is_ok_and(|it| it.revision >= feed.revision);
+        let users = users.ok().filter(|_| is_same);
+        if let Some(Some(users)) = &users {
             self.link.step(users.step()).await?;
         }
+        self.link.record(|seen| seen.are_users_unknown = users.is_none()).await?;
         let copied = self.link.inspect().await?.users;
         self.access.loaded(copied);
         self.link.step(Step::Loaded).await?;
@@ -352,6 +381,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
                 self.copy_compaction(changes).await?;
                 let users = self.access.follow().await?;
                 self.copy_users(users, changes).await?;
+                self.link.record(|seen| seen.are_users_unknown = false).await?;
                 // Listing alarms costs the source a log entry, and a source that changes is not fenced.
                 let revision = self.link.report().revision;
                 let is_idle = std::mem::replace(&mut checked_revision, revision) == revision;
@@ -362,6 +392,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             // Any step would clear the problem for a moment.
             if self.env.now() >= leases_due && !is_fenced {
                 self.copy_leases().await?;
+                self.record_position().await?;
                 leases_due = self.env.now() + LEASE_INTERVAL;
             }
             self.link.problem(if is_fenced { OTHER_FENCE } else { "" }).await?;
@@ -385,10 +416,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         // An ID may have been granted again with another TTL.
         self.leases.clear();
         self.copy_leases().await?;
-        if let Some(mut seen) = self.link.report().watch.as_ref().map(|it| it.observed.clone()) {
-            seen.raft_index = self.source.status().await?.raft_index;
-            self.link.observed(&seen).await?;
-        }
+        self.record_position().await?;
         self.copy_compaction(changes).await?;
         self.link.exchange(ImportNext::Report).await?;
         if self.link.phase() != Phase::Finishing {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use quorra_core::limits::IMPORT_LISTED_MAX;
 use quorra_core::replica::ImportReport;
 use quorra_core::store::import::StoredPermission;
 use quorra_core::store::live_import::{Fences, Lineage, Listing, Witness};
@@ -21,6 +22,9 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 const HEAD_START: Duration = Duration::from_millis(400);
 const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 const COMPACTED: &str = "required revision has been compacted";
+/// Ends the text of each failure in which the source has rejected the import's user.
+pub(super) const GIVE_PASSWORD: &str =
+    "Give the password of a user with the role root in --import-password-file";
 /// Parts of an error's text, and what to do about it.
 const ADVICE: [(&[&str], &str); 5] = [
     (
@@ -30,7 +34,7 @@ const ADVICE: [(&[&str], &str); 5] = [
             "permission denied",
             "authentication failed",
         ],
-        "Give the password of a user with the role root in --import-password-file",
+        GIVE_PASSWORD,
     ),
     (&["unknown authority"], "Give the source's CA in --import-cacert"),
     (
@@ -183,12 +187,13 @@ impl<'a, E: Environment> Source<'a, E> {
         }
     }
 
-    /// Whether the source continues the history that had this sample at this revision.
+    /// Whether the source continues the history that had this sample at this revision, and whether it
+    /// could be compared at that very revision.
     pub(super) async fn lineage(
         &self,
         revision: i64,
         sample: &[Witness],
-    ) -> Result<Lineage, String> {
+    ) -> Result<(Lineage, bool), String> {
         let read = |revision| {
             all(sample.iter().map(move |Witness { key, .. }| async move {
                 let request = RangeRequest {
@@ -203,10 +208,10 @@ impl<'a, E: Environment> Source<'a, E> {
             }))
         };
         let lineage = match read(revision).await {
-            Err(error) if error.says(COMPACTED) => {
-                read(0).await.map(|found| Lineage::at_later_revision(revision, sample, &found))
-            }
-            found => found.map(|found| Lineage::at_same_revision(sample, &found)),
+            Err(error) if error.says(COMPACTED) => read(0)
+                .await
+                .map(|found| (Lineage::at_later_revision(revision, sample, &found), false)),
+            found => found.map(|found| (Lineage::at_same_revision(sample, &found), true)),
         };
         lineage.map_err(|error| error.describe("compare the source's history"))
     }
@@ -365,6 +370,20 @@ impl<'a, E: Environment> Source<'a, E> {
             }
         }
         Err(format!("cannot {doing}: a watch was not canceled"))
+    }
+
+    /// The first keys that exist and were put after this revision.
+    pub(super) async fn keys_put_after(&self, revision: i64) -> Result<Vec<Bytes>, String> {
+        let request = RangeRequest {
+            key: LOWEST_KEY,
+            range_end: LOWEST_KEY,
+            limit: IMPORT_LISTED_MAX as i64,
+            keys_only: true,
+            min_mod_revision: revision + 1,
+            ..Default::default()
+        };
+        let RangeResponse { kvs, .. } = self.call("read the source", "KV/Range", &request).await?;
+        Ok(kvs.into_iter().map(|kv| kv.key).collect())
     }
 
     pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, String> {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorra_core::limits::IMPORT_LISTED_MAX;
+use quorra_core::plant::Bug;
 use quorra_core::replica::ImportNext;
 use quorra_core::store::live_import::{Lineage, Observation, Phase, SourceWatch};
 use quorra_core::store::v3::LeaseId;
@@ -39,8 +40,9 @@ pub(super) async fn run<E: Environment, M: Member>(
     let Some(state) = link.report().watch.clone() else {
         return link.exchange(ImportNext::Report).await;
     };
-    let seen = state.observed.clone();
-    let mut watch = Watch { env, link, state, seen, ends: BTreeMap::new(), metrics_due: env.now() };
+    let (seen, listed) = (state.observed.clone(), state.switch_revision);
+    let mut watch =
+        Watch { env, link, state, seen, listed, ends: BTreeMap::new(), metrics_due: env.now() };
     let mut connected = None;
     loop {
         let was_connected = connected.is_some();
@@ -68,6 +70,8 @@ struct Watch<'a, 'l, E, M> {
     /// As it was when this leader began. Only what the switch has recorded is read from it.
     state: SourceWatch,
     seen: Observation,
+    /// The keys of slipped writes were read up to this revision.
+    listed: i64,
     /// When each living lease ends at the source, and whether that has moved.
     ends: BTreeMap<LeaseId, (Instant, bool)>,
     metrics_due: Instant,
@@ -110,7 +114,9 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         }
         // Only the source has an alarm with this import's random ID.
         (self.seen.is_replaced, self.seen.has_other_fence) = (false, alarms.has_other);
-        if !alarms.own.is_empty() && source.rejects_writes(fences.current()).await? {
+        if Bug::TrustedFence.is_planted()
+            || !alarms.own.is_empty() && source.rejects_writes(fences.current()).await?
+        {
             return Ok(());
         }
         // The operator may have ended the watch in order to disarm the fence. Then no report follows.
@@ -138,10 +144,10 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         let SourceWatch { switch_revision, ref sample, .. } = self.state;
         let revision = source.identify(self.link.report()).await?.revision;
         // This is final, because a replacement's revision and Raft index grow.
-        self.seen.is_replaced |=
-            revision < switch_revision || source.status().await?.raft_index < self.seen.raft_index;
+        self.seen.is_replaced |= revision < switch_revision
+            || self.seen.rules_out(revision, source.status().await?.raft_index);
         if !self.seen.is_replaced {
-            match source.lineage(switch_revision, sample).await? {
+            match source.lineage(switch_revision, sample).await?.0 {
                 Lineage::Same => return Ok(()),
                 Lineage::Different => self.seen.is_replaced = true,
                 Lineage::Unknown => {}
@@ -181,31 +187,52 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         source: &Source<'_, E>,
         revision: i64,
     ) -> Result<(), Stop> {
-        let mut read = self.state.switch_revision + self.seen.slipped_revisions;
-        if revision <= read {
-            return Ok(());
+        if self.lacks_keys(revision) {
+            // The next check tries again. The writes are reported meanwhile.
+            let _unread = self.read_slipped_keys(source, revision).await;
         }
-        let (keys, until) = (&mut self.seen.slipped_keys, self.env.now() + BUDGET);
-        // If the keys cannot be read, as after a compaction, the writes are reported without them.
-        if let Ok(mut changes) = Changes::open(source, read + 1).await {
-            while read < revision && keys.len() < IMPORT_LISTED_MAX && self.env.now() < until {
-                let Ok(pairs) = changes.after(read, BUDGET).await else { break };
-                for pair in pairs {
-                    read = pair.mod_revision;
-                    let key =
-                        Bytes::copy_from_slice(&pair.key[..pair.key.len().min(KEY_BYTES_MAX)]);
-                    if keys.len() < IMPORT_LISTED_MAX && !keys.contains(&key) {
-                        keys.push(key);
-                    }
+        if revision - self.state.switch_revision > self.seen.slipped_revisions {
+            self.seen.slipped_revisions = revision - self.state.switch_revision;
+            self.env.log(
+                true,
+                "the source has accepted writes since the switch. Run: quorractl import status",
+            );
+        }
+        self.link.observed(&self.seen).await
+    }
+
+    fn lacks_keys(&self, revision: i64) -> bool {
+        self.listed < revision && self.seen.slipped_keys.len() < IMPORT_LISTED_MAX
+    }
+
+    async fn read_slipped_keys(
+        &mut self,
+        source: &Source<'_, E>,
+        revision: i64,
+    ) -> Result<(), Stop> {
+        let until = self.env.now() + BUDGET;
+        let mut changes = Changes::open(source, self.listed + 1).await?;
+        while self.lacks_keys(revision) && self.env.now() < until {
+            let keys = match changes.after(self.listed, BUDGET).await {
+                Ok(pairs) => {
+                    self.listed = pairs.last().map_or(self.listed, |pair| pair.mod_revision);
+                    pairs.into_iter().map(|pair| pair.key).collect()
+                }
+                // Compacted deletions leave no trace. The range is costly, so it is tried only once.
+                Err(Stop::Outdated(_)) => {
+                    source.keys_put_after(std::mem::replace(&mut self.listed, revision)).await?
+                }
+                Err(stop) => return Err(stop),
+            };
+            let known = &mut self.seen.slipped_keys;
+            for key in keys {
+                let key = Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]);
+                if known.len() < IMPORT_LISTED_MAX && !known.contains(&key) {
+                    known.push(key);
                 }
             }
         }
-        self.seen.slipped_revisions = revision - self.state.switch_revision;
-        self.env.log(
-            true,
-            "the source has accepted writes since the switch. Run: quorractl import status",
-        );
-        self.link.observed(&self.seen).await
+        Ok(())
     }
 }
 

@@ -168,6 +168,11 @@ impl<Q: Query> Call<Q> {
     }
 
     fn respond(&mut self, view: View<'_>) -> Result<Outcome, Status> {
+        if view.replica.import_hides_keys()
+            && matches!(self.query.right()?, Right::V3(Need::Keys(_)))
+        {
+            return Err(errors::of_replica(Failure::Importing));
+        }
         let Some(response) = self.query.step(&mut self.state, view)? else {
             return Ok(Outcome::Wait);
         };
