@@ -236,6 +236,9 @@ fn items(world: World) -> BTreeSet<Item> {
     if world == World::Backup {
         return BTreeSet::new();
     }
+    if world == World::Import {
+        return Fault::OF_IMPORT_WORLD.into_iter().map(Item::Fault).collect();
+    }
     if world == World::Operator {
         return Fault::OF_OPERATOR_WORLD.into_iter().map(Item::Fault).collect();
     }

@@ -93,6 +93,10 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Those that strike during a simulated import.
+    pub(crate) const OF_IMPORT_WORLD: [Self; 4] =
+        [Self::Partition, Self::Kill, Self::PowerCut, Self::Reset];
+
     /// Those that strike while the simulated operator works.
     pub(crate) const OF_OPERATOR_WORLD: [Self; 4] =
         [Self::Partition, Self::Kill, Self::PowerCut, Self::Reset];

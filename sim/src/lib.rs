@@ -7,6 +7,7 @@
 //! [`host_world`] drives whole hosts by the bytes of their connections. A third, the operator world,
 //! runs the production procedures on such hosts, and has rules of its own for several histories. The
 //! backup world has several clusters on one backup target.
+//! The import world runs a live import between two clusters of them.
 //!
 //! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
 //! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
@@ -29,6 +30,8 @@ pub mod faults;
 pub mod historians;
 pub mod history;
 pub mod host_world;
+#[cfg(madsim)]
+mod import_world;
 pub mod leaseholders;
 pub mod model;
 pub mod network;

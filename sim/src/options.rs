@@ -19,6 +19,8 @@ pub enum World {
     Operator,
     /// Several clusters on one backup target.
     Backup,
+    /// A live import from one cluster of whole hosts into another.
+    Import,
 }
 
 impl World {
@@ -30,6 +32,7 @@ impl World {
             Self::Host => "host",
             Self::Operator => "operator",
             Self::Backup => "backup",
+            Self::Import => "import",
         }
     }
 }
@@ -125,7 +128,8 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
 
   --world WORLD      core: replicas and messages (default); host: whole servers and bytes;
                      operator: first starts and procedures, which odd host seeds run as well;
-                     backup: restores and forks, which core seeds that end in 3 run as well
+                     backup: restores and forks, which core seeds that end in 3 run as well;
+                     import: a live import, which every fourth host seed runs as well
   --plant BUG        plant one of the bugs below
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
@@ -232,6 +236,7 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
         "host" => Ok(World::Host),
         "operator" => Ok(World::Operator),
         "backup" => Ok(World::Backup),
+        "import" => Ok(World::Import),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }
 }

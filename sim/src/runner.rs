@@ -15,6 +15,8 @@ use crate::describe::Time;
 use crate::faults::Swarm;
 use crate::host_world::HostWorld;
 #[cfg(madsim)]
+use crate::import_world::ImportWorld;
+#[cfg(madsim)]
 use crate::operator_world::OperatorWorld;
 use crate::options::{Options, World};
 use crate::story::Story;
@@ -129,6 +131,7 @@ fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
     let next = match options.world {
         World::Host if seed % 2 == 1 => Some(World::Operator),
+        World::Host if seed.is_multiple_of(4) => Some(World::Import),
         World::Core if seed % 10 == 3 => Some(World::Backup),
         _ => None,
     };
@@ -170,8 +173,14 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
             let verdict = in_madsim(seed, world.run());
             (verdict, world.swarm, world.trace, Vec::new())
         }
+        #[cfg(madsim)]
+        World::Import => {
+            let mut world = ImportWorld::of_case(seed, &options.case, trace);
+            let verdict = in_madsim(seed, world.run());
+            (verdict, world.swarm, world.servers.trace, Vec::new())
+        }
         #[cfg(not(madsim))]
-        World::Operator => unreachable!("{NEEDS_MADSIM}"),
+        World::Operator | World::Import => unreachable!("{NEEDS_MADSIM}"),
     };
     let weigh = |healed: Vec<Healed>| healed.into_iter().try_for_each(memory::check);
     let verdict = verdict.under(Rule::Protocol);

@@ -65,6 +65,13 @@ pub enum Rule {
     MeantMember,
     WholeJob,
     Completes,
+    OneWriter,
+    OwnFence,
+    AbortWins,
+    OneHolder,
+    SameAccess,
+    KeptCopy,
+    TruthfulImport,
 }
 
 impl Rule {
@@ -146,6 +153,25 @@ impl Rule {
             Self::Protocol => "A member follows the protocols that it speaks.",
             Self::NoPanic => "A member never panics.",
             Self::Deterministic => "A seed always gives the same run.",
+            Self::OneWriter => {
+                "An import leaves one writable store, and reports the writes that slip through."
+            }
+            Self::OwnFence => {
+                "An import fences only its source, and only while it finishes or is finished."
+            }
+            Self::AbortWins => "An aborted import never finishes.",
+            Self::OneHolder => {
+                "A lock whose lease is renewed on either side of an import stays with its holder."
+            }
+            Self::SameAccess => {
+                "An import has the users, permissions and auth setting of its source."
+            }
+            Self::KeptCopy => {
+                "An import has exactly its source's keys, and keeps them if the source loses them."
+            }
+            Self::TruthfulImport => {
+                "An importing member serves current data or fails, and says what it waits for."
+            }
             Self::OneHistory => "Members of different histories never exchange entries or state.",
             Self::LastCopy => {
                 "No automatic procedure destroys the last intact copy of a committed state."

@@ -1,0 +1,186 @@
+//! How a run ends: the operator follows the runbook, or another cluster takes the source's place.
+
+use bytes::Bytes;
+use quorra_core::identity::ClusterId;
+use quorra_core::store::live_import::Phase;
+use quorra_net::proto::PutRequest;
+use quorra_net::proto::admin::ImportResponse;
+
+use super::checker::{BOUND, PASSWORD_BOUND};
+use super::clients::TTL_MAX;
+use super::operator::{Act, PATIENCE, SOURCE_ID, command, compact, disarm};
+use super::{COPY, ImportWorld, MACHINES, RIVAL, SECOND, SOURCE};
+use crate::check::{Rule, Verdict, Violation};
+use crate::tasks::Node;
+
+/// What answers at the source's addresses afterwards.
+#[derive(Clone, Copy, Debug)]
+enum Replacement {
+    Wiped,
+    Restored,
+    OtherCluster,
+    TheCopy,
+}
+
+impl ImportWorld {
+    async fn command(&mut self, action: &'static str) -> Result<ImportResponse, Violation> {
+        self.repeat(action, async move |it| command(&it, COPY, action).await).await
+    }
+
+    /// Waits until no fault has an effect any more, and then for this long.
+    async fn wait_calm(&mut self, time: u64) -> Verdict {
+        let is_calm = |it: &Self| {
+            it.servers.now >= it.servers.calm_from() && !it.servers.calls.has_late_requests()
+        };
+        self.wait_until(PATIENCE, is_calm).await?;
+        self.wait(time).await
+    }
+
+    async fn check_not_ready(&mut self) -> Verdict {
+        let is_ready = self.perform(async |it| it.open(COPY).is_ready().await).await?;
+        Rule::TruthfulImport.require(!is_ready, || format!("m{COPY} is ready, and cannot serve"))
+    }
+
+    pub(super) async fn follow_runbook(&mut self, clients: &mut Node) -> Verdict {
+        self.remove_import(RIVAL..MACHINES);
+        self.wait_calm(0).await?;
+        if self.copy_view().phase == Some(Phase::Following) && self.chance.per_mille(200) {
+            let has_passwords =
+                |it: &Self| it.copy_view().passwords == it.checker.source().passwords;
+            self.wait_until(2 * PASSWORD_BOUND, has_passwords).await?;
+        }
+        if self.finish().await? == Phase::Aborted {
+            self.servers.trace.count("imports aborted");
+            self.wait(BOUND + SECOND).await?;
+            return self.check_not_ready().await;
+        }
+        self.servers.trace.count("imports finished");
+        if self.chance.per_mille(500) {
+            self.act(Act::Disarm)?;
+        }
+        self.wait(BOUND + 2 * SECOND).await?;
+        self.check_slipped_writes().await?;
+        if self.chance.per_mille(500) {
+            self.stop_source().await?;
+        }
+        self.note("the clients stop");
+        clients.restart();
+        let are_gone = self.wait_until(PATIENCE, |it| it.copy_view().leases == 0).await?;
+        Rule::LeaseEnds.require(are_gone, || "imported leases do not expire".into())
+    }
+
+    /// Repeats `import finish` until the import is over, and returns its last phase.
+    async fn finish(&mut self) -> Result<Phase, Violation> {
+        let end = self.servers.now + PATIENCE;
+        loop {
+            let view = self.copy_view();
+            if let Some(phase @ (Phase::Finished | Phase::Aborted)) = view.phase {
+                return Ok(phase);
+            }
+            // The fence of an import that was deleted.
+            let is_orphan = |id: &u64| view.fences.is_some_and(|own| !own.contains(*id));
+            if self.checker.source().alarms.keys().any(is_orphan) {
+                self.perform(async |it| disarm(&it, SOURCE).await).await?;
+            }
+            let status = self.command("finish").await?;
+            Rule::Completes.require(self.servers.now < end, || {
+                format!("the import does not finish: {status:?}")
+            })?;
+            self.wait(SECOND).await?;
+        }
+    }
+
+    async fn check_slipped_writes(&mut self) -> Verdict {
+        let status = self.command("status").await?;
+        let (source, switch) = (self.checker.source(), self.copy_view().switch_revision);
+        // A key that was deleted and compacted cannot be named.
+        let exists = |key: &&Bytes| source.keys.iter().any(|pair| pair.key == **key);
+        let mut slipped =
+            self.checker.written.range(switch + 1..).map(|(_, key)| key).filter(exists);
+        let is_reported = status.unverified.is_empty()
+            && status.slipped_revisions == source.revision - switch
+            && slipped.all(|key| status.slipped_keys.contains(key));
+        Rule::OneWriter.require(is_reported, || {
+            format!(
+                "the source went from revision {switch} to {}, and the status is {status:?}",
+                source.revision
+            )
+        })
+    }
+
+    /// The source falls silent while it still renews leases. Then it is stopped, and the watch is ended.
+    async fn stop_source(&mut self) -> Verdict {
+        self.separate(PATIENCE);
+        self.wait(BOUND + SECOND).await?;
+        let status = self.command("status").await?;
+        Rule::TruthfulImport
+            .require(status.leases_suspended && !status.unverified.is_empty(), || {
+                format!("the source is silent, and the status is {status:?}")
+            })?;
+        self.note("the operator stops the source, and ends the watch");
+        self.checker.is_source_gone = true;
+        self.servers.remove(self.source.clone());
+        self.command("end-watch").await?;
+        if self.chance.per_mille(500) {
+            self.act(Act::RestartCopy)?;
+        }
+        self.wait(TTL_MAX * SECOND).await
+    }
+
+    /// The import must neither copy nor fence what has taken the source's place.
+    pub(super) async fn replace_source(&mut self, backup: Bytes) -> Verdict {
+        use Replacement::*;
+        self.remove_import(RIVAL..MACHINES);
+        let has_copy =
+            |it: &Self| it.copy_view().copied > 0 || it.copy_view().phase == Some(Phase::Aborted);
+        let has_copy = self.wait_until(PATIENCE, has_copy).await?;
+        Rule::Completes.require(has_copy, || "the import never follows".into())?;
+        if self.chance.per_mille(400) {
+            self.act(Act::Finish)?;
+            self.await_any_step().await?;
+        }
+        let replacement =
+            self.chance.pick(&[Wiped, Wiped, Restored, Restored, OtherCluster, TheCopy]);
+        self.note(&format!("the source is replaced: {replacement:?}"));
+        self.servers.trace.count("import sources replaced");
+        self.checker.is_source_gone = true;
+        self.servers.remove(self.source.clone());
+        match replacement {
+            Wiped => self.deploy_source(SOURCE_ID, None)?,
+            Restored => self.deploy_source(SOURCE_ID, Some(&backup))?,
+            OtherCluster => self.deploy_source(ClusterId(SOURCE_ID.0 + 1), None)?,
+            TheCopy => self.servers.calls.is_redirected = true,
+        }
+        if matches!(replacement, Wiped | Restored) && self.chance.per_mille(600) {
+            self.outgrow_copy().await?;
+        }
+        self.wait_calm(0).await?;
+        let status = self.command("finish").await?;
+        self.wait(BOUND).await?;
+        let ImportResponse { phase, problem, unverified, .. } = self.command("status").await?;
+        let says_why = match phase.as_str() {
+            "finished" => status.phase == phase && !unverified.is_empty(),
+            "aborted" => true,
+            _ => !problem.is_empty(),
+        };
+        Rule::TruthfulImport.require(says_why, || {
+            format!("the import is {phase} without its source, and reports nothing")
+        })?;
+        if phase == "finished" { Ok(()) } else { self.check_not_ready().await }
+    }
+
+    /// Unseen by the import, the new cluster passes the copy's revision, and is compacted.
+    async fn outgrow_copy(&mut self) -> Verdict {
+        self.separate(BOUND);
+        let wanted = self.checker.source().revision;
+        self.repeat("a write to the new cluster", async move |dialer| {
+            let source = dialer.open(SOURCE);
+            let request = PutRequest { key: "new".into(), ..Default::default() };
+            for _ in 0..wanted {
+                source.ask::<()>("KV/Put", request.clone()).await?;
+            }
+            compact(&source).await.map(drop)
+        })
+        .await
+    }
+}

@@ -1,0 +1,159 @@
+//! Runs the production driver of an import on a member's node, with simulated connections and madsim's clock.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorra_core::replica::{ImportNext, ImportReport, JobId};
+use quorra_core::store::bolt::Bolt;
+use quorra_core::store::export::CHECKSUM_BYTES;
+use quorra_core::store::live_import::Users;
+use quorra_core::time::Instant;
+use quorra_net::grpc::Code;
+use quorra_net::procedures::import::{self, CallError, Connection, Environment, Events, Member};
+use quorra_net::proto::{
+    AlarmResponse, WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse,
+};
+
+use super::SOURCE;
+use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode};
+use crate::tasks::{self, Node};
+
+pub(super) type Jobs = Inbox<(JobId, Box<ImportReport>)>;
+
+/// A member's `--import-*` flags, and what they lead to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flags {
+    pub(super) endpoints: usize,
+    pub(super) has_password: bool,
+    /// Like etcd 3.4, the source has no `AuthStatus`, and no header in its responses to `Alarm`.
+    pub(super) is_source_old: bool,
+}
+
+/// Starts the driver, and returns the queue for its jobs.
+pub(super) fn start(node: &mut Node, dialer: Dialer, incarnation: u64, flags: Flags) -> Jobs {
+    let jobs = Jobs::default();
+    let member = Leader { jobs: jobs.clone(), dialer: dialer.clone(), incarnation };
+    node.spawn(
+        move || async move { Box::pin(import::run(&Client { dialer, flags }, member)).await },
+    );
+    jobs
+}
+
+struct Leader {
+    jobs: Jobs,
+    dialer: Dialer,
+    incarnation: u64,
+}
+
+impl Member for Leader {
+    async fn next_job(&mut self) -> Option<(JobId, Box<ImportReport>)> {
+        Some(self.jobs.pop().await)
+    }
+
+    fn answer(&mut self, job: JobId, next: ImportNext) {
+        self.dialer.report(Report::Job(self.dialer.place, self.incarnation, job, next));
+    }
+}
+
+struct Client {
+    dialer: Dialer,
+    flags: Flags,
+}
+
+impl Environment for Client {
+    type Connection = SourceMember;
+
+    fn now(&self) -> Instant {
+        Instant(tasks::now())
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        madsim::time::sleep(duration).await;
+    }
+
+    fn log(&self, _: bool, message: &str) {
+        self.dialer.report(Report::Logged(self.dialer.place, message.into()));
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        (0..self.flags.endpoints).map(|index| format!("m{}", SOURCE + index)).collect()
+    }
+
+    async fn connect(&self, index: usize) -> Result<SourceMember, CallError> {
+        let mut channel = self.dialer.open(SOURCE + index);
+        channel.has_password = self.flags.has_password;
+        Ok(SourceMember { channel, at: SOURCE + index, is_old: self.flags.is_source_old })
+    }
+
+    async fn watchers(&self, _: Duration) -> Option<u64> {
+        None
+    }
+}
+
+struct SourceMember {
+    channel: Channel,
+    at: usize,
+    is_old: bool,
+}
+
+fn without_checksum(file: Bytes) -> Bytes {
+    file.slice(..file.len() - CHECKSUM_BYTES)
+}
+
+impl Connection for SourceMember {
+    type Events = Stream;
+    type Snapshot = Bytes;
+
+    fn endpoint(&self) -> String {
+        format!("m{}", self.at)
+    }
+
+    async fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        limit: Duration,
+    ) -> Result<A, CallError> {
+        if self.is_old && method.ends_with("/AuthStatus") {
+            return Err(CallError {
+                code: Some(Code::Unimplemented),
+                text: "unknown method".into(),
+            });
+        }
+        let mut message = self.channel.unary(method, &request.encode_to_vec(), limit).await?;
+        if self.is_old && method.ends_with("/Alarm") {
+            message = AlarmResponse { header: None, ..decode(message) }.encode_to_vec().into();
+        }
+        Ok(decode(message))
+    }
+
+    async fn watch(&self, request: WatchCreateRequest) -> Result<Stream, CallError> {
+        let request = WatchRequest { request: Some(WatchRequestKind::Create(request)) };
+        Ok(self.channel.stream("etcdserverpb.Watch/Watch", &request.encode_to_vec()))
+    }
+
+    async fn snapshot(&self) -> Result<Bytes, CallError> {
+        self.channel.snapshot().await.map(without_checksum)
+    }
+
+    fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static {
+        let download = self.channel.snapshot();
+        async {
+            let file = without_checksum(download.await?);
+            let users = Bolt::open(&file).and_then(|bolt| Users::of_snapshot(&bolt));
+            Ok(users.expect("a member sends valid snapshots"))
+        }
+    }
+
+    fn left_behind(&self) -> String {
+        String::new()
+    }
+}
+
+impl Events for Stream {
+    async fn next(&mut self) -> Result<WatchResponse, String> {
+        let message = self.pop().await.map_err(|error| error.text)?;
+        message.map(decode).ok_or_else(|| "the source has closed it".into())
+    }
+}

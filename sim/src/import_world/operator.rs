@@ -1,0 +1,342 @@
+//! The operator, who sets the import up and then acts without regard to its phase.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use prost::Message;
+use quorra_core::identity::ClusterId;
+use quorra_core::store::live_import::Phase;
+use quorra_net::procedures::import::TIMEOUT;
+use quorra_net::proto::admin::{ImportRequest, ImportResponse};
+use quorra_net::proto::*;
+
+use super::checker::{BOUND, View};
+use super::clients::Response;
+use super::importer::Flags;
+use super::rpc::{Channel, Dialer, ROOT, Report, decode};
+use super::{COPY, ImportWorld, MACHINES, RIVAL, SECOND, SOURCE};
+use crate::chance::{Chance, nanos};
+use crate::check::{Rule, Verdict, Violation};
+use crate::disk::Crash;
+
+pub(super) const SOURCE_ID: ClusterId = ClusterId(0xe7cd);
+const COPY_ID: ClusterId = ClusterId(0xc0b1);
+/// A key that the source has from the start.
+const CONFIGURATION: Bytes = Bytes::from_static(b"configuration");
+/// How long anything may take without faults.
+pub(super) const PATIENCE: u64 = 60 * SECOND;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Act {
+    Finish,
+    Abort,
+    Disarm,
+    ChangeUser,
+    SwitchAuth,
+    Compact,
+    /// Deletes the copy's data, and starts it again with the same flags.
+    Redeploy,
+    /// Starts a second import with the same flags, or finishes it.
+    Rival,
+    RestartCopy,
+    RestartSource,
+    /// Cuts the imports off from the source, which clients still reach.
+    Separate,
+}
+
+impl ImportWorld {
+    pub(super) fn copy_view(&self) -> &View {
+        &self.checker.views[&self.servers.deployment(COPY).expect("it is deployed")]
+    }
+
+    fn flags(&self) -> Flags {
+        Flags {
+            endpoints: self.source.len(),
+            has_password: true,
+            is_source_old: self.is_source_old,
+        }
+    }
+
+    pub(super) fn deploy_source(&mut self, id: ClusterId, snapshot: Option<&Bytes>) -> Verdict {
+        let deployment = self.servers.deploy(self.source.clone(), id, None, snapshot)?;
+        self.checker.views.entry(deployment).or_default();
+        Ok(())
+    }
+
+    fn deploy_import(&mut self, places: Range<usize>, flags: Flags) -> Verdict {
+        self.remove_import(places.clone());
+        let id = if self.shares_cluster_id { SOURCE_ID } else { COPY_ID };
+        let deployment = self.servers.deploy(places, id, Some(flags), None)?;
+        self.checker.views.entry(deployment).or_default();
+        Ok(())
+    }
+
+    pub(super) fn remove_import(&mut self, places: Range<usize>) {
+        self.checker.views.retain(|it, _| Some(*it) != self.servers.deployment(places.start));
+        self.servers.remove(places);
+    }
+
+    /// Starts the source, with one key and the user `root`.
+    pub(super) async fn set_up(&mut self) -> Verdict {
+        self.note(&format!(
+            "the source is on {:?}, the copy on {:?}: {:?}",
+            self.source,
+            self.copy,
+            self.flags()
+        ));
+        self.deploy_source(SOURCE_ID, None)?;
+        self.repeat("the set-up of the source", async |dialer| {
+            let source = dialer.open(SOURCE);
+            source
+                .ask::<()>("KV/Put", PutRequest { key: CONFIGURATION, ..Default::default() })
+                .await?;
+            add_user(&source, ROOT, ROOT).await
+        })
+        .await
+    }
+
+    /// Runs a task until it succeeds.
+    pub(super) async fn repeat<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        task: impl AsyncFnOnce(Dialer) -> Option<T> + Copy + Send + 'static,
+    ) -> Result<T, Violation> {
+        let end = self.servers.now + PATIENCE;
+        while self.servers.now < end {
+            match self.perform(task).await? {
+                Some(result) => return Ok(result),
+                None => self.wait(SECOND / 4).await?,
+            }
+        }
+        Err(Rule::Completes.broken(&format!("{what} fails")))
+    }
+
+    /// A snapshot of the source, which lacks the write that follows it.
+    pub(super) async fn save_backup(&mut self) -> Result<Bytes, Violation> {
+        self.wait(SECOND).await?;
+        self.repeat("the backup of the source", async |dialer| {
+            let source = dialer.open(SOURCE);
+            let backup = source.snapshot().await.ok()?;
+            source
+                .ask::<()>("KV/Put", PutRequest { key: "newer".into(), ..Default::default() })
+                .await?;
+            Some(backup)
+        })
+        .await
+    }
+
+    pub(super) async fn await_phase(&mut self, phase: Phase) -> Verdict {
+        let is_reached =
+            self.wait_until(PATIENCE, |it| it.copy_view().phase == Some(phase)).await?;
+        Rule::Completes.require(is_reached, || {
+            format!("the import is in the phase {:?}, not {phase:?}", self.copy_view().phase)
+        })
+    }
+
+    /// Starts the copy, now and then without the source's password at first.
+    pub(super) async fn begin_import(&mut self) -> Verdict {
+        let has_password = self.chance.per_mille(900);
+        self.deploy_import(self.copy.clone(), Flags { has_password, ..self.flags() })?;
+        if !has_password {
+            return self.enable_auth_without_password().await;
+        }
+        if self.chance.per_mille(300) {
+            self.act(Act::SwitchAuth)?;
+        }
+        if self.chance.per_mille(800) {
+            self.await_phase(Phase::Following).await?;
+        }
+        Ok(())
+    }
+
+    async fn enable_auth_without_password(&mut self) -> Verdict {
+        self.await_phase(Phase::Following).await?;
+        self.note("auth is enabled on the source, and the import has no password");
+        self.repeat("auth enable", async |it| switch_auth(&it.open(SOURCE), true).await).await?;
+        self.servers.trouble(BOUND);
+        self.wait(BOUND).await?;
+        let is_open = self.perform(async |dialer| {
+            let mut copy = dialer.open(COPY);
+            copy.has_password = false;
+            let request =
+                RangeRequest { key: CONFIGURATION, serializable: true, ..Default::default() };
+            copy.ask::<()>("KV/Range", request).await.is_some() || copy.snapshot().await.is_ok()
+        });
+        Rule::SameAccess.require(!is_open.await?, || "anybody can read the copy".into())?;
+        self.copy.clone().for_each(|at| self.servers.set_flags(at, Some(self.flags())));
+        Ok(())
+    }
+
+    pub(super) async fn operate(&mut self) -> Verdict {
+        use Act::*;
+        let mut acts = vec![
+            Finish,
+            Disarm,
+            ChangeUser,
+            SwitchAuth,
+            Compact,
+            Redeploy,
+            Rival,
+            RestartCopy,
+            RestartSource,
+            Separate,
+        ];
+        acts.retain(|_| self.chance.per_mille(500));
+        acts.push(ChangeUser);
+        let aborts = self.chance.pick(&[0, 0, 700]);
+        let end = self.servers.now + nanos(self.swarm.trouble);
+        while self.servers.now < end {
+            let phase = self.copy_view().phase;
+            let act = match phase {
+                Some(Phase::Aborted) if self.chance.per_mille(500) => Redeploy,
+                Some(Phase::Following) if self.chance.per_mille(aborts) => Finish,
+                _ if self.chance.per_mille(aborts / 20) => Abort,
+                _ => self.chance.pick(&acts),
+            };
+            self.act(act)?;
+            if matches!(act, Finish) {
+                self.await_any_step().await?;
+                let act =
+                    if self.chance.per_mille(aborts) { Abort } else { self.chance.pick(&acts) };
+                self.act(act)?;
+            }
+            let pause = self.chance.between(0, 3 * SECOND);
+            self.wait(pause).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until `finish` has sent some of its requests, before the fence or behind it.
+    pub(super) async fn await_any_step(&mut self) -> Verdict {
+        if self.chance.per_mille(700) {
+            self.wait_until(SECOND, |it| !it.checker.source().alarms.is_empty()).await?;
+        }
+        let count = self.servers.calls.importer_requests + self.chance.between(0, 10);
+        self.wait_until(SECOND, |it| it.servers.calls.importer_requests >= count).await.map(drop)
+    }
+
+    /// Begins it, and does not wait for the result.
+    pub(super) fn act(&mut self, act: Act) -> Verdict {
+        self.note(&format!("the operator acts: {act:?}"));
+        let source = SOURCE + self.chance.index(self.source.len());
+        let copy = COPY + self.chance.index(self.copy.len());
+        let (chance, is_enabled) = (self.chance.fork(), self.checker.source().access.is_enabled);
+        match act {
+            Act::Finish => drop(self.spawn(async move |it| command(&it, copy, "finish").await)),
+            Act::Abort => drop(self.spawn(async move |it| command(&it, copy, "abort").await)),
+            Act::Disarm => drop(self.spawn(async move |it| disarm(&it, source).await)),
+            Act::ChangeUser => {
+                for (at, chance) in [(source, chance), (copy, self.chance.fork())] {
+                    self.spawn(async move |it| change_user(&it.open(at), chance).await);
+                }
+            }
+            Act::SwitchAuth => {
+                drop(self.spawn(async move |it| switch_auth(&it.open(source), !is_enabled).await))
+            }
+            Act::Compact => drop(self.spawn(async move |it| compact(&it.open(source)).await)),
+            Act::Redeploy => self.deploy_import(self.copy.clone(), self.flags())?,
+            Act::Rival if self.servers.deployment(RIVAL).is_none() => {
+                self.deploy_import(RIVAL..MACHINES, self.flags())?
+            }
+            Act::Rival => drop(self.spawn(async |it| command(&it, RIVAL, "finish").await)),
+            Act::RestartCopy => {
+                self.copy.clone().for_each(|at| self.servers.kill(at, Crash::Process))
+            }
+            Act::RestartSource => {
+                self.source.clone().for_each(|at| self.servers.kill(at, Crash::Process))
+            }
+            Act::Separate => {
+                let time = self.chance.between(SECOND, 10 * SECOND);
+                self.separate(time);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn separate(&mut self, time: u64) {
+        let (imports, source) = (Vec::from_iter(COPY..MACHINES), Vec::from_iter(SOURCE..COPY));
+        self.servers.cut(time, |network| network.separate(&imports, &source));
+    }
+}
+
+/// Sends the request of `quorractl import ACTION`.
+pub(super) async fn command(dialer: &Dialer, at: usize, action: &str) -> Option<ImportResponse> {
+    let (channel, request) =
+        (dialer.open(at), ImportRequest { action: action.into() }.encode_to_vec());
+    let status: ImportResponse =
+        decode(channel.unary("quorra.Admin/Import", &request, TIMEOUT).await.ok()?);
+    if action == "abort" && matches!(status.phase.as_str(), "releasing" | "aborted") {
+        dialer.report(Report::Client(Response::Aborted(channel.reached())));
+    }
+    Some(status)
+}
+
+/// `etcdctl alarm disarm`, and a write that tries to slip through.
+pub(super) async fn disarm(dialer: &Dialer, at: usize) -> Option<()> {
+    let source = dialer.open(at);
+    let listed: AlarmResponse = source.ask("Maintenance/Alarm", AlarmRequest::default()).await?;
+    for AlarmMember { member_id, alarm } in listed.alarms {
+        dialer.report(Report::Client(Response::Disarming(member_id)));
+        let request = AlarmRequest { action: AlarmAction::DEACTIVATE, member_id, alarm };
+        source.ask::<()>("Maintenance/Alarm", request).await?;
+    }
+    let key = Bytes::from_static(b"slipped");
+    let request = PutRequest { key: key.clone(), ..Default::default() };
+    let revision = source.ask::<PutResponse>("KV/Put", request).await?.header?.revision;
+    dialer.report(Report::Client(Response::Written { by: source.reached(), revision, key }));
+    Some(())
+}
+
+/// Compacts at a new revision.
+pub(super) async fn compact(channel: &Channel) -> Option<i64> {
+    let request = PutRequest { key: "compacted".into(), ..Default::default() };
+    let revision = channel.ask::<PutResponse>("KV/Put", request).await?.header?.revision;
+    channel.ask::<()>("KV/Compact", CompactionRequest { revision, physical: false }).await?;
+    Some(revision)
+}
+
+async fn switch_auth(channel: &Channel, enables: bool) -> Option<()> {
+    channel.ask(if enables { "Auth/AuthEnable" } else { "Auth/AuthDisable" }, ()).await
+}
+
+/// Adds a user and a role of the same name, unless they exist.
+async fn add_user(channel: &Channel, name: &str, password: &str) -> Option<()> {
+    let user =
+        AuthUserAddRequest { name: name.into(), password: password.into(), ..Default::default() };
+    channel.ask::<()>("Auth/UserAdd", user).await;
+    channel.ask::<()>("Auth/RoleAdd", AuthRoleAddRequest { name: name.into() }).await;
+    channel
+        .ask(
+            "Auth/UserGrantRole",
+            AuthUserGrantRoleRequest { user: name.into(), role: name.into() },
+        )
+        .await
+}
+
+async fn change_user(channel: &Channel, mut chance: Chance) -> Option<()> {
+    let (name, password) = (String::from(chance.pick(&["ann", "bob"])), chance.bits().to_string());
+    match chance.index(7) {
+        0 => channel.ask("Auth/UserDelete", AuthUserDeleteRequest { name }).await,
+        1 => channel.ask("Auth/RoleDelete", AuthRoleDeleteRequest { role: name }).await,
+        2 => {
+            let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+            channel.ask("Auth/UserChangePassword", request).await
+        }
+        3 => {
+            let request = AuthRoleRevokePermissionRequest {
+                role: name,
+                key: CONFIGURATION,
+                ..Default::default()
+            };
+            channel.ask("Auth/RoleRevokePermission", request).await
+        }
+        _ => {
+            add_user(channel, &name, &password).await?;
+            let perm_type = chance.pick(&[PermissionType::READ, PermissionType::READWRITE]);
+            let perm = Some(Permission { perm_type, key: CONFIGURATION, ..Default::default() });
+            channel
+                .ask("Auth/RoleGrantPermission", AuthRoleGrantPermissionRequest { name, perm })
+                .await
+        }
+    }
+}
