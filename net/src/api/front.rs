@@ -14,6 +14,7 @@
 //! | `/v3beta/...` | served | rewritten to `/v3/...` | 3.5 |
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorra_core::peer_key::PeerKey;
@@ -33,11 +34,32 @@ use crate::websocket;
 /// The two APIs behind their front door.
 #[derive(Debug)]
 pub struct Service {
+    sites: Arc<Sites>,
+    discovery: bool,
+    peer_key: Option<PeerKey>,
+}
+
+/// `--cors` and `--host-whitelist`.
+#[derive(Debug)]
+pub(crate) struct Sites {
     origins: Origins,
     /// None allows every host.
     hosts: Option<Vec<String>>,
-    discovery: bool,
-    peer_key: Option<PeerKey>,
+}
+
+impl Sites {
+    /// Whether a WebSocket handshake is accepted. If not, it is refused like any other request.
+    pub(crate) fn allow_upgrade(&self, request: &Request) -> bool {
+        self.check_host(request).is_none() && !self.origins.is_foreign(request)
+    }
+
+    fn check_host(&self, request: &Request) -> Option<Response> {
+        let hosts = self.hosts.as_ref().filter(|_| !request.secure)?;
+        let field = request.headers.first("host").unwrap_or_default();
+        let name = without_port(field);
+        let known = hosts.iter().any(|host| host.as_bytes() == name);
+        (!known).then(|| unknown_host(name))
+    }
 }
 
 /// A request that waits, with what the front door adds to its answer.
@@ -56,8 +78,10 @@ impl Service {
             (!all).then(|| list.to_vec())
         };
         Self {
-            origins: Origins::new(&options.cors),
-            hosts: listed(&options.host_whitelist),
+            sites: Arc::new(Sites {
+                origins: Origins::new(&options.cors),
+                hosts: listed(&options.host_whitelist),
+            }),
             discovery: options.discovery_service,
             peer_key: None,
         }
@@ -68,7 +92,7 @@ impl Service {
     #[must_use]
     pub fn begin(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         if request.rpc {
-            if self.origins.is_foreign(request)
+            if self.sites.origins.is_foreign(request)
                 && v3::route_of_call(&request.path).is_ok_and(|route| route.changes())
             {
                 let status = Status::new(Code::PermissionDenied, FOREIGN_CHANGE);
@@ -76,7 +100,7 @@ impl Service {
             }
             return Call::waiting(None, v3::begin(request, view));
         }
-        if let Some(refusal) = self.check_host(request) {
+        if let Some(refusal) = self.sites.check_host(request) {
             return (Outcome::Respond(refusal), None);
         }
         if request.method == Method::Options && &request.path[..] == b"*" {
@@ -84,7 +108,7 @@ impl Service {
             return (Outcome::Respond(Response::new(200, Bytes::new())), None);
         }
         let is_own = decoded(&request.path).is_some_and(|path| page::is_own(&path));
-        let origin = self.origins.allowed(request).filter(|_| !is_own);
+        let origin = self.sites.origins.allowed(request).filter(|_| !is_own);
         Call::waiting(origin, self.route(request, view))
     }
 
@@ -135,12 +159,8 @@ impl Service {
         Call::waiting(None, begun)
     }
 
-    fn check_host(&self, request: &Request) -> Option<Response> {
-        let hosts = self.hosts.as_ref().filter(|_| !request.secure)?;
-        let field = request.headers.first("host").unwrap_or_default();
-        let name = without_port(field);
-        let known = hosts.iter().any(|host| host.as_bytes() == name);
-        (!known).then(|| unknown_host(name))
+    pub(crate) fn sites(&self) -> Arc<Sites> {
+        Arc::clone(&self.sites)
     }
 
     fn route(&self, request: &Request, view: View<'_>) -> Begun {
@@ -159,8 +179,10 @@ impl Service {
             return respond(moved(request, &clean));
         }
         // A browser lets every page open a socket, and read what comes.
-        let is_shared = may_change(request, &path) || websocket::carries(request);
-        if is_shared && self.origins.is_foreign(request) {
+        let is_shared = may_change(request, &path)
+            || websocket::carries(request)
+            || websocket::is_wanted(&request.method, &request.path, &request.headers);
+        if is_shared && self.sites.origins.is_foreign(request) {
             return respond(plain_error(403, FOREIGN_CHANGE));
         }
         let is_by_page = request.headers.first("x-quorra-ui").is_some();

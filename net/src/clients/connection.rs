@@ -2,11 +2,13 @@
 //! What a call is is up to the machine.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use quorra_core::replica::Asker;
 use quorra_core::time::{Duration, Instant, Now};
 
+use crate::api::front::Sites;
 use crate::http::{Limits, Protocol, StreamId, give_back};
 use crate::machine::{ConnectionId, Listener, Security};
 use crate::{http1, http2, peer, websocket};
@@ -53,6 +55,8 @@ pub(crate) struct Connection<C> {
     wrong_passwords: u32,
     /// For when a timer is set.
     pub(super) timer: Option<Instant>,
+    /// Who may open a WebSocket, until the protocol is known.
+    sites: Option<Arc<Sites>>,
     state: Spoken,
     opened: Instant,
     /// When output was taken last, or began to wait; none while none waits.
@@ -100,10 +104,16 @@ impl<C> Connection<C> {
             wants_room: false,
             wrong_passwords: 0,
             timer: None,
+            sites: None,
             state: Spoken::Sniffing(BytesMut::new()),
             opened: now.monotonic,
             taken: None,
         }
+    }
+
+    /// The same, but only these sites may open a WebSocket.
+    pub(crate) fn for_sites(self, sites: Arc<Sites>) -> Self {
+        Self { sites: Some(sites), ..self }
     }
 
     /// Who waits when its client is asked for a password.
@@ -153,7 +163,9 @@ impl<C> Connection<C> {
         self.state = if is_http2 {
             Spoken::Http2(Box::new(http2::Connection::new(limits, secure, now)))
         } else {
-            Spoken::Http1(Box::new(http1::Connection::new(limits, secure)))
+            Spoken::Http1(Box::new(
+                http1::Connection::new(limits, secure).for_sites(self.sites.take()),
+            ))
         };
         if let Some(protocol) = self.protocol() {
             protocol.receive(now, &seen);

@@ -232,8 +232,11 @@ impl Machine for Host {
         match input {
             Input::Accepted { connection, listener, remote, security } => {
                 if self.has_room(now, connection, listener, remote) {
-                    self.clients
-                        .accept(connection, Connection::new(listener, remote, security, now));
+                    self.clients.accept(
+                        connection,
+                        Connection::new(listener, remote, security, now)
+                            .for_sites(self.service.sites()),
+                    );
                 }
             }
             Input::Connected(id) => {

@@ -13,6 +13,8 @@ mod date;
 mod head;
 mod write;
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::time::{Duration, Instant, Now};
 
@@ -21,6 +23,7 @@ use self::body::Progress;
 use self::date::Date;
 use self::head::{BadRequest, Framing, Head};
 use self::write::{Delimiter, HeadLine};
+use crate::api::front::Sites;
 use crate::http::{Body, Event, Limits, Method, Protocol, Request, Response, StreamId, give_back};
 use crate::websocket;
 
@@ -43,6 +46,8 @@ const LINGER: Duration = Duration::from_millis(500);
 pub struct Connection {
     limits: Limits,
     secure: bool,
+    /// Who may open a WebSocket. None allows all.
+    sites: Option<Arc<Sites>>,
     input: BytesMut,
     /// How much of the input was searched for the end of a head.
     scanned: usize,
@@ -92,6 +97,7 @@ impl Connection {
         Self {
             limits,
             secure,
+            sites: None,
             input: BytesMut::new(),
             scanned: 0,
             is_exhausted: false,
@@ -104,6 +110,17 @@ impl Connection {
             date: Date::default(),
             room: limits.room,
         }
+    }
+
+    /// The same, but only these sites may open a WebSocket.
+    pub(crate) fn for_sites(self, sites: Option<Arc<Sites>>) -> Self {
+        Self { sites, ..self }
+    }
+
+    fn may_upgrade(&self, head: &Head) -> bool {
+        let request = Request::new(Method::Get, head.path.clone(), head.headers.clone());
+        let request = Request { secure: self.secure, ..request };
+        self.sites.as_ref().is_none_or(|sites| sites.allow_upgrade(&request))
     }
 
     fn refuse(&mut self, now: Now, refusal: BadRequest) {
@@ -138,6 +155,7 @@ impl Connection {
             && !self.closing
             && head.framing == Framing::Length(0)
             && websocket::is_wanted(&head.method, &head.path, &head.headers)
+            && self.may_upgrade(&head)
         {
             self.deadline = None;
             self.state = RequestPhase::Upgraded(Box::new(self.request(head, Bytes::new())));

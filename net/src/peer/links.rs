@@ -340,6 +340,15 @@ impl Links {
         found.input.extend_from_slice(bytes);
         if let Err(error) = self.read(now, connection, mark) {
             let text = match self.peer_of(connection) {
+                Some(peer) if bytes.starts_with(b"HTTP/1.") => {
+                    self.orders.push_back(Order::Unreadable(peer));
+                    format!(
+                        "the URL of peer {} responds with HTTP, so it leads to an HTTP proxy, a \
+                         client port or etcd. Quorra's peer protocol is not HTTP: use the \
+                         member's own peer URL, or a proxy in TCP mode",
+                        self.label(peer)
+                    )
+                }
                 Some(peer) => {
                     self.orders.push_back(Order::Unreadable(peer));
                     let peer = self.label(peer);

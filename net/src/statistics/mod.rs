@@ -17,6 +17,7 @@ mod story;
 mod traffic;
 mod trends;
 mod vitals;
+mod watch_backlog;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ pub(crate) use trends::Condition;
 pub use trends::Trends;
 pub(crate) use vitals::DiskHang;
 pub use vitals::{Heard, MemoryUse, Vitals};
+pub(crate) use watch_backlog::BacklogShare;
 
 /// What a member counts since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

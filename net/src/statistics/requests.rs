@@ -6,6 +6,7 @@ use std::rc::Rc;
 use quorra_core::time::Duration;
 
 use super::histogram::{Histogram, doubling};
+use super::watch_backlog::WatchBacklog;
 use crate::grpc::Code;
 use crate::trace::Tracer;
 
@@ -67,6 +68,11 @@ pub struct Requests {
     pub lease_times: Histogram,
     /// Events that v3's watches were told.
     pub events: Counter,
+    pub(crate) watch_backlog: WatchBacklog,
+    /// The size of all v3 request messages.
+    pub(crate) received_bytes: Counter,
+    /// The size of all v3 response messages. Bodies that are encoded while they are sent share it.
+    pub(crate) sent_bytes: Rc<Counter>,
     /// None unless calls are traced.
     pub tracer: Option<Tracer>,
 }
@@ -89,6 +95,9 @@ impl Default for Requests {
             snapshots: Histogram::of_snapshots(),
             lease_times: Histogram::of_leases(),
             events: Counter::default(),
+            watch_backlog: WatchBacklog::default(),
+            received_bytes: Counter::default(),
+            sent_bytes: Rc::default(),
             tracer: None,
         }
     }
@@ -258,6 +267,11 @@ impl Calls {
         if code == Code::Ok {
             self.sent.count();
         }
+        self.closed(code, took);
+    }
+
+    /// A call is over whose messages were counted one by one.
+    pub(crate) fn closed(&self, code: Code, took: Duration) {
         self.handled[code as usize].count();
         self.took.count(took);
         self.outcomes[usize::from(code == Code::Ok)].count(took);

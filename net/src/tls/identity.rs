@@ -67,7 +67,11 @@ pub fn attribute_text(value: &Any<'_>) -> Option<String> {
             let (units, []) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks() else {
                 return None;
             };
-            units.iter().map(|unit| char::from_u32(u16::from_be_bytes(*unit).into())).collect()
+            let character = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {
+                0xfdd0..=0xfdef | 0xfffe.. => None,
+                unit => char::from_u32(unit.into()),
+            };
+            units.iter().map(character).collect()
         }
         _ => None,
     }

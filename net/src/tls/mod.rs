@@ -68,7 +68,13 @@ impl Filter {
     /// The certificate that the other side has shown and that was verified.
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
-        self.connection.peer_certificates().and_then(|chain| chain.first())
+        self.certificates().first()
+    }
+
+    /// All certificates that the other side has presented, its own first.
+    #[must_use]
+    pub fn certificates(&self) -> &[CertificateDer<'static>] {
+        self.connection.peer_certificates().unwrap_or_default()
     }
 
     /// Whether both sides have agreed on [`FIRST_HAND`].

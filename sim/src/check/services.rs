@@ -258,10 +258,8 @@ impl State {
             (Ask::Lock(who) | Ask::Fenced(who), Told::At(at)) => {
                 *at == now && queues.is_held_by(*who)
             }
-            // All before him have gone. As in etcd he may have gone too, and learns it when he proclaims.
             (Ask::Campaign(who), Told::At(joined)) => {
-                queues.joined(*who) == Some(*joined)
-                    && queues.head(who.name).is_none_or(|head| head.create_revision() >= *joined)
+                queues.joined(*who) == Some(*joined) && queues.is_held_by(*who)
             }
             (Ask::Proclaim(who, _, value), Told::At(at)) => {
                 let said = queues.head(who.name).map(|head| (head.mod_revision(), head.value()));
@@ -270,9 +268,10 @@ impl State {
             (Ask::Unlock(who) | Ask::Resign(who, _), Told::At(at)) => {
                 *at == now && queues.has_left(*who)
             }
-            (Ask::Lock(who) | Ask::Fenced(who) | Ask::Proclaim(who, ..), Told::Gone) => {
-                queues.has_left(*who)
-            }
+            (
+                Ask::Lock(who) | Ask::Campaign(who) | Ask::Fenced(who) | Ask::Proclaim(who, ..),
+                Told::Gone,
+            ) => queues.has_left(*who),
             (Ask::Lock(who) | Ask::Campaign(who), Told::Refused(Error::LeaseNotFound)) => {
                 self.models.v3.granted_at(LeaseId(who.lease)).is_none()
             }

@@ -163,13 +163,13 @@ fn network(families: &mut Families, view: View<'_>) {
     let local = view.replica.status().member.to_string();
     families.counter(
         "etcd_network_client_grpc_received_bytes_total",
-        "The total number of bytes received from clients.",
-        counted.client_received,
+        "The total number of bytes received in v3 request messages. Gateway messages count as JSON.",
+        counted.requests.received_bytes.get(),
     );
     families.counter(
         "etcd_network_client_grpc_sent_bytes_total",
-        "The total number of bytes sent to clients.",
-        counted.client_sent,
+        "The total number of bytes sent in v3 response messages. Gateway messages count as JSON.",
+        counted.requests.sent_bytes.get(),
     );
     let peers: Vec<_> = counted.peers.iter().map(|(id, peer)| (id.to_string(), peer)).collect();
     let to: Vec<_> = peers.iter().map(|(id, peer)| ([("To", id.as_str())], *peer)).collect();

@@ -181,15 +181,15 @@ fn watches(families: &mut Families, view: View<'_>) {
         ("watcher", "Total number of watchers.", store.watchers() as f64),
         (
             "slow_watcher",
-            "Total number of unsynced slow watchers. Always 0, because every watcher reads from \
-             the history at its own pace.",
-            0.0,
+            "Total number of unsynced slow watchers: those with unsent events on a stream that has \
+             been behind for 100 ms or more.",
+            requests.watch_backlog.slow(view.now.monotonic) as f64,
         ),
         (
             "pending_events",
-            "Total number of pending events to be sent. Always 0, because v3 events are read from \
-             the history and not queued.",
-            0.0,
+            "Total number of pending events to be sent. Only the next event of each watcher \
+             counts, because the others stay in the history and are not queued.",
+            requests.watch_backlog.waiting() as f64,
         ),
     ];
     for (name, help, value) in gauges {

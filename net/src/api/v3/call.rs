@@ -7,6 +7,7 @@ use super::begin::{check_learner, check_metadata, deadline_exceeded};
 use super::errors::{self, Denial};
 use super::method::{Flow, Handler, Route, Signature};
 use super::rights::{self, Held};
+use super::sent_bytes::counted;
 use super::traced::Traced;
 use super::unary::{Context, Next, Replied, Sequel, Then, Unread};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
@@ -24,6 +25,7 @@ impl<Q: Declared + Default, R: Declared> Handler for Unary<Q, R> {
 
     fn begin(&self, route: Route, request: &Request, view: View<'_>) -> Begun {
         let format = route.format;
+        view.statistics.requests.received_bytes.add(request.body.len() as u64);
         begin(route, &request.headers, view, &|| {
             let next =
                 self.0(Unread::new(format, &request.body), Context { format, view, term: 0 });
@@ -159,7 +161,7 @@ impl Call {
     fn end(&mut self, answered: Result<Body, Status>, view: View<'_>) -> Outcome {
         self.count(code_of(&answered), view);
         Outcome::Respond(match answered {
-            Ok(body) => self.route.format.succeeded(body),
+            Ok(body) => self.route.format.succeeded(counted(self.route.format, body, view)),
             Err(status) => self.route.format.failed(&status),
         })
     }

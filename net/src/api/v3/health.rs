@@ -68,10 +68,10 @@ impl Exchange for Watch {
         unreachable!("the replica is asked nothing")
     }
 
-    fn on_pull(&mut self, _bytes: usize, _view: View<'_>) -> Outcome {
+    fn on_pull(&mut self, _bytes: usize, view: View<'_>) -> Outcome {
         let Some(status) = self.status.take() else { return Outcome::Wait };
         let mut out = BytesMut::new();
-        self.stream.format.put_streamed(&mut out, &proto::HealthCheckResponse { status });
+        self.stream.put(&mut out, &proto::HealthCheckResponse { status }, view);
         Outcome::Said(out.freeze())
     }
 

@@ -55,6 +55,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         Ok(messages) => messages,
         Err(status) => return (stream.end(Err(status), view), None),
     };
+    stream.count_received(messages.len(), &request.body, view);
     let waiting = messages.iter().map(|message| message.id).collect();
     let is_complete = format == Format::Json && !websocket::carries(request);
     let credential = rights::credential(format, &request.headers, view);
@@ -86,7 +87,10 @@ impl Exchange for KeepAlives {
 
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
         match self.stream.format.read_more(&message) {
-            Ok(more) => self.waiting.extend(more.iter().map(|it: &LeaseKeepAliveRequest| it.id)),
+            Ok(more) => {
+                self.stream.count_received(more.len(), &message, view);
+                self.waiting.extend(more.iter().map(|it: &LeaseKeepAliveRequest| it.id));
+            }
             // As the end of the body (etcd): what was asked before it is answered.
             Err(_) if self.stream.format == Format::Json => return self.on_end(view),
             Err(status) => return self.stream.end(Err(status), view),
@@ -113,7 +117,7 @@ impl Exchange for KeepAlives {
             && let Some(&Renewal { id, answer: Some(Ok(ttl)) }) = self.open.front()
         {
             let answer = LeaseKeepAliveResponse { header: header.field(), id, ttl };
-            self.stream.format.put_streamed(&mut out, &answer);
+            self.stream.put(&mut out, &answer, view);
             self.open.pop_front();
             self.told = self.told.wrapping_add(1);
         }
@@ -126,6 +130,10 @@ impl Exchange for KeepAlives {
             _ if self.is_over() => self.stream.end(Ok(()), view),
             _ => self.ask(view),
         }
+    }
+
+    fn on_stop(&mut self, view: View<'_>) -> Outcome {
+        if self.is_complete { Outcome::Wait } else { self.stream.stop(view) }
     }
 
     fn on_left(&mut self, _reply: Option<Reply>, view: View<'_>) -> Left {

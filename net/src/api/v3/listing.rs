@@ -121,6 +121,7 @@ impl Exchange for Listing {
             let records = sorted(std::mem::take(&mut counted.gathered), self.range.target);
             counted.gathered_max = counted.gathered_max.saturating_mul(2);
             proto::put_range_part(&mut out, &records, self.range.detail(), end);
+            self.stream.count_sent(1, &out, view);
         }
         if counted.left > 0 {
             return Outcome::Data(out.freeze());

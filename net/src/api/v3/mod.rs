@@ -27,6 +27,7 @@ pub(super) mod own_membership;
 mod parse;
 mod reflection;
 mod rights;
+mod sent_bytes;
 mod services;
 mod snapshot;
 mod stream;

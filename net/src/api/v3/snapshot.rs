@@ -161,13 +161,13 @@ impl Exchange for Snapshot {
             }
             let remaining_bytes = export.left().expect("what is taken was counted");
             self.is_told = remaining_bytes == 0;
-            self.stream.format.put_streamed(&mut out, &part(remaining_bytes, blob));
+            self.stream.put(&mut out, &part(remaining_bytes, blob), view);
         }
         if !self.is_told {
             return Outcome::Data(out.freeze());
         }
         let blob = Bytes::copy_from_slice(&export.checksum());
-        self.stream.format.put_streamed(&mut out, &part(0, blob));
+        self.stream.put(&mut out, &part(0, blob), view);
         Outcome::All(vec![Outcome::Data(out.freeze()), self.stream.end(Ok(()), view)])
     }
 

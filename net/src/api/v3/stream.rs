@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorra_core::replica::Failure;
 use quorra_core::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use super::begin::{check_learner, check_metadata, deadline_exceeded};
 use super::errors;
 use super::format::Format;
 use super::method::{Flow, Handler, Route, Signature};
+use super::sent_bytes;
 use super::traced::Traced;
 use crate::api::{Begun, Left, Outcome, View, respond};
 use crate::grpc::{self, Code, Status};
@@ -46,7 +47,12 @@ impl Handler for Lasting {
 
     fn begin(&self, route: Route, request: &Request, view: View<'_>) -> Begun {
         match Stream::open(route, self.signature.flow, &request.headers, view) {
-            Ok(stream) => (self.begin)(stream, request, view),
+            Ok(stream) => {
+                if self.signature.flow != Flow::BidiStream {
+                    stream.count_received(1, &request.body, view);
+                }
+                (self.begin)(stream, request, view)
+            }
             Err(refused) => refused,
         }
     }
@@ -83,7 +89,7 @@ impl Stream {
     fn open(route: Route, flow: Flow, headers: &Headers, view: View<'_>) -> Result<Self, Begun> {
         let (Route { format, place, .. }, now) = (route, view.now.monotonic);
         let counted = &view.statistics.requests.calls[place];
-        counted.begun();
+        counted.started.count();
         let traced = Traced::begin(route, headers, view);
         let checked =
             check_learner(route, view).and_then(|()| check_metadata(format, flow, headers, view));
@@ -116,7 +122,37 @@ impl Stream {
     pub(super) fn answer(&self, response: Response, view: View<'_>) -> Outcome {
         assert!(!self.speaks, "an answer has one beginning");
         self.count(Code::Ok, view);
-        Outcome::Respond(response)
+        view.statistics.requests.calls[self.place].sent.count();
+        let body = sent_bytes::counted(self.format, response.body, view);
+        Outcome::Respond(Response { body, ..response })
+    }
+
+    /// Counts request messages that were decoded from `bytes`.
+    pub(super) fn count_received(&self, messages: usize, bytes: &[u8], view: View<'_>) {
+        view.statistics.requests.calls[self.place].received.add(messages as u64);
+        view.statistics.requests.received_bytes.add(bytes.len() as u64);
+    }
+
+    /// Counts response messages that were encoded as `bytes`.
+    pub(super) fn count_sent(&self, messages: usize, bytes: &[u8], view: View<'_>) {
+        view.statistics.requests.calls[self.place].sent.add(messages as u64);
+        sent_bytes::count(self.format, messages, bytes.len() as u64, view);
+    }
+
+    /// Appends a response message, and counts it.
+    pub(super) fn put(&self, out: &mut BytesMut, message: &impl Declared, view: View<'_>) {
+        let start = out.len();
+        self.format.put_streamed(out, message);
+        self.count_sent(1, &out[start..], view);
+    }
+
+    /// Ends an open-ended gateway stream at a shutdown, with an error that makes its client
+    /// reconnect. A gRPC client learns of the shutdown from HTTP/2.
+    pub(super) fn stop(&self, view: View<'_>) -> Outcome {
+        match self.format {
+            Format::Json => self.end(Err(errors::of_replica(Failure::Stopped)), view),
+            Format::Grpc => Outcome::Wait,
+        }
     }
 
     /// Nobody will hear more of it: if it is not over, its client has gone.
@@ -134,7 +170,7 @@ impl Stream {
 
     fn count(&self, code: Code, view: View<'_>) {
         self.is_counted.set(true);
-        view.statistics.requests.calls[self.place].ended(code, self.took(view));
+        view.statistics.requests.calls[self.place].closed(code, self.took(view));
         self.traced.end(code, self.took(view), view);
     }
 

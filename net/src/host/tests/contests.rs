@@ -136,3 +136,39 @@ fn observers_hear_what_leaders_say() {
     assert!(driver.text(THIRD).contains(r#""key":"ZS8y""#));
     assert!(driver.text(OTHER).contains(r#""value":"Mg==""#));
 }
+
+#[test]
+fn a_candidate_whose_lease_has_ended_is_not_elected() {
+    let mut driver = Driver::with_leases(&[1, 2, 3]);
+    for (connection, lease) in [(C, 1), (OTHER, 2), (THIRD, 3)] {
+        driver.call(connection, "election/campaign", &lock(lease));
+    }
+    driver.call(C, "lease/revoke", r#"{"ID":2}"#);
+    driver.call(C, "lease/revoke", r#"{"ID":1}"#);
+    assert!(driver.text(OTHER).contains("session is expired"));
+    assert!(driver.text(THIRD).contains(r#""key":"bS8z""#));
+}
+
+#[test]
+fn gateway_streams_end_with_an_error_at_a_shutdown() {
+    let mut driver = Driver::with_leases(&[1]);
+    driver.call(C, "election/campaign", &lock(1));
+    driver.call(OTHER, "election/observe", r#"{"name":"bQ=="}"#);
+    driver.call(THIRD, "watch", r#"{"create_request":{"key":"bQ=="}}"#);
+    driver.input(Input::Stop);
+    driver.settle();
+    for text in [OTHER, THIRD].map(|stream| driver.text(stream)) {
+        let error = r#"{"error":{"code":14,"message":"etcdserver: server stopped"}}"#;
+        assert!(text.contains(error) && text.ends_with("0\r\n\r\n"), "{text}");
+    }
+}
+
+#[test]
+fn progress_is_not_reported_below_the_start_of_a_watch() {
+    let mut driver = Driver::with_leases(&[]);
+    for (stream, start, is_reported) in [(OTHER, 0, true), (THIRD, 2, false)] {
+        let create = format!(r#"{{"create_request":{{"key":"bQ==","start_revision":{start}}}}}"#);
+        let text = driver.call(stream, "watch", &(create + r#"{"progress_request":{}}"#));
+        assert_eq!(text.contains(r#""watch_id":"-1""#), is_reported, "{text}");
+    }
+}

@@ -411,17 +411,17 @@ fn a_socket_carries_a_stream_both_ways() {
     let text = said(&mut driver);
     assert!(text.contains(r#""ID":"5""#) && text.contains(r#""ID":"6""#), "{text}");
     assert_eq!(driver.closed.remove(&C), Some(false));
-    for (path, origin, expected) in [
-        ("kv/range", "h", r#""code":3"#),
-        ("watch", "elsewhere", "cross-origin writes"),
-        ("nope", "h", "Not Found"),
-    ] {
+    for (path, origin, expected) in [("kv/range", "h", r#""code":3"#), ("nope", "h", "Not Found")] {
         driver.open(C);
         driver.send(C, &[socket(path, origin).into_bytes(), message("{}")].concat());
         let text = said(&mut driver);
         assert!(text.contains(expected) && text.ends_with('\u{fffd}'), "{path} {origin}: {text}");
         assert_eq!(driver.closed.remove(&C), Some(false));
     }
+    driver.open(C);
+    driver.send(C, socket("watch", "elsewhere").as_bytes());
+    let text = said(&mut driver);
+    assert!(text.starts_with("HTTP/1.1 403") && text.contains("--cors"), "{text}");
 }
 
 /// Documents of one body were all looked at before the first watch was there: a question about it was lost, and whoever

@@ -294,8 +294,7 @@ impl Contender {
                         let key = Interval::Key(Bytes::copy_from_slice(record.key()));
                         self.watch(key, revision + 1, view)
                     }
-                    // Nobody who is elected has to prove that he still wants it.
-                    None if self.prize == Prize::Leadership => self.win(self.header, view),
+                    // The lease may have ended during the wait. etcd checks that only for a lock.
                     None => {
                         self.stage = Candidacy::Confirming;
                         let range = Range::of(Interval::Key(self.key.clone()));
@@ -308,10 +307,17 @@ impl Contender {
                 }
             }
             (Candidacy::Confirming, Answer::Range(range))
-                if range.records.is_empty() && !Bug::ExpiredLock.is_planted() =>
+                if range
+                    .records
+                    .first()
+                    .is_none_or(|own| own.create_revision() != self.created)
+                    && !Bug::ExpiredLock.is_planted() =>
             {
                 self.stage = Candidacy::Over;
                 self.fail(Status::new(Code::Unknown, "mutex: session is expired"), view)
+            }
+            (Candidacy::Confirming, _) if self.prize == Prize::Leadership => {
+                self.win(self.header, view)
             }
             (Candidacy::Confirming, _) => self.win(header, view),
             (stage, answer) => unreachable!("{answer:?} does not answer who is {stage:?}"),

@@ -11,7 +11,7 @@ use quorra_core::time::Instant;
 
 use super::{WATCH, ask, queue};
 use crate::api::v3::errors;
-use crate::api::v3::format::{Format, of_member};
+use crate::api::v3::format::of_member;
 use crate::api::v3::rights;
 use crate::api::v3::stream::Stream;
 use crate::api::{Begun, Exchange, Left, Outcome, View};
@@ -105,7 +105,8 @@ impl Exchange for Observer {
             match self.next(view) {
                 Next::Said(record, revision) => {
                     let header = Header { revision, ..of_member(view) };
-                    put(&mut out, self.stream.format, &header, &record);
+                    let (header, kv) = (header.field(), Some((&record).into()));
+                    self.stream.put(&mut out, &proto::LeaderResponse { header, kv }, view);
                 }
                 Next::Gone if out.is_empty() => return self.look(true, view),
                 Next::Gone => {
@@ -116,6 +117,10 @@ impl Exchange for Observer {
             }
         }
         if out.is_empty() { Outcome::Wait } else { Outcome::Data(out.freeze()) }
+    }
+
+    fn on_stop(&mut self, view: View<'_>) -> Outcome {
+        self.stream.stop(view)
     }
 
     fn on_left(&mut self, _reply: Option<Reply>, view: View<'_>) -> Left {
@@ -185,9 +190,4 @@ impl Observer {
             }
         }
     }
-}
-
-fn put(out: &mut BytesMut, format: Format, header: &Header, record: &Record) {
-    let (header, kv) = (header.field(), Some(record.into()));
-    format.put_streamed(out, &proto::LeaderResponse { header, kv });
 }

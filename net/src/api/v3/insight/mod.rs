@@ -199,7 +199,7 @@ impl<Q: Query> Exchange for Call<Q> {
         match self.query.step(&mut self.state, view) {
             Ok(Some(response)) => {
                 let mut out = BytesMut::new();
-                self.stream.format.put_streamed(&mut out, &response);
+                self.stream.put(&mut out, &response, view);
                 // Not `Said`, which the host takes to be cheap: it would make hundreds in a turn.
                 Outcome::Data(out.freeze())
             }

@@ -37,6 +37,7 @@ impl Exchange for Reflection {
     }
 
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
+        self.stream.count_received(1, &message, view);
         match self.stream.format.read(&message) {
             Ok(request) => self.request = Some(request),
             Err(status) => return self.stream.end(Err(status), view),
@@ -67,7 +68,7 @@ impl Exchange for Reflection {
             original_request: Some(request),
         };
         let mut out = BytesMut::new();
-        self.stream.format.put_streamed(&mut out, &answer);
+        self.stream.put(&mut out, &answer, view);
         Outcome::Data(out.freeze())
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Cursor {
     stage: Stage,
     /// It had an event since it was last looked whether it had.
     pub(super) had_event: bool,
+    /// The start revision of the request. Progress is not reported below it, as in etcd.
+    requested: i64,
     next: i64,
     /// There is something to read from here on.
     start: Option<i64>,
@@ -49,7 +51,16 @@ impl Cursor {
     /// From `start` on; zero is the next revision.
     pub(super) fn new(interval: Arc<Interval>, options: Options, start: i64) -> Self {
         let stage = Stage::New;
-        Self { interval, options, stage, had_event: false, next: start, start: None, told: 0 }
+        Self {
+            interval,
+            options,
+            stage,
+            had_event: false,
+            requested: start,
+            next: start,
+            start: None,
+            told: 0,
+        }
     }
 
     /// What the keys of its interval take.
@@ -143,7 +154,9 @@ impl Cursor {
 
     /// Whether it hears of each revision as it comes, and of the next one.
     pub(super) fn is_live(&self, shown: i64) -> bool {
-        self.stage == Stage::Live && (self.start.is_some() || self.next <= shown + 1)
+        self.stage == Stage::Live
+            && self.requested <= shown
+            && (self.start.is_some() || self.next <= shown + 1)
     }
 
     /// The same, and it has heard everything.

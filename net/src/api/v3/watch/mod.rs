@@ -35,6 +35,7 @@ use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Request;
 use crate::proto::{self, Header, WatchAnswer, WatchRequestKind};
+use crate::statistics::BacklogShare;
 
 /// Answers that may wait before no further request is taken.
 const ANSWERS_MAX: usize = 64;
@@ -85,6 +86,7 @@ struct Watches {
     /// Short answers, in order.
     answers: VecDeque<WatchAnswer>,
     awake: VecDeque<i64>,
+    backlog: BacklogShare,
     late: BTreeSet<i64>,
     /// The client wants to know how far all watches have come.
     is_asked: bool,
@@ -107,6 +109,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         Ok(requests) => VecDeque::from(requests),
         Err(status) => return (stream.end(Err(status), view), None),
     };
+    stream.count_received(requests.len(), &request.body, view);
     // As etcd spreads them, but by no chance.
     let interval = view.options.v3.progress_interval;
     let percent = u32::try_from(view.asker.connection % 11).expect("it is below 11");
@@ -124,6 +127,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         opening: None,
         answers: VecDeque::new(),
         awake: VecDeque::new(),
+        backlog: BacklogShare::default(),
         late: BTreeSet::new(),
         is_asked: false,
         notices: Notices { interval, next, last: None },
@@ -137,10 +141,11 @@ impl Exchange for Watches {
         match reply.outcome {
             Ok(Content::V3Watching(id)) => {
                 self.open(id, reply.header.revision, view);
+                self.report_backlog(view);
                 let spoken = self.stream.speak();
                 self.go_on(id, spoken, view)
             }
-            Ok(Content::V3Hits(hits)) => self.wake(&hits),
+            Ok(Content::V3Hits(hits)) => self.wake(&hits, view),
             Ok(Content::V3WatchDenied { number, refusal }) => {
                 let denied = self.deny(number, refusal, view);
                 self.go_on(number, denied, view)
@@ -160,6 +165,7 @@ impl Exchange for Watches {
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
         match self.stream.format.read_more(&message) {
             Ok(requests) => {
+                self.stream.count_received(requests.len(), &message, view);
                 self.requests.extend(requests);
                 self.requests_bytes = message.len();
             }
@@ -219,7 +225,9 @@ impl Exchange for Watches {
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
             page.put(&WatchAnswer { header, watch_id: NO_WATCH, ..WatchAnswer::default() }, &[]);
         }
-        let out = page.finish();
+        let (messages, out) = page.finish();
+        self.stream.count_sent(messages, &out, view);
+        self.report_backlog(view);
         match (has_said_all, out.is_empty()) {
             (true, true) => Outcome::Wait,
             (true, false) => Outcome::Said(out),
@@ -227,7 +235,13 @@ impl Exchange for Watches {
         }
     }
 
+    fn on_stop(&mut self, view: View<'_>) -> Outcome {
+        self.stream.stop(view)
+    }
+
     fn on_left(&mut self, _reply: Option<Reply>, view: View<'_>) -> Left {
+        self.awake.clear();
+        self.report_backlog(view);
         self.stream.left(view)
     }
 
@@ -435,14 +449,20 @@ impl Watches {
     }
 
     /// These have something to read.
-    fn wake(&mut self, hits: &[Hit]) -> Outcome {
+    fn wake(&mut self, hits: &[Hit], view: View<'_>) -> Outcome {
         for hit in hits {
             let cursor = self.cursors.get_mut(&hit.watcher.number);
             if cursor.is_some_and(|cursor| cursor.hit(hit.revision)) {
                 self.awake.push_back(hit.watcher.number);
             }
         }
+        self.report_backlog(view);
         if self.awake.is_empty() { Outcome::Wait } else { self.stream.speak() }
+    }
+
+    fn report_backlog(&mut self, view: View<'_>) {
+        let all = &view.statistics.requests.watch_backlog;
+        all.set(&mut self.backlog, self.awake.len(), view.now.monotonic);
     }
 }
 

@@ -21,12 +21,14 @@ pub(super) struct Page {
     /// How many more changes may be looked at.
     pub(super) visits: usize,
     out: BytesMut,
+    /// The number of messages in `out`.
+    messages: usize,
 }
 
 impl Page {
     pub(super) fn new(format: Format, header: Header, bytes: usize) -> Self {
         let (events, out) = (EncodedEvents::default(), BytesMut::new());
-        Self { format, header, bytes, events, visits: VISITS_MAX, out }
+        Self { format, header, bytes, events, visits: VISITS_MAX, out, messages: 0 }
     }
 
     /// Whether more is wanted, and there is time for it.
@@ -37,20 +39,23 @@ impl Page {
     /// Appends an answer with its events.
     pub(super) fn put(&mut self, answer: &WatchAnswer, events: &[u8]) {
         put(self.format, &mut self.out, answer, events);
+        self.messages += 1;
     }
 
     /// Appends the answers that the events make which were read last; see
     /// [`EncodedEvents::for_each_answer`].
     pub(super) fn put_events(&mut self, id: i64, is_behind: bool, bytes_max: Option<usize>) {
-        let Self { format, header, events, out, .. } = self;
+        let Self { format, header, events, out, messages, .. } = self;
         let answer = WatchAnswer { header: *header, watch_id: id, ..WatchAnswer::default() };
         events.for_each_answer(is_behind, answer, bytes_max, |answer, events| {
             put(*format, out, answer, events);
+            *messages += 1;
         });
     }
 
-    pub(super) fn finish(self) -> Bytes {
-        self.out.freeze()
+    /// The number of messages, and their bytes.
+    pub(super) fn finish(self) -> (usize, Bytes) {
+        (self.messages, self.out.freeze())
     }
 }
 
