@@ -194,6 +194,10 @@ impl Connection {
         &self.remote
     }
 
+    pub(super) fn tls(&self) -> Option<&Filter> {
+        self.filter.as_deref()
+    }
+
     /// What so many bytes from the wire say.
     fn decrypt<'a>(&mut self, buffers: &'a mut Buffers, count: usize) -> Received<'a> {
         let wire = &buffers.wire[..count];

@@ -73,6 +73,20 @@ impl<M: Machine> Reactor<M> {
         self.drop_broken(id);
     }
 
+    /// Closes the connections whose certificates a new CRL revokes.
+    pub(super) fn drop_revoked(&mut self) {
+        let all = self.connections.iter();
+        let revoked = all.filter(|(_, it)| self.revocations.revokes(it.peer, it.tls()));
+        let revoked: Vec<_> = revoked.map(|(id, _)| *id).collect();
+        if let Some(first) = revoked.first().and_then(|id| self.connections.get(id)) {
+            log::warn!(
+                connections = revoked.len(), "first-remote-addr" = first.remote();
+                "closed connections whose certificate is revoked"
+            );
+        }
+        revoked.into_iter().for_each(|id| self.drop_broken(id));
+    }
+
     /// Forgets a connection; the host is told next turn unless it was done with it.
     pub(super) fn drop_broken(&mut self, id: ConnectionId) {
         if self.connections.swap_remove(&id).is_some_and(|known| known.phase != Phase::Lingering) {

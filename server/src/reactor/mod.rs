@@ -18,6 +18,7 @@ mod listeners;
 mod meter;
 mod operator;
 mod rejections;
+mod revocations;
 mod socket;
 mod systemd;
 mod waiter;
@@ -54,6 +55,7 @@ use guest::Newcomer;
 use listeners::ACCEPTED_MAX;
 pub use listeners::{Listening, Network, Secure};
 use meter::Meter;
+use revocations::Revocations;
 pub use waiter::Waiter;
 use waiter::{SIGNALS, TIMER, WAKER};
 
@@ -98,6 +100,7 @@ pub struct Reactor<M> {
     workers: Option<Workers>,
     dialer: Dialer,
     doors: Doors,
+    revocations: Revocations,
     complaints: Complaints,
     accepted: u64,
     connections: IdMap<ConnectionId, Connection>,
@@ -137,6 +140,7 @@ impl<M: Machine> Reactor<M> {
         workers: Option<Workers>,
         network: Network,
     ) -> io::Result<Self> {
+        let revocations = Revocations::watch(&network, &waiter)?;
         let doors = Doors::open(network.listeners, network.handshakes_max, &waiter)?;
         Ok(Self {
             dialer: Dialer::new(
@@ -152,6 +156,7 @@ impl<M: Machine> Reactor<M> {
             disk,
             workers,
             doors,
+            revocations,
             accepted: 0,
             connections: IdMap::default(),
             connections_max: network.connections_max,
@@ -288,6 +293,9 @@ impl<M: Machine> Reactor<M> {
         while let Some((id, result)) = self.workers.as_mut().and_then(Workers::take) {
             self.host.input(now, Input::Job(id, result));
         }
+        if self.revocations.refresh() {
+            self.drop_revoked();
+        }
         self.finish_dialing(now);
     }
 
@@ -296,6 +304,9 @@ impl<M: Machine> Reactor<M> {
             let registry = self.waiter.poll.registry();
             let opened = result.and_then(|dialed| {
                 let Dialed { socket, filter, early } = dialed;
+                if self.revocations.revokes(true, filter.as_deref()) {
+                    return Err(io::Error::other("tls: the certificate is revoked"));
+                }
                 let secured = filter.map(|filter| (filter, url.clone()));
                 Connection::open(socket, secured, id, true, registry).map(|open| (open, early))
             });
@@ -500,6 +511,10 @@ impl<M: Machine> Driver for Reactor<M> {
             let connection = ConnectionId(self.accepted * 2);
             self.accepted += 1;
             let peer = listener == Listener::Peer;
+            // The handshake may have begun under an older CRL.
+            if self.revocations.revokes(peer, filter.as_deref()) {
+                continue;
+            }
             let registry = self.waiter.poll.registry();
             let secured = filter.map(|filter| (filter, remote.clone()));
             match Connection::open(socket, secured, connection, peer, registry) {

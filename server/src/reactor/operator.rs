@@ -111,6 +111,8 @@ pub(super) fn notice(notice: Notice) {
 
 /// Clients are served from now on.
 pub(super) fn ready() {
+    // Testcontainers and start scripts wait for these lines of etcd.
+    log::info!(service = "", status = "SERVING"; "grpc service status changed");
     log::info!("ready to serve client requests");
     notify("READY=1");
 }

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use quorra_net::host::Listener;
 
+use crate::tls::{REASON_BYTES_MAX, shortened};
+
 /// Lines in a period; the rest are counted.
 const LINES_MAX: u32 = 20;
 const PERIOD: Duration = Duration::from_secs(10);
@@ -35,7 +37,7 @@ impl Rejections {
         if tells {
             let endpoint = if at == Listener::Peer { "peer" } else { "client" };
             log::warn!(
-                "remote-addr" = remote, error = reason;
+                "remote-addr" = remote, error:% = shortened(reason, REASON_BYTES_MAX);
                 "rejected connection on {endpoint} endpoint"
             );
         }

@@ -51,6 +51,8 @@ pub struct ClientTlsOptions {
 pub struct ClientTls {
     config: Arc<Reloading<ClientConfig>>,
     server_name: Option<String>,
+    /// The CRL that handshakes are checked against.
+    pub(crate) crl_file: Option<PathBuf>,
 }
 
 impl ClientTls {
@@ -69,9 +71,10 @@ impl ClientTls {
             [&options.trusted_ca_file, &options.cert_file, &options.key_file, &options.crl_file];
         let files = files.into_iter().flatten().cloned().collect();
         let server_name = options.server_name.clone();
+        let crl_file = options.crl_file.clone().filter(|_| !options.insecure_skip_verify);
         let config =
             Reloading::new("outgoing connections", files, move || configuration(&options))?;
-        Ok(Self { config: Arc::new(config), server_name })
+        Ok(Self { config: Arc::new(config), server_name, crl_file })
     }
 
     /// How members dial each other.

@@ -10,19 +10,22 @@
 //!                   -> ClientTls   what dialing does      reactor/dialer.rs, client/
 //! ```
 //!
-//! A connection that stands is not looked at again: a certificate that expires or is revoked opens
-//! no new connection. Sessions are never resumed, because that would pass the check by.
+//! An open connection is closed if a new CRL revokes its certificate. It stays open if the certificate
+//! expires or its CA is removed. Sessions are never resumed, because that would skip the checks.
 
 mod authority;
 mod client;
 mod expiry;
 mod files;
+#[doc(hidden)]
+pub mod fuzzing;
 pub(crate) mod origin;
 pub(crate) mod pem;
 mod protocol;
 mod provider;
 mod reason;
 mod review;
+mod revocation;
 mod self_signed;
 mod server;
 mod server_name;
@@ -32,8 +35,9 @@ mod x509;
 pub use client::{ClientSession, ClientTls, ClientTlsOptions};
 pub(crate) use expiry::watch_expiry;
 pub use protocol::{Protocol, Version};
-pub(crate) use reason::{readable, reason};
+pub(crate) use reason::{REASON_BYTES_MAX, readable, reason, shortened};
 pub(crate) use review::warn_about_certificates;
+pub(crate) use revocation::RevocationList;
 pub use self_signed::self_signed;
 pub use server::ServerTls;
 pub(crate) use server_name::HelloRecords;

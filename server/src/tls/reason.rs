@@ -8,15 +8,28 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 /// The last date that RFC 3339 can express.
 const LAST_SECOND_OF_9999: u64 = 253_402_300_799;
+/// The longest reason for a refusal. Reasons quote names that the other side chose.
+pub(crate) const REASON_BYTES_MAX: usize = 1 << 10;
+
+/// Replaces the middle of a longer text with "...". Its end often says what to do.
+pub(crate) fn shortened(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_string();
+    }
+    let half = (bytes_max - "...".len()) / 2;
+    let (head, tail) = (text.floor_char_boundary(half), text.ceil_char_boundary(text.len() - half));
+    format!("{}...{}", &text[..head], &text[tail..])
+}
 
 /// The reason in one line. Where Go's has become a word that operators search for, it is Go's.
 pub(crate) fn reason(error: &Error) -> String {
-    match error {
+    let reason = match error {
         Error::NoCertificatesPresented => "tls: client didn't provide a certificate".into(),
         Error::InvalidCertificate(error) => format!("tls: {}", of_certificate(error)),
         Error::AlertReceived(alert) => format!("remote error: tls: {}", of_alert(*alert)),
         error => format!("tls: {error}"),
-    }
+    };
+    shortened(&reason, REASON_BYTES_MAX)
 }
 
 pub(super) fn of_certificate(error: &CertificateError) -> String {

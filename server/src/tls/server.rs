@@ -23,6 +23,8 @@ pub struct ServerTls {
     names_users: bool,
     /// Whether a certificate that names hosts is taken only from one of them.
     checks_address: bool,
+    /// The CRL that handshakes are checked against.
+    pub(crate) crl_file: Option<PathBuf>,
 }
 
 impl ServerTls {
@@ -47,6 +49,7 @@ impl ServerTls {
             config: Reloading::new(what, files.into_iter().flatten().cloned().collect(), make)?,
             names_users: settings.client_cert_auth,
             checks_address: settings.checks_address,
+            crl_file: settings.crl_file.clone().filter(|_| settings.demands_certificate()),
         })
     }
 

@@ -15,8 +15,11 @@ use super::algorithms::{KeyKind, SignatureKind};
 use super::constraints::Constraints;
 use super::names::Name;
 use super::policies::Policies;
-use crate::tls::reason::of_certificate;
+use super::syntax;
+use crate::tls::reason::{of_certificate, shortened};
 
+/// How much of a name appears in a message.
+const LABEL_BYTES_MAX: usize = 128;
 /// The extensions that Go reads, and so may be critical. Go ignores malformed data in all others.
 const UNDERSTOOD: [(&str, &str); 9] = [
     ("2.5.29.15", "key usage"),
@@ -87,10 +90,11 @@ impl Certificate {
             true => parsed.subject().to_string(),
             false => common_name.clone(),
         };
+        let label = shortened(&label, LABEL_BYTES_MAX);
         let refused = |defect: String| format!("the certificate {label:?} {defect}");
         check_fields(&parsed).map_err(|defect| refused(format!("has {defect}; reissue it")))?;
         let validity = parsed.validity();
-        Ok(Self {
+        let certificate = Self {
             der: der.clone().into_owned(),
             parts,
             serial: parsed.serial.to_bytes_be(),
@@ -102,8 +106,11 @@ impl Certificate {
             signature_kind: SignatureKind::of(&parsed.signature_algorithm),
             extensions: Extensions::read(parsed.extensions())
                 .map_err(|defect| refused(format!("has {defect}; reissue it")))?,
-            label,
-        })
+            label: label.clone(),
+        };
+        syntax::check(der, &parsed)
+            .map_err(|part| refused(format!("has a malformed {part}; reissue it")))?;
+        Ok(certificate)
     }
 
     /// Checks that signatures made with this certificate's key can be verified.

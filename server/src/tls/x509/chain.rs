@@ -7,6 +7,10 @@ use super::{Certificate, policies, refusal};
 /// Limits the work that an unauthenticated client can cause, and the length of a chain. Go has the
 /// same limit.
 const CANDIDATES_MAX: usize = 100;
+/// Limits the comparisons of names and policies, over all chains that are tried in one handshake.
+const COMPARISONS_MAX: usize = 250_000;
+/// A comparison of long names counts once more for each so many bytes.
+const BYTES_PER_COMPARISON: usize = 256;
 
 /// The role in which a certificate is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +34,15 @@ pub(crate) fn verify(
     if trusted.iter().any(|trusted| trusted.der == leaf.der) {
         return check_chain(&[leaf], purpose).map_err(refusal);
     }
-    let mut search = Search { intermediates, trusted, purpose, now, candidates: 0, failure: None };
+    let mut search = Search {
+        intermediates,
+        trusted,
+        purpose,
+        now,
+        candidates: 0,
+        comparisons: 0,
+        failure: None,
+    };
     match search.extend(&[leaf]) {
         true => Ok(()),
         false => Err(match search.failure {
@@ -47,6 +59,7 @@ struct Search<'a> {
     now: i64,
     /// How many issuers have been tried.
     candidates: usize,
+    comparisons: usize,
     /// The failure that came after the most valid signatures, and their number.
     failure: Option<(usize, String)>,
 }
@@ -73,7 +86,7 @@ impl<'a> Search<'a> {
             let longer = [chain, &[issuer]].concat();
             let checked = check_issuer(issuer, is_trusted, chain.len() - 1, self.now);
             let is_complete = checked.and_then(|()| match is_trusted {
-                true => check_chain(&longer, self.purpose).map(|()| true),
+                true => self.check_complete(&longer).map(|()| true),
                 false => Ok(self.extend(&longer)),
             });
             match is_complete {
@@ -85,11 +98,37 @@ impl<'a> Search<'a> {
         false
     }
 
+    fn check_complete(&mut self, chain: &[&Certificate]) -> Result<(), String> {
+        let total = self.comparisons.saturating_add(comparisons(chain));
+        if total > COMPARISONS_MAX {
+            return Err(format!(
+                "the certificate chain needs more than {COMPARISONS_MAX} comparisons; reissue it \
+                 with fewer names, name constraints or policies"
+            ));
+        }
+        self.comparisons = total;
+        check_chain(chain, self.purpose)
+    }
+
     fn fail(&mut self, signatures: usize, reason: String) {
         if self.failure.as_ref().is_none_or(|(most, _)| signatures > *most) {
             self.failure = Some((signatures, reason));
         }
     }
+}
+
+/// An upper estimate of the work of [`check_chain`].
+fn comparisons(chain: &[&Certificate]) -> usize {
+    let (mut total, mut names, mut name_bytes) = (0_usize, 0, 0);
+    for link in chain {
+        let subtrees = link.extensions.constraints.count();
+        let bytes = subtrees * name_bytes + names * link.der.len();
+        let of_names = (subtrees + 1) * names + bytes / BYTES_PER_COMPARISON;
+        total = total.saturating_add(of_names + link.extensions.policies.count() * chain.len());
+        names += link.extensions.names.len();
+        name_bytes += link.der.len();
+    }
+    total
 }
 
 /// Cross-signed CAs can form a cycle, so certificates are compared by subject, key and names.

@@ -65,6 +65,10 @@ impl Constraints {
         Some(read)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.permitted.len() + self.excluded.len()
+    }
+
     /// A name must be in no excluded subtree, and in a permitted one if there are any of its type.
     pub(super) fn allow(&self, name: &Name) -> bool {
         if self.permitted.is_empty() && self.excluded.is_empty() {
@@ -123,10 +127,13 @@ impl Subtree {
 
     /// Whether the name is a wildcard that can stand for this domain.
     fn overlaps_wildcard(&self, name: &Name) -> bool {
-        let ((Self::Dns(domain), Name::Dns(name))
-        | (Self::Uri(domain), Name::Uri { host: name, .. })) = (self, name)
-        else {
-            return false;
+        let (domain, name) = match (self, name) {
+            (Self::Dns(domain), Name::Dns(name))
+            | (Self::Uri(domain), Name::Uri { host: name, .. }) => (domain, name.as_str()),
+            (Self::Email(domain), Name::Email(email)) if !domain.contains('@') => {
+                (domain, email.rsplit('@').next().unwrap_or_default())
+            }
+            _ => return false,
         };
         let parents = name.split_once('.').zip(domain.split_once('.'));
         name.starts_with('*') && parents.is_some_and(|((_, a), (_, b))| a.eq_ignore_ascii_case(b))
@@ -171,6 +178,7 @@ mod tests {
             (RFC822Name("a.org"), RFC822Name("x@a.org"), [true, false]),
             (RFC822Name("x@a.org"), RFC822Name("\"x\"@A.org"), [true, false]),
             (RFC822Name("x@a.org"), RFC822Name("y@a.org"), [false, true]),
+            (RFC822Name("a.org"), RFC822Name("x@*.org"), [false, false]),
             (network(), IPAddress(&[10, 1, 2, 3]), [true, false]),
             (network(), IPAddress(&[10, 0, 2, 3]), [false, true]),
             (

@@ -5,16 +5,19 @@
 //! wildcards such as `*.etcd`. It also trusts a configured CA that has expired or may not sign.
 //! So the rules are here, while x509-parser reads the certificates and AWS-LC checks the signatures.
 //!
-//! Nothing is accepted that Go refuses. Three kinds of key are refused although Go accepts them:
-//! RSA below 2048 bits, RSA above 8192 bits, and P-224. `conformance/certificates` compares the
-//! results with those of a real etcd.
+//! The aim is to accept no chain that Go refuses. Some that Go accepts are refused: RSA keys below 2048
+//! or above 8192 bits, P-224 keys, some malformed DER (module `syntax`), and chains that take too much
+//! work. `conformance/certificates` and `conformance/certificate_variations` compare the results with
+//! those of a real etcd.
 
 mod algorithms;
 mod certificate;
 mod chain;
 mod constraints;
+mod der;
 mod names;
 mod policies;
+mod syntax;
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,6 +27,7 @@ use rustls::{CertificateError, Error, OtherError};
 pub(crate) use algorithms::KeyKind;
 pub(super) use certificate::Certificate;
 pub(super) use chain::{Purpose, verify};
+pub(super) use syntax::serial;
 
 /// The reason for a refusal that rustls has no variant for.
 #[derive(Debug)]

@@ -54,6 +54,11 @@ impl Policies {
         Some(())
     }
 
+    /// The number of policies and mappings.
+    pub(super) fn count(&self) -> usize {
+        self.asserted.len() + self.mappings.values().map(BTreeSet::len).sum::<usize>()
+    }
+
     /// The policies that are valid for this certificate if its issuer expects `expected`.
     fn valid(&self, expected: &BTreeSet<Policy>, may_use_any: bool) -> BTreeSet<Policy> {
         let named = self.asserted.iter().filter(|policy| *policy != ANY);
