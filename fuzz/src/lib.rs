@@ -13,11 +13,14 @@
 //! (`reseal`) stands beside the format that it belongs to.
 
 pub mod answer;
+pub mod backup;
 pub mod canary;
+pub mod certificates;
 pub mod checkpoint;
 pub mod command;
 mod disk;
 pub mod etcd;
+pub mod etcd_wal;
 pub mod grpc;
 pub mod host;
 pub mod http1;
@@ -31,6 +34,7 @@ mod pieces;
 mod question;
 pub mod replay;
 pub mod replica;
+pub mod server_name;
 pub mod tls;
 pub mod v2;
 
@@ -54,4 +58,12 @@ pub const TARGETS: [(&str, Target); 15] = [
     ("replica", replica::run),
     ("tls", tls::run),
     ("v2", v2::run),
+];
+
+/// The targets for what only the production driver reads: certificates, handshakes and foreign files.
+pub const DRIVER_TARGETS: &[(&str, Target)] = &[
+    ("backup", backup::run),
+    ("certificates", certificates::run),
+    ("etcd_wal", etcd_wal::run),
+    ("server_name", server_name::run),
 ];

@@ -110,7 +110,12 @@ impl Log {
 
     /// Takes the records of a file. Only the last one may end within a record: then a crash has cut
     /// it, and what it says was promised to nobody.
-    fn take(&mut self, bytes: Bytes, is_last: bool, is_first: bool) -> Result<(), String> {
+    pub(super) fn take(
+        &mut self,
+        bytes: Bytes,
+        is_last: bool,
+        is_first: bool,
+    ) -> Result<(), String> {
         let mut reader = Reader::new(bytes.clone());
         let whole = reader.remaining();
         while reader.remaining() > 0 {

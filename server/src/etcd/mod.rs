@@ -7,6 +7,8 @@ mod entry;
 mod export;
 mod file;
 mod founding;
+#[doc(hidden)]
+pub mod fuzzing;
 mod hash;
 mod leftover;
 mod log;

@@ -1,0 +1,39 @@
+//! The reader of etcd's WAL, which a takeover uses.
+
+use crc32c::crc32c_append;
+use quorra::etcd::fuzzing::committed_entries;
+use quorra_core::codec::Write;
+
+use crate::pieces;
+
+/// The bytes as a segment, and as the records of one.
+pub fn run(bytes: &[u8]) {
+    for segment in [bytes, &segment(bytes)] {
+        let as_last = committed_entries(segment, true);
+        if let Ok(Some(indexes)) = &as_last {
+            assert!(indexes.windows(2).all(|pair| pair[0] + 1 == pair[1]), "no entry is skipped");
+        }
+        if let Ok(entries) = committed_entries(segment, false) {
+            assert_eq!(as_last, Ok(entries), "an intact segment is read completely");
+            let cut = &segment[..segment.len() / 2];
+            assert!(committed_entries(cut, true).is_ok(), "a crash may cut the last segment");
+        }
+    }
+}
+
+/// Each block is the type of a record and its content. They get frames and valid checksums.
+#[must_use]
+pub fn segment(blocks: &[u8]) -> Vec<u8> {
+    let (mut segment, mut checksum) = (Vec::new(), 0);
+    for block in pieces::blocks(blocks) {
+        let Some((kind, content)) = block.split_first() else { continue };
+        checksum = crc32c_append(checksum, content);
+        let mut record = vec![1 << 3, kind % 8, 2 << 3];
+        record.put_varint(checksum.into());
+        record.put_byte(3 << 3 | 2);
+        record.put_block(content);
+        segment.put_u64(record.len() as u64);
+        segment.put_bytes(&record);
+    }
+    segment
+}
