@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Once;
 
 use quorra_core::peer_key::PeerKey;
 
@@ -38,7 +39,29 @@ pub(crate) fn given(config: &Config) -> Result<Option<PeerKey>, String> {
     let Some(path) = &config.security.peer_secret_file else { return Ok(None) };
     let text =
         text(path).map_err(|reason| format!("--peer-secret-file {}: {reason}", path.display()))?;
+    if let Some(addition) = invisible_addition(&text) {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            log::warn!(
+                path:% = path.display();
+                "--peer-secret-file has {addition}, which counts as part of the secret. If peers \
+                 refuse this member, copy the file from one of them without an editor"
+            );
+        });
+    }
     Ok(Some(PeerKey::of_text(&text)))
+}
+
+/// What an editor may have added. It is not removed, because members of earlier versions with the
+/// same file would then have another key.
+fn invisible_addition(text: &[u8]) -> Option<&'static str> {
+    match text {
+        [0xef, 0xbb, 0xbf, ..] => Some("a UTF-8 byte order mark (BOM)"),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Some("a UTF-16 byte order mark (BOM)"),
+        _ if !text.is_ascii() => None,
+        [first, ..] if first.is_ascii_whitespace() => Some("leading white space"),
+        _ => text.contains(&b'\r').then_some("a Windows line ending (CRLF)"),
+    }
 }
 
 /// The secret without the newline that editors and `echo` put behind it.
@@ -83,6 +106,14 @@ mod tests {
         assert_eq!(read(&long), Err("the secret must have at most 65536 bytes".into()));
         std::fs::remove_file(&path).expect("the file goes");
         assert!(text(&path).is_err());
+    }
+
+    #[test]
+    fn what_an_editor_adds_is_named() {
+        for (text, name) in [("\u{feff}a", "BOM"), ("\na", "white space"), ("a\r\nb", "CRLF")] {
+            assert!(invisible_addition(text.as_bytes()).is_some_and(|it| it.contains(name)));
+        }
+        assert_eq!(invisible_addition(b"a b\nc"), None);
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub fn main() -> ExitCode {
     let asked = flags::arguments(std::env::args_os()).and_then(|arguments| {
         let own = arguments.iter().skip(1).cloned().collect();
         let asked = flags::read(own, flags::environment(std::env::vars_os())?)?;
-        Ok((asked, arguments))
+        Ok((asked, crate::redaction::command_line(&arguments)))
     });
     match asked {
         Ok((Asked::Member(config, warnings), arguments)) => member(&config, &warnings, arguments),
@@ -57,7 +57,7 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(usage) => {
-            eprint!("{}", usage.message);
+            eprint!("{}", crate::redaction::urls(&usage.message));
             ExitCode::from(usage.code)
         }
     }
@@ -80,6 +80,11 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
         "starting"
     );
     config.log();
+    if config.has_default_data_dir
+        && let Err(warning) = crate::program::link_default_data_dir(&config.name)
+    {
+        log::warn!("{warning}");
+    }
     let early = Early::new().map_err(|error| format!("a system call failed: {error}"));
     let ended = early.and_then(|early| match is_proxy(config)? {
         true => proxy::run(config, &early, || bootstrap::peer_urls(config)),
@@ -326,7 +331,8 @@ fn first_start(
 fn unused_etcd_directory(config: &Config) -> Option<String> {
     let etcds = format!("{}.etcd", config.name);
     let is_default = config.data_dir == Path::new(&format!("{}.quorra", config.name));
-    (is_default && Path::new(&etcds).join("member").is_dir()).then_some(etcds)
+    let is_same = crate::program::default_data_dir(&config.name) == etcds;
+    (is_default && !is_same && Path::new(&etcds).join("member").is_dir()).then_some(etcds)
 }
 
 /// Who corrects a typo in the initial flags and starts again would wait for a leader for ever.

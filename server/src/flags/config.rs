@@ -81,6 +81,8 @@ pub struct Config {
     pub name: String,
     /// `--data-dir`
     pub data_dir: PathBuf,
+    /// `--data-dir` was not given.
+    pub(crate) has_default_data_dir: bool,
     /// `--wal-dir`
     pub wal_dir: Option<PathBuf>,
     /// `--listen-peer-urls`
@@ -195,7 +197,7 @@ impl Config {
         gates::check(&values, warnings)?;
         let name = addresses::name(&values, warnings);
         let data_dir = match values.text("data-dir") {
-            empty if empty.is_empty() => format!("{name}.quorra"),
+            empty if empty.is_empty() => crate::program::default_data_dir(&name),
             path => path,
         };
         let (heartbeat_interval, election_timeout) = timeouts(&values)?;
@@ -236,6 +238,7 @@ impl Config {
         let uses_client_tls = may_be_proxy || served.any(|url| url.scheme.is_secure());
         let (auth_token, issues_tokens) = auth_token(&values, source, warnings)?;
         Ok(Self {
+            has_default_data_dir: values.text("data-dir").is_empty(),
             data_dir: PathBuf::from(data_dir),
             wal_dir: Some(values.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from),
             listen_peer_urls,

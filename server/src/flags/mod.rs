@@ -241,7 +241,9 @@ fn clap_error(error: &clap::Error) -> Result<Asked, UsageError> {
     if error.kind() == clap::error::ErrorKind::DisplayHelp {
         return Ok(Asked::Text(text));
     }
-    Err(UsageError { code: 2, message: text })
+    // clap suggests `--` before an unknown flag, but the server takes no arguments.
+    let paragraphs = text.split_inclusive("\n\n").filter(|it| !it.starts_with("  tip: to pass"));
+    Err(UsageError { code: 2, message: paragraphs.collect() })
 }
 
 /// Whether a variable is meant for a member. The client's own are often set beside the server's.
@@ -395,7 +397,7 @@ mod tests {
         assert_eq!(
             warnings,
             [
-                "unrecognized environment variable ETCD_NONSENSE=1",
+                "unrecognized environment variable ETCD_NONSENSE",
                 "--max-wals=7 has no effect in quorra: old WAL and snapshot files are deleted as soon \
                  as they are no longer needed."
             ]

@@ -14,7 +14,8 @@ pub(super) fn add(
     let flags: BTreeMap<String, Flag> = table::all().map(|flag| (flag.variable(), flag)).collect();
     for (variable, mut value) in environment {
         let Some(flag) = flags.get(&variable) else {
-            warnings.push(format!("unrecognized environment variable {variable}={value}"));
+            // Unlike etcd, omit the value: it may be a password.
+            warnings.push(format!("unrecognized environment variable {variable}"));
             continue;
         };
         let problem = flag.check_outside_command_line(&value).err();

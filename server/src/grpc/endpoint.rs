@@ -53,6 +53,11 @@ impl Endpoint {
             _ => ":80",
         };
         let host = if authority.starts_with(':') { "localhost" } else { "" };
+        // Go allows brackets around any host, not only around an IPv6 address.
+        let authority = match authority.strip_prefix('[').and_then(|it| it.split_once(']')) {
+            Some((host, port)) if !host.contains(':') => format!("{host}{port}"),
+            _ => authority.to_string(),
+        };
         let url = Url::parse(&format!("{scheme}://{host}{authority}{port}"))?;
         if url.port() == 0 {
             return Err(format!("the endpoint {text:?} needs a port from 1 to 65535"));
@@ -83,6 +88,8 @@ mod tests {
             ("https://host/", "http", "https://host:443", ""),
             ("http://[::1]", "http", "http://[::1]:80", ""),
             ("http://host:1/etcd/", "http", "http://host:1", "/etcd"),
+            ("https://[127.0.0.1]:1", "http", "https://127.0.0.1:1", ""),
+            ("[host]:1", "http", "http://host:1", ""),
             (":2379", "http", "http://localhost:2379", ""),
             ("https://:2379", "http", "https://localhost:2379", ""),
             ("HTTPS://host", "http", "https://host:443", ""),

@@ -21,6 +21,9 @@ use crate::client::{ClientError, reason};
 /// How often a call is repeated that no endpoint is able to serve, and after which pause.
 const ATTEMPTS_MAX: usize = 100;
 const PAUSE: Duration = Duration::from_millis(25);
+/// How often one call logs in again. Users may change between a login and the call.
+const LOGINS_MAX: usize = 3;
+const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
 
 /// Waits for something. What goes on beside it goes on only while somebody waits.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
@@ -47,6 +50,13 @@ impl CallError {
     /// Parts of the errors for a client without a user, with an unknown one, or without the needed role.
     pub const UNAUTHORIZED: &[&str] =
         &["user name is empty", "user name not found", "permission denied"];
+
+    /// Whether an error text, or the reason of a canceled watch, calls for a new login: the token has
+    /// expired or is unknown, users have changed, or authentication was enabled after the login.
+    pub fn calls_for_login(text: &str) -> bool {
+        let reasons = ["invalid auth token", "revision of auth store is old", "user name is empty"];
+        text.rsplit_once("etcdserver: ").is_some_and(|(_, reason)| reasons.contains(&reason))
+    }
 
     /// Whether the server refused with this text.
     pub fn says(&self, text: &str) -> bool {
@@ -182,17 +192,22 @@ impl Failover {
     /// Gets a token, and shows it with every call from now on.
     pub async fn log_in(&self) -> Result<(), CallError> {
         let Some((name, password)) = self.settings.user.clone() else { return Ok(()) };
-        *lock(&self.state.token) = None;
         let request = AuthenticateRequest { name, password };
-        let method = "etcdserverpb.Auth/Authenticate";
-        let answer = self.repeated::<AuthenticateResponse>(method, &request, Kind::Read);
+        let answer = self.repeated::<AuthenticateResponse>(AUTHENTICATE, &request, Kind::Read);
         match answer.await {
             Ok(answer) => *lock(&self.state.token) = Some(answer.token),
             // As in etcdctl: where nobody must log in, nobody has to.
-            Err(error) if error.says("etcdserver: authentication is not enabled") => {}
+            Err(error) if error.says("etcdserver: authentication is not enabled") => {
+                *lock(&self.state.token) = None;
+            }
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// Whether this client has a password, and a new login may overcome an error with this text.
+    pub fn login_may_help(&self, text: &str) -> bool {
+        self.settings.user.is_some() && CallError::calls_for_login(text)
     }
 
     /// How long a command may take.
@@ -233,17 +248,13 @@ impl Failover {
         request: &impl Message,
         kind: Kind,
     ) -> Result<A, CallError> {
-        let answer = self.repeated(method, request, kind).await;
-        let outdated = answer.as_ref().is_err_and(|error| {
-            error.says("etcdserver: invalid auth token")
-                || error.says("etcdserver: revision of auth store is old")
-                || error.says("etcdserver: user name is empty") && self.settings.user.is_some()
-        });
-        if !outdated {
-            return answer;
+        for _ in 0..LOGINS_MAX {
+            match self.repeated(method, request, kind).await {
+                Err(CallError::Refused(status)) if self.login_may_help(&status.message) => {}
+                answer => return answer,
+            }
+            self.log_in().await?;
         }
-        // The token has expired, or somebody has changed users since.
-        self.log_in().await?;
         self.repeated(method, request, kind).await
     }
 
@@ -339,7 +350,7 @@ impl Failover {
         if self.settings.debug {
             eprintln!("{method} at {}", self.endpoints[at]);
         }
-        let token = lock(&self.state.token).clone();
+        let token = lock(&self.state.token).clone().filter(|_| method != AUTHENTICATE);
         let metadata: Vec<_> =
             metadata.iter().cloned().chain(token.map(|token| ("token", token))).collect();
         let kept = lock(&self.state.connections).get(at).cloned().flatten();

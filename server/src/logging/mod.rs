@@ -18,6 +18,8 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 pub use settings::{Format, Output, Rotation, Settings};
 use sink::Sink;
 
+use crate::redaction;
+
 struct Logger {
     format: Format,
     sinks: Mutex<Vec<Sink>>,
@@ -92,9 +94,10 @@ fn line(format: Format, record: &Record<'_>, now: SystemTime) -> String {
         fields.add("fields", &serde_json::Value::from("lost"));
     }
     let (fields, caller) = (fields.0, caller(record));
+    let message = redaction::urls(&record.args().to_string());
     match format {
         Format::Json => {
-            let message = serde_json::Value::from(record.args().to_string());
+            let message = serde_json::Value::from(message);
             let caller = serde_json::Value::from(caller);
             format!(
                 "{{\"level\":\"{level}\",\"ts\":\"{time}\",\"caller\":{caller},\
@@ -102,7 +105,7 @@ fn line(format: Format, record: &Record<'_>, now: SystemTime) -> String {
             )
         }
         Format::Console => {
-            let message = record.args().to_string().replace('\n', "\\n");
+            let message = message.replace('\n', "\\n");
             match fields.strip_prefix(',') {
                 Some(fields) => format!("{time}\t{level}\t{caller}\t{message}\t{{{fields}}}\n"),
                 None => format!("{time}\t{level}\t{caller}\t{message}\n"),
@@ -133,7 +136,7 @@ impl<'a> VisitSource<'a> for Fields {
             (Some(flag), _, _) => flag.into(),
             (_, Some(number), _) => number.into(),
             (_, _, Some(number)) => number.into(),
-            _ => value.to_string().into(),
+            _ => redaction::urls(&value.to_string()).into(),
         };
         self.add(key.as_str(), &value);
         Ok(())

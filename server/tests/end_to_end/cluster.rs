@@ -156,7 +156,8 @@ impl Member {
         self.spawn(Command::new("sh").args(program), &[]);
     }
 
-    fn spawn(&mut self, command: &mut Command, flags: &[String]) {
+    /// With a command that already has its program, environment and working directory.
+    pub(crate) fn spawn(&mut self, command: &mut Command, flags: &[String]) {
         let log = File::options().create(true).append(true).open(&self.log);
         let child = command
             .args(&self.flags)

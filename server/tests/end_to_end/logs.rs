@@ -1,6 +1,8 @@
 //! The log has what operators and their scripts search etcd's log for.
 
 use std::fs;
+use std::io::{self, Write};
+use std::net::TcpListener;
 
 use serde_json::json;
 
@@ -13,6 +15,7 @@ fn listeners_and_administrative_changes_are_logged_once() {
     let mut cluster = Cluster::start("logs", 1);
     let (endpoint, member) = (cluster.endpoints(), &mut cluster.members[0]);
     member.wait_for_line(&["serving client traffic", &member.client.address]);
+    member.wait_for_line(&["grpc service status changed", r#""status":"SERVING""#]);
     member.wait_for_line(&["serving peer traffic", &member.peer.address]);
     member.wait_for_line(&["serving the dashboard", &format!("{endpoint}/ui/")]);
     read(&member.client, "maintenance/alarm", &json!({ "action": "ACTIVATE", "alarm": "NOSPACE" }));
@@ -61,4 +64,20 @@ fn peers_are_named_and_another_cluster_is_reported_in_the_words_of_etcd() {
         member.start_with(&["--initial-cluster-token=another".into()]);
     }
     cluster.members[2].wait_for_line(&[r#""error":"cluster ID mismatch""#]);
+}
+
+#[test]
+fn a_peer_url_that_leads_to_an_http_proxy_is_named() {
+    let mut cluster = Cluster::new("logs-proxy", 2);
+    let proxy = TcpListener::bind(&cluster.members[1].peer.address).expect("the port is free");
+    std::thread::spawn(move || {
+        for mut stream in proxy.incoming().flatten() {
+            let refusal =
+                b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+            let _closed =
+                stream.write_all(refusal).and_then(|()| io::copy(&mut stream, &mut io::sink()));
+        }
+    });
+    cluster.members[0].start();
+    cluster.members[0].wait_for_line(&["responds with HTTP", "a proxy in TCP mode"]);
 }

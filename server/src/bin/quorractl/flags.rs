@@ -35,8 +35,20 @@ pub(crate) fn boolean(name: &'static str, help: &'static str) -> Arg {
 
 /// A flag with a whole number.
 pub(crate) fn number(name: &'static str, help: &'static str) -> Arg {
-    let parse = |text: &str| text.parse::<i64>().map_err(|_| NOT_A_NUMBER.to_string());
+    let parse = |text: &str| integer(text).ok_or(NOT_A_NUMBER);
     valued(name, help).value_name("NUMBER").value_parser(parse)
+}
+
+/// Decimal, or with Go's prefixes and underscores. Unlike in Go, a leading zero does not mean octal.
+fn integer(text: &str) -> Option<i64> {
+    let digits = text.to_ascii_lowercase().replace('_', "");
+    let (radix, digits) = match digits.split_at_checked(2) {
+        Some(("0x", digits)) => (16, digits),
+        Some(("0o", digits)) => (8, digits),
+        Some(("0b", digits)) => (2, digits),
+        _ => (10, digits.as_str()),
+    };
+    i64::from_str_radix(digits, radix).ok().filter(|_| !text.split('_').any(str::is_empty))
 }
 
 fn duration(name: &'static str, help: &'static str) -> Arg {

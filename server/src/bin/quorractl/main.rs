@@ -13,6 +13,7 @@ mod flags;
 mod go;
 mod help;
 mod insight;
+mod order;
 mod password;
 #[cfg(test)]
 mod reference;
@@ -32,9 +33,14 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use api::Api;
 use failure::{Failure, Outcome};
 use flags::Flags;
+use order::ETCDCTL_GROUPS;
 
 /// etcdctl's exit code for a v2 verb that there is not.
 const NO_HELP: u8 = 3;
+/// The subcommands that Quorra adds to `member`.
+const OWN_MEMBER_SUBCOMMANDS: [&str; 2] = ["replace", "retire"];
+const NO_DIRECTORY_BACKUP: &str = "backup does not copy a data directory. To back up the keys of both \
+    APIs, run: quorractl --api 3 snapshot save FILE";
 
 fn main() -> ExitCode {
     let mut out = io::stdout().lock();
@@ -69,32 +75,58 @@ fn run(
     let api = Api::of(&arguments, variable).map_err(|reason| Failure::new(1, reason))?;
     let command = help::arranged(command(api), api);
     let arguments = flags::normalise(arguments, &command);
-    let is_group =
-        |name: &&String| command.find_subcommand(name).is_some_and(Command::has_subcommands);
-    let group = arguments.iter().find(is_group).cloned();
     // What is no text goes on as it was given: keys and values may be any bytes.
     let exact = |(text, given): (String, OsString)| match given.to_str() {
         Some(_) => text.into(),
         None => given,
     };
-    let arguments = arguments.into_iter().zip(given).map(exact);
+    let mut arguments: Vec<OsString> = arguments.into_iter().zip(given).map(exact).collect();
+    let path = match api {
+        Api::V2 => Vec::new(),
+        Api::V3 => order::subcommands_first(&mut arguments, &command),
+    };
+    if path == ["backup"]
+        && arguments.iter().any(|it| it.as_encoded_bytes().starts_with(b"--backup-dir"))
+    {
+        return Err(Failure::usage(NO_DIRECTORY_BACKUP));
+    }
     let arguments = std::iter::once("quorractl".into()).chain(arguments);
-    let error = match command.clone().try_get_matches_from(arguments) {
+    let error = match command.clone().try_get_matches_from(arguments.clone()) {
         Ok(matches) if matches.get_flag("man") => return Ok(write!(out, "{}", help::manual())?),
         Ok(matches) => return perform(api, &matches, &environment, command, out),
         Err(error) if error.exit_code() == 0 => return Ok(write!(out, "{error}")?),
         Err(error) => error,
     };
-    // Below a group, etcdctl's v3 answers every other verb with help.
-    let help = group.filter(|_| api == Api::V3 && error.kind() == ErrorKind::InvalidSubcommand);
-    match help.and_then(|group| group_help(command, &[&group])) {
+    // etcdctl fails if the line also has a flag that the group does not know.
+    let has_valid_flags = || {
+        let with_words = |group: Command| group.arg(Arg::new("words").num_args(0..));
+        let parsed =
+            command.clone().mut_subcommand(path[0], with_words).try_get_matches_from(arguments);
+        parsed.err().is_none_or(|error| error.exit_code() == 0)
+    };
+    let prints_help = etcdctl_prints_help(&path, &error) && has_valid_flags();
+    match group_help(command.clone(), &path).filter(|_| prints_help) {
         Some(help) => Ok(write!(out, "{help}")?),
-        None => Err(refusal(api, &error)),
+        None => Err(refusal(api, &path, &error)),
     }
 }
 
+/// Whether the error is an unknown subcommand in one of etcdctl's groups. A typo in one of Quorra's own
+/// subcommands must fail instead, or a script would seem to succeed.
+fn etcdctl_prints_help(path: &[&str], error: &clap::Error) -> bool {
+    let ([group], Some(ContextValue::String(word))) =
+        (path, error.get(ContextKind::InvalidSubcommand))
+    else {
+        return false;
+    };
+    let resembles =
+        |own: &&str| own.starts_with(word) || strsim::damerau_levenshtein(own, word) <= 2;
+    let is_own = *group == "member" && OWN_MEMBER_SUBCOMMANDS.iter().any(resembles);
+    ETCDCTL_GROUPS.contains(group) && !is_own
+}
+
 /// Why a command line is refused. What etcdctl has no verb for, its v2 has no help for either.
-fn refusal(api: Api, error: &clap::Error) -> Failure {
+fn refusal(api: Api, path: &[&str], error: &clap::Error) -> Failure {
     let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand) else {
         let message = match api {
             Api::V2 => None,
@@ -105,17 +137,22 @@ fn refusal(api: Api, error: &clap::Error) -> Failure {
     };
     let has = |commands: Vec<Command>| commands.iter().any(|it| it.get_name() == verb);
     match api {
+        Api::V2 if verb == "backup" => Failure::new(NO_HELP, NO_DIRECTORY_BACKUP),
         Api::V2 if has(v3::commands()) || has(insight::commands(Api::V3)) => Failure::new(
             NO_HELP,
             format!("{verb} is a subcommand of the v3 API. Run: quorractl --api 3 {verb}"),
         ),
         Api::V2 => Failure::new(NO_HELP, format!("No help topic for '{verb}'")),
-        Api::V3 if has(v2::commands()) => Failure::usage(format!(
+        Api::V3 if path.is_empty() && has(v2::commands()) => Failure::usage(format!(
             "{verb} is a subcommand of the v2 API. Run: quorractl --api 2 {verb}"
         )),
-        Api::V3 => Failure::usage(format!(
-            "unknown command \"{verb}\" for \"etcdctl\"\nRun 'quorractl --help' for usage."
-        )),
+        Api::V3 => {
+            let program = quorra::program::etcd_name().unwrap_or("quorractl");
+            let parent = [&[program], path].concat().join(" ");
+            Failure::usage(format!(
+                "unknown command \"{verb}\" for \"{parent}\"\nRun '{parent} --help' for usage."
+            ))
+        }
     }
 }
 
@@ -166,6 +203,9 @@ fn perform(
         matches = below;
     }
     if let Some(help) = group_help(command, &path) {
+        if let Some(group) = path.first().filter(|group| !ETCDCTL_GROUPS.contains(group)) {
+            return Err(Failure::usage(format!("{group} needs a subcommand\n\n{help}")));
+        }
         return Ok(write!(out, "{help}")?);
     }
     let flags = Flags::new(matches, environment);
@@ -308,7 +348,7 @@ mod tests {
             assert_eq!(said(arguments).as_ref(), Err(&no_help), "{arguments:?}");
         }
         let rows: [(&[&str], &str); 5] = [
-            (&["bogus"], "Error: unknown command \"bogus\" for \"etcdctl\"\n"),
+            (&["bogus"], "Error: unknown command \"bogus\" for \"quorractl\"\n"),
             (&["get", "--bogus", "a"], "Error: unknown flag: --bogus\n"),
             (&["put", "a", "-1"], "Error: unknown shorthand flag: '1' in -1\n"),
             (&["get", "a", "--limit"], "Error: flag needs an argument: --limit\n"),

@@ -24,7 +24,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          other flags and ETCD_* variables are then ignored."),
     (MEMBER, "data-dir", "DIR", Text, "",
         "Directory in which this member stores its data. The default is NAME.quorra in the \
-         working directory, where NAME is the value of --name."),
+         working directory, where NAME is the value of --name. If the binary is named etcd and \
+         NAME.quorra does not exist, it is NAME.etcd, and NAME.quorra becomes a link to it."),
     (MEMBER, "wal-dir", "DIR", Text, "",
         "Directory for the write-ahead log (WAL), for example on a disk of its own. It must be given \
          at every start. The default is member/wal in the data directory."),

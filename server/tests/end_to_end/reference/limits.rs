@@ -231,6 +231,18 @@ fn connections() -> Vec<Row> {
             "The request fails with status 408.",
         ),
         row(
+            "Work to verify a certificate chain",
+            format!(
+                "{} possible issuers, and {} comparisons of names and policies",
+                count(integer("server/src/tls/x509/chain.rs", "CANDIDATES_MAX")),
+                count(integer("server/src/tls/x509/chain.rs", "COMPARISONS_MAX"))
+            ),
+            format!(
+                "The handshake fails. The log has at most {} of the reason for any refusal.",
+                size(integer("server/src/tls/reason.rs", "REASON_BYTES_MAX"))
+            ),
+        ),
+        row(
             "Time for a TLS handshake",
             duration("server/src/reactor/handshakes.rs", "HANDSHAKE_TIME_MAX"),
             format!(

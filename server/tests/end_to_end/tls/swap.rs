@@ -1,6 +1,8 @@
 //! Certificates, keys and authorities change under a cluster that is at work.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -129,6 +131,50 @@ fn a_broken_new_file_leaves_the_old_certificate_in_use() {
         get(&guest, &member.client, "/health").is_err().then_some(())
     });
     assert_eq!(load.end(), Vec::<String>::new(), "no request has failed");
+}
+
+#[test]
+fn a_new_crl_closes_the_connections_that_it_revokes() {
+    let mut fortress = Fortress::new("tls-revoke");
+    for (name, serial) in [("guest", 0x81), ("infra2", 0x1234)] {
+        fortress
+            .authority
+            .issue(&Subject { serial, ..LOCAL }, &Pair::at(&fortress.directory, name));
+    }
+    fortress.cluster.members.iter_mut().for_each(Member::start);
+    fortress.cluster.members.iter().for_each(Member::wait_until_healthy);
+    let member = &fortress.cluster.members[0];
+    let guest = client(&fortress.ca, Some(&Pair::at(&fortress.directory, "guest")));
+    let connect = |tls: &ClientTls| {
+        let socket = TcpStream::connect(&member.client.address).expect("it listens");
+        BufReader::new(rustls::StreamOwned::new(
+            tls.begin(member.client.host()).expect("a session"),
+            socket,
+        ))
+    };
+    let mut connections = [&guest, &fortress.tls].map(connect);
+    let mut are_served = || {
+        connections.each_mut().map(|stream| {
+            let sent = stream.get_mut().write_all(b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n");
+            sent.and_then(|()| stream.skip_until(b'}')).is_ok_and(|bytes| bytes > 0)
+        })
+    };
+    assert_eq!(are_served(), [true, true]);
+    replace(&fortress.revoked, &fortress.authority.revoke(&[0x81]));
+    member.wait_for_line(&["closed connections whose certificate is revoked"]);
+    assert_eq!(are_served(), [false, true]);
+
+    let wait_for_peers = |count| {
+        wait_for("the number of active peers", || {
+            let page = member.get("/metrics").ok()?;
+            let is_active =
+                |line: &&str| line.starts_with("etcd_network_active_peers") && line.ends_with(" 1");
+            (page.text().lines().filter(is_active).count() == count).then_some(())
+        })
+    };
+    wait_for_peers(2);
+    replace(&fortress.revoked, &fortress.authority.revoke(&[0x1234]));
+    wait_for_peers(1);
 }
 
 /// Copies a certificate that is about to be replaced.

@@ -2,11 +2,12 @@
 //! gateway where that does not get through: behind a proxy, or on a member of an earlier build.
 
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorra::client::{Client, ClientError, Limits, Request};
+use quorra::grpc::CallError;
 use serde_json::{Value, json};
 
 use super::rpc::Rpc;
@@ -21,6 +22,8 @@ pub(super) const CONNECT_TIME: Duration = Duration::from_secs(2);
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// The only call that changes something.
 const WRITE: &str = "kv/txn";
+const LOGIN_INTERVAL: Duration = Duration::from_secs(30);
+const LOGIN: &str = "auth/authenticate";
 /// What a login ends with that has found no majority.
 const LEADERLESS: [&str; 3] = ["request timed out", "no leader", "leader changed"];
 /// What is said of a call for which a password is not enough.
@@ -34,6 +37,9 @@ pub(super) struct Source {
     endpoints: Vec<Endpoint>,
     /// Who answered last.
     at: usize,
+    /// The name and password with which an ended token is replaced.
+    user: Option<(String, String)>,
+    last_login: Instant,
     /// The login got no answer: the password goes with each call.
     pub(super) lacks_token: bool,
 }
@@ -68,7 +74,15 @@ impl Source {
         let given = given.iter().map(|text| Endpoint::parse(text, scheme).map_err(usage));
         let given = given.collect::<Result<Vec<_>, _>>()?;
         let endpoints = found.endpoints.into_iter().chain(given).collect();
-        let mut source = Self { client, rpc, endpoints, at: 0, lacks_token: false };
+        let mut source = Self {
+            client,
+            rpc,
+            endpoints,
+            at: 0,
+            user: None,
+            last_login: Instant::now(),
+            lacks_token: false,
+        };
         source.log_in(flags, out)?;
         Ok(source)
     }
@@ -89,9 +103,24 @@ impl Source {
             return Ok(());
         }
         let Some(user) = flags.text_or("user", &["USER", "USERNAME"]) else { return Ok(()) };
-        let (name, password) = password::of_user(user, flags, out)?;
+        self.user = Some(password::of_user(user, flags, out)?);
+        self.authenticate()
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        self.user.is_some()
+    }
+
+    /// A login without a leader takes long, so it is not repeated for every call.
+    fn is_login_due(&self) -> bool {
+        self.has_password() && (!self.lacks_token || self.last_login.elapsed() >= LOGIN_INTERVAL)
+    }
+
+    fn authenticate(&mut self) -> Result<(), Failure> {
+        let Some((name, password)) = self.user.clone() else { return Ok(()) };
+        (self.lacks_token, self.last_login) = (false, Instant::now());
         let login = json!({ "name": name, "password": password });
-        match self.call("auth/authenticate", &login) {
+        match self.call(LOGIN, &login) {
             Ok(answer) => {
                 self.authorize(answer["token"].as_str().unwrap_or_default().to_owned());
                 Ok(())
@@ -122,7 +151,14 @@ impl Source {
     /// Other endpoints, with the same certificates and token.
     pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
         let rpc = self.rpc.as_ref().map(Rpc::unconnected);
-        Self { client: self.client.unconnected(), rpc, endpoints, at: 0, ..*self }
+        Self {
+            client: self.client.unconnected(),
+            rpc,
+            endpoints,
+            at: 0,
+            user: self.user.clone(),
+            ..*self
+        }
     }
 
     /// What `/v3/` answers there; its own words, if it refuses.
@@ -138,9 +174,17 @@ impl Source {
         time: Duration,
     ) -> Result<Value, Failure> {
         let (mut reasons, body) = (String::new(), body.to_string());
+        let first = self.at;
         for turn in 0..self.endpoints.len() {
-            let at = (self.at + turn) % self.endpoints.len();
-            let (outcome, endpoint) = (self.ask(at, path, &body, time), &self.endpoints[at]);
+            let at = (first + turn) % self.endpoints.len();
+            let mut outcome = self.ask(at, path, &body, time);
+            let is_rejected =
+                matches!(&outcome, Err(Miss::Refused(it)) if CallError::calls_for_login(it));
+            if is_rejected && path != LOGIN && self.is_login_due() {
+                self.authenticate()?;
+                outcome = self.ask(at, path, &body, time);
+            }
+            let endpoint = &self.endpoints[at];
             let text = match outcome {
                 Ok(told) => {
                     self.at = at;

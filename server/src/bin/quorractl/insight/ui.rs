@@ -7,6 +7,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use clap::Command;
@@ -52,9 +53,9 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         .map_err(|_| Failure::usage("--port must be between 0 and 65535"))?;
     let mut source = Source::open(flags, out)?.by_gateway();
     source.call("quorra/overview", &json!({}))?;
-    let (client, endpoint) = source.answering();
+    let (_, endpoint) = source.answering();
     let forwarder = Forwarder {
-        client,
+        source: Mutex::new(source.at(vec![endpoint.clone()])),
         endpoint,
         secret_of_address: secret()?,
         secret_of_tab: secret()?,
@@ -62,7 +63,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     if source.lacks_token {
-        eprintln!("Authentication needs a leader. To see keys, run this again when there is one.");
+        eprintln!("Authentication needs a leader. Keys are shown once there is one.");
     }
     // First: whoever has read the address goes on, and would write into the midst of this line.
     eprintln!("Serving the dashboard of {endpoint} until Ctrl-C. This URL works once:");
@@ -86,7 +87,7 @@ fn secret() -> io::Result<String> {
 }
 
 struct Forwarder<'a> {
-    client: &'a Client,
+    source: Mutex<Source>,
     endpoint: &'a Endpoint,
     secret_of_address: String,
     secret_of_tab: String,
@@ -94,6 +95,19 @@ struct Forwarder<'a> {
 }
 
 impl Forwarder<'_> {
+    /// A client for one request. Responses are relayed unread, so the token is tried first, and
+    /// replaced if it has ended.
+    fn client(&self, needs_token: bool) -> Client {
+        let source = || self.source.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = source().at(vec![self.endpoint.clone()]);
+        if needs_token && own.has_password() {
+            // The relayed request shows any failure to the user.
+            let _failed = own.call("quorra/overview", &json!({}));
+            *source() = own.at(vec![self.endpoint.clone()]);
+        }
+        own.answering().0.unconnected()
+    }
+
     /// Answers one request.
     fn serve(&self, browser: &TcpStream) -> io::Result<()> {
         let timed = Timed { browser, until: Instant::now() + REQUEST_TIME_MAX };
@@ -133,10 +147,10 @@ impl Forwarder<'_> {
         }
         let path = format!("{}{path}", self.endpoint.base);
         let request = Request { method, path: &path, content_type: "", body: &body };
-        // Once this tool's token has expired, the page asks for a login of its own.
+        // The user may also log in on the dashboard.
         let login = field("authorization").map(|token| ("Authorization", token));
         let fields = Vec::from_iter(login.into_iter().chain([("X-Quorra-UI", "1")]));
-        self.client
+        self.client(is_tab && login.is_none())
             .relay(&self.endpoint.url, &request, &fields, browser)
             .or_else(|error| answer(browser, "502 Bad Gateway", &connect::describe(&error)))
     }

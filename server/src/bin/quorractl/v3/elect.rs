@@ -71,8 +71,10 @@ async fn campaign(
         }
     }
     tokio::select! {
-        () = interrupts.next() => Ok(place.leave().await?),
-        () = place.lost() => Err(failed(ERROR, "elect: session expired")),
+        () = interrupts.next() => Ok(place.leave().await.map(drop)?),
+        cause = place.lost() => {
+            Err(failed(ERROR, format!("elect: session expired: leadership is lost, because {cause}")))
+        }
     }
 }
 

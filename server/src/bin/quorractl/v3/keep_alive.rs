@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use quorra::grpc::Call;
+use quorra_net::grpc::Code;
 use quorra_net::proto::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::client::Client;
+use super::client::{CallError, Client};
 
 /// How long the first renewal may take, before the lease's time is known.
 const FIRST: Duration = Duration::from_secs(5);
@@ -20,8 +21,11 @@ pub(super) struct KeepAlive {
     lease: i64,
     /// None before the first renewal, and when it broke.
     call: Option<Call>,
-    /// Whether an answer is awaited on it.
-    asked: bool,
+    /// When the request was sent whose response is awaited.
+    asked: Option<Instant>,
+    needs_login: bool,
+    /// Why the last renewal or login was refused, unless a renewal has succeeded since.
+    pub(super) refusal: Option<CallError>,
     /// When the next renewal is due.
     due: Instant,
     /// When the lease is over unless it is renewed.
@@ -33,16 +37,31 @@ impl KeepAlive {
     pub(super) fn new(client: &Client, lease: i64) -> Self {
         let due = Instant::now();
         let client = client.clone();
-        Self { client, lease, call: None, asked: false, due, end: due + FIRST }
+        Self {
+            client,
+            lease,
+            call: None,
+            asked: None,
+            needs_login: false,
+            refusal: None,
+            due,
+            end: due + FIRST,
+        }
+    }
+
+    /// The same for a lease that is known to last until `end`.
+    pub(super) fn lasting_until(self, end: Instant) -> Self {
+        Self { end, ..self }
     }
 
     /// Waits for the next renewal; none when the lease is gone. To stop waiting loses nothing.
     pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
-        let answer = timeout_at(self.end, self.renew()).await.ok()?;
+        // The member counts the TTL from some time after the request was sent.
+        let (asked, answer) = timeout_at(self.end, self.renew()).await.ok()?;
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
-        self.due = Instant::now() + time / 3;
-        self.end = Instant::now() + time;
+        self.due = asked + time / 3;
+        self.end = asked + time;
         Some(answer)
     }
 
@@ -51,26 +70,46 @@ impl KeepAlive {
         while self.renewed().await.is_some() {}
     }
 
-    async fn renew(&mut self) -> LeaseKeepAliveResponse {
+    async fn renew(&mut self) -> (Instant, LeaseKeepAliveResponse) {
+        // The first retry is immediate: an expired token must not cost a short lease its time.
+        let mut pause = Duration::ZERO;
         loop {
-            if self.call.is_none() {
-                self.asked = false;
-                let begun = self.client.stream("etcdserverpb.Lease/LeaseKeepAlive", &[]).await;
-                self.call = begun.ok();
-            }
-            if let Some(call) = &mut self.call {
-                if !self.asked {
-                    // An error here is told again by the answer.
-                    let _over = call.send(&LeaseKeepAliveRequest { id: self.lease }, false);
-                    self.asked = true;
+            match self.attempt().await {
+                Ok(Some(renewal)) => {
+                    self.refusal = None;
+                    return renewal;
                 }
-                if let Ok(Some(answer)) = call.next().await {
-                    self.asked = false;
-                    return answer;
+                Ok(None) => {}
+                Err(CallError::Refused(status)) if status.code == Code::Unavailable => {}
+                Err(error) => {
+                    self.needs_login |= self.client.login_may_help(&error.to_string());
+                    self.refusal = Some(error);
                 }
-                self.call = None;
             }
-            sleep(PAUSE).await;
+            (self.call, self.asked) = (None, None);
+            sleep(std::mem::replace(&mut pause, PAUSE)).await;
         }
+    }
+
+    /// One renewal, with the time of its request. None if the member has ended the stream.
+    async fn attempt(&mut self) -> Result<Option<(Instant, LeaseKeepAliveResponse)>, CallError> {
+        if self.needs_login {
+            self.client.log_in().await?;
+            self.needs_login = false;
+        }
+        let call = match &mut self.call {
+            Some(call) => call,
+            none => {
+                none.insert(self.client.stream("etcdserverpb.Lease/LeaseKeepAlive", &[]).await?)
+            }
+        };
+        let asked = *self.asked.get_or_insert_with(|| {
+            // The response repeats any error.
+            let _over = call.send(&LeaseKeepAliveRequest { id: self.lease }, false);
+            Instant::now()
+        });
+        let answer = call.next().await.map_err(CallError::Refused)?;
+        self.asked = None;
+        Ok(answer.map(|answer| (asked, answer)))
     }
 }

@@ -103,11 +103,15 @@ fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
     let mut renewals = KeepAlive::new(&client, id);
     if flags.is_set("once") {
         let gone = || failed(BAD_CONNECTION, "etcdserver: requested lease not found");
-        let renewed = wait(renewals.renewed()).ok_or_else(gone)?;
+        let renewed = wait(renewals.renewed());
+        let renewed = renewed.ok_or_else(|| renewals.refusal.map_or_else(gone, connection))?;
         return style.print(&Renewed(renewed), out);
     }
     while let Some(renewed) = wait(renewals.renewed()) {
         style.print(&Renewed(renewed), out)?;
+    }
+    if let Some(refusal) = renewals.refusal {
+        return Err(connection(refusal));
     }
     if style.is_simple() {
         writeln!(out, "lease {id:016x} expired or revoked.")?;

@@ -5,11 +5,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Command;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command as Process;
 
 use super::client::{Client, wait};
 use super::print::Style;
-use super::session::{Interrupts, Place};
+use super::session::{Interrupts, KEY_GONE, Place};
 use super::{BAD_ARGUMENTS, ERROR, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, verb};
@@ -34,7 +35,8 @@ pub(super) fn command() -> Command {
         .value_name("SECONDS"),
     )
     .after_help(
-        "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV.",
+        "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV. If \
+         the lock is lost, quorractl sends SIGTERM to COMMAND, waits for it, and exits with 1.",
     )
 }
 
@@ -67,17 +69,21 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
             let ended = execute(program, arguments, &mut place).await;
             let left = place.leave().await;
             ended?;
-            return Ok(left?);
+            return if left? { Ok(()) } else { Err(lost(KEY_GONE)) };
         }
         style.print(&held, out)?;
         tokio::select! {
-            () = interrupts.next() => Ok(place.leave().await?),
-            () = place.lost() => Err(failed(ERROR, "session expired")),
+            () = interrupts.next() => Ok(place.leave().await.map(drop)?),
+            cause = place.lost() => Err(lost(&cause)),
         }
     })
 }
 
-/// Runs a command; its exit code is ours.
+fn lost(cause: &str) -> Failure {
+    failed(ERROR, format!("session expired: the lock is lost, because {cause}"))
+}
+
+/// Runs a command. Its exit code is ours, unless the lock is lost.
 async fn execute(program: &str, arguments: &[&str], place: &mut Place) -> Outcome {
     let child = Process::new(program)
         .args(arguments)
@@ -88,8 +94,16 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place) -> Outcom
     let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
     let status = tokio::select! {
         status = child.wait() => status?,
-        // Nobody can take the command back: it goes on without the lock, as with etcdctl.
-        () = place.lost() => child.wait().await?,
+        cause = place.lost() => {
+            if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+                match kill_process(pid, Signal::TERM) {
+                    Ok(()) => eprintln!("The lock is lost. Sent SIGTERM to {program}."),
+                    Err(error) => eprintln!("The lock is lost. Cannot stop {program}: {error}"),
+                }
+            }
+            child.wait().await?;
+            return Err(lost(&cause));
+        }
     };
     let code = match status.code() {
         Some(0) => return Ok(()),

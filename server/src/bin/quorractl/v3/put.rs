@@ -67,7 +67,8 @@ pub(super) fn request(
             value
         }
     };
-    let lease = go::parse_int(flags.text("lease").unwrap_or("0"), 16);
+    // An empty ID is an error: the key would never expire.
+    let lease = go::parse_int(flags.texts("lease").pop().unwrap_or("0"), 16);
     Ok(PutRequest {
         key: key.to_vec().into(),
         value: value.into(),

@@ -12,6 +12,7 @@ use quorra_net::proto::{
     PutResponse, RangeRequest, RangeResponse, WatchCreateRequest,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Instant, sleep};
 
 use super::client::{CallError, Client, Kind};
 use super::keep_alive::KeepAlive;
@@ -27,6 +28,10 @@ const NO_PUTS: i32 = 0;
 const ASCEND: i32 = 1;
 const DESCEND: i32 = 2;
 const BY_CREATION: i32 = 2;
+/// The pause before a failed check of the own key is repeated.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Why a place is lost whose key no longer exists.
+pub(super) const KEY_GONE: &str = "its lease has ended, or its key was deleted";
 
 /// Ctrl-C, and the system's word to end.
 pub(super) struct Interrupts {
@@ -75,7 +80,9 @@ impl Place {
         let ttl = i64::try_from(time.as_secs()).expect("a session is short");
         let request = LeaseGrantRequest { ttl, id: 0 };
         let method = "etcdserverpb.Lease/LeaseGrant";
-        let lease = client.ask::<LeaseGrantResponse>(method, &request, Kind::Write).await?.id;
+        let granted: LeaseGrantResponse = client.ask(method, &request, Kind::Write).await?;
+        let (lease, end) =
+            (granted.id, Instant::now() + Duration::from_secs(granted.ttl.unsigned_abs()));
         let key = Bytes::from(format!("{name}/{lease:x}"));
         let value = Bytes::copy_from_slice(value.as_bytes());
         let request = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
@@ -83,7 +90,7 @@ impl Place {
         let revision = header(put.header.as_ref()).revision;
         Ok(Self {
             client: client.clone(),
-            lease: KeepAlive::new(client, lease),
+            lease: KeepAlive::new(client, lease).lasting_until(end),
             prefix: format!("{name}/"),
             key,
             revision,
@@ -96,34 +103,72 @@ impl Place {
     /// # Errors
     /// Our own place is gone: its lease was not renewed in time.
     pub(super) async fn reach_front(&mut self) -> Result<RangeResponse, Failure> {
-        let turn = wait_for_turn(&self.client, &self.prefix, self.revision);
-        let has_waited = tokio::select! {
-            turn = turn => turn?,
-            () = self.lease.ended() => true,
+        let expired = || failed(ERROR, "mutex: session is expired");
+        let turn = async {
+            let has_waited = wait_for_turn(&self.client, &self.prefix, self.revision).await?;
+            read(&self.client, &self.key).await.map(|own| (has_waited, own))
         };
-        let request = RangeRequest { key: self.key.clone(), ..RangeRequest::default() };
-        let own: RangeResponse =
-            self.client.ask("etcdserverpb.KV/Range", &request, Kind::Read).await?;
+        let (has_waited, own) = tokio::select! {
+            turn = turn => turn?,
+            // The key may still exist after an outage, but that does not make it the first.
+            () = self.lease.ended() => return Err(expired()),
+        };
         if has_waited {
             self.reached = header(own.header.as_ref()).revision;
         }
-        match own.kvs.is_empty() {
-            true => Err(failed(ERROR, "mutex: session is expired")),
-            false => Ok(own),
+        if own.kvs.is_empty() { Err(expired()) } else { Ok(own) }
+    }
+
+    /// Waits until the place is lost, and returns the cause.
+    pub(super) async fn lost(&mut self) -> String {
+        tokio::select! {
+            () = self.lease.ended() => {}
+            () = deleted(&self.client, &self.key) => return KEY_GONE.into(),
+        }
+        match &self.lease.refusal {
+            Some(refusal) => format!("its lease could not be renewed ({refusal})"),
+            None => "its lease has ended, or could not be renewed in time".into(),
         }
     }
 
-    /// Waits until the place is lost because its lease could not be renewed.
-    pub(super) async fn lost(&mut self) {
-        self.lease.ended().await;
-    }
-
-    /// Leaves the queue.
-    pub(super) async fn leave(&self) -> Result<(), CallError> {
+    /// Leaves the queue. Returns whether the key still existed.
+    pub(super) async fn leave(&self) -> Result<bool, CallError> {
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
         let method = "etcdserverpb.KV/DeleteRange";
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
-        self.client.within(self.client.command_timeout(), left).await.map(|_| ())
+        self.client.within(self.client.command_timeout(), left).await.map(|left| left.deleted > 0)
+    }
+}
+
+async fn read(client: &Client, key: &Bytes) -> Result<RangeResponse, CallError> {
+    let request = RangeRequest { key: key.clone(), ..RangeRequest::default() };
+    client.ask("etcdserverpb.KV/Range", &request, Kind::Read).await
+}
+
+/// Waits until a key is known not to exist.
+async fn deleted(client: &Client, key: &Bytes) {
+    loop {
+        if let Ok(found) = read(client, key).await {
+            let revision = header(found.header.as_ref()).revision;
+            if found.kvs.is_empty() || watch_deletion(client, key, revision).await {
+                return;
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Waits until a key is deleted. Returns false if the watch fails first.
+async fn watch_deletion(client: &Client, key: &Bytes, start_revision: i64) -> bool {
+    let mut removals = Watches::new(client);
+    let (key, filters) = (key.clone(), vec![NO_PUTS]);
+    removals.add(WatchCreateRequest { key, start_revision, filters, ..Default::default() });
+    loop {
+        match removals.next().await {
+            Ok((_, response)) if !response.events.is_empty() => return true,
+            Ok((_, response)) if !response.canceled => {}
+            _ => return false,
+        }
     }
 }
 
@@ -144,17 +189,8 @@ async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<b
             client.ask("etcdserverpb.KV/Range", &last_before, Kind::Read).await?;
         let Some(before) = answer.kvs.first() else { return Ok(has_waited) };
         has_waited = true;
-        let mut removals = Watches::new(client);
-        removals.add(WatchCreateRequest {
-            key: before.key.clone(),
-            start_revision: header(answer.header.as_ref()).revision,
-            filters: vec![NO_PUTS],
-            ..WatchCreateRequest::default()
-        });
-        // A watch that is canceled has missed something: the next look will tell.
-        while removals.next().await.is_ok_and(|(_, told)| told.events.is_empty() && !told.canceled)
-        {
-        }
+        // If the watch fails, the next read shows what it has missed.
+        watch_deletion(client, &before.key, header(answer.header.as_ref()).revision).await;
     }
 }
 

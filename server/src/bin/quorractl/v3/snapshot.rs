@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Command;
 use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir, salvage};
+use quorra::program;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
@@ -60,7 +61,8 @@ pub(super) fn command() -> Command {
             .value_name("NAME"),
             valued(
                 "data-dir",
-                "Data directory to create. It must be empty or absent [default: NAME.quorra].",
+                "Data directory to create. It must be empty or absent [default: NAME.quorra, or \
+                 NAME.etcd under the names etcdutl and etcdctl].",
             )
             .value_name("DIR"),
             valued(
@@ -320,7 +322,7 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     let name = text("name", DEFAULT_NAME);
     let asked = Restore {
         snapshot: path.into(),
-        data_dir: text("data-dir", &format!("{name}.quorra")).into(),
+        data_dir: text("data-dir", &program::default_data_dir(&name)).into(),
         initial_cluster: text("initial-cluster", &format!("{DEFAULT_NAME}={DEFAULT_PEER_URL}")),
         token: text("initial-cluster-token", "etcd-cluster"),
         peer_urls: text("initial-advertise-peer-urls", DEFAULT_PEER_URL),
@@ -331,6 +333,11 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     let Restored { orphans, has_v2 } =
         restore_with_wal_dir(&asked, wal_dir(flags)).map_err(|reason| failed(ERROR, reason))?;
     eprintln!("restored {path} to {}", asked.data_dir.display());
+    if flags.text("data-dir").is_none()
+        && let Err(warning) = program::link_default_data_dir(&asked.name)
+    {
+        eprintln!("Warning: {warning}.");
+    }
     if !has_v2 {
         eprintln!(
             "Warning: this snapshot has no v2 keys or users. That does not affect v3 data. If the \

@@ -19,10 +19,9 @@ pub(super) fn command() -> Command {
 /// Performs it.
 pub(super) fn run(_: &[&str], _: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // Scripts look for the line of the program whose place it takes.
-    let program = std::env::args().next().unwrap_or_default();
-    match program.rsplit('/').next() {
-        Some("etcdctl") => writeln!(out, "etcdctl version: {VERSION}")?,
-        _ => writeln!(out, "quorractl version: {}", env!("CARGO_PKG_VERSION"))?,
+    match quorra::program::etcd_name() {
+        Some(name) => writeln!(out, "{name} version: {VERSION}")?,
+        None => writeln!(out, "quorractl version: {}", env!("CARGO_PKG_VERSION"))?,
     }
     Ok(writeln!(out, "API version: {API_VERSION}")?)
 }

@@ -28,13 +28,23 @@ pub(super) struct Watches {
     curious: bool,
     /// Whether they end when nobody leads.
     needs_leader: bool,
+    /// The token was rejected, or may have ended with the last stream.
+    needs_login: bool,
 }
 
 impl Watches {
     /// None yet.
     pub(super) fn new(client: &Client) -> Self {
         let (client, watches) = (client.clone(), BTreeMap::new());
-        Self { client, call: None, watches, last_id: 0, curious: false, needs_leader: false }
+        Self {
+            client,
+            call: None,
+            watches,
+            last_id: 0,
+            curious: false,
+            needs_leader: false,
+            needs_login: false,
+        }
     }
 
     /// None yet; they end when nobody leads.
@@ -74,6 +84,16 @@ impl Watches {
             if self.watches.is_empty() {
                 std::future::pending::<()>().await;
             }
+            if self.needs_login {
+                match self.client.log_in().await {
+                    Err(CallError::Refused(status)) if self.may_retry(&status) => {
+                        sleep(PAUSE).await;
+                        continue;
+                    }
+                    login => login?,
+                }
+                self.needs_login = false;
+            }
             if self.call.is_none() {
                 let leader = self.needs_leader.then(|| ("hasleader", "true".to_string()));
                 let begun = self.client.stream("etcdserverpb.Watch/Watch", leader.as_slice());
@@ -87,22 +107,31 @@ impl Watches {
             }
             let call = self.call.as_mut().expect("it was begun above");
             match call.next::<WatchResponse>().await {
-                Ok(Some(told)) => {
-                    if let Some(told) = self.follow(told) {
-                        return Ok(told);
-                    }
+                Ok(Some(told)) if self.client.login_may_help(&told.cancel_reason) => {
+                    self.needs_login = true
                 }
-                Err(status) if is_final(&status) || self.needs_leader && is_leaderless(&status) => {
-                    return Err(CallError::Refused(status));
+                Ok(Some(told)) => match self.follow(told) {
+                    Some(told) => return Ok(told),
+                    None => continue,
+                },
+                Err(status) if self.client.login_may_help(&status.message) => {
+                    self.needs_login = true
                 }
+                Err(status) if !self.may_retry(&status) => return Err(CallError::Refused(status)),
+                // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
                 Ok(None) | Err(_) => {
-                    self.call = None;
-                    sleep(PAUSE).await;
-                    // The token may have expired meanwhile; if not, the stream will say so.
-                    let _old = self.client.log_in().await;
+                    let user = self.client.settings().user.as_ref();
+                    self.needs_login = user.is_some_and(|(_, password)| !password.is_empty());
                 }
             }
+            // A stream keeps the token with which it began, so a login also needs a new one.
+            self.call = None;
+            sleep(PAUSE).await;
         }
+    }
+
+    fn may_retry(&self, status: &Status) -> bool {
+        !(is_final(status) || self.needs_leader && is_leaderless(status))
     }
 
     /// Notes how far a watch has come. That it has begun is no news.
@@ -131,7 +160,6 @@ impl Watches {
 /// Whether another endpoint would say the same.
 fn is_final(status: &Status) -> bool {
     !matches!(status.code, Code::Unavailable | Code::Internal | Code::Canceled)
-        && status.message != "etcdserver: invalid auth token"
 }
 
 /// Whether it says that nobody leads.

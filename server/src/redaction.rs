@@ -1,0 +1,88 @@
+//! Removes secrets from text that others can read: the log, usage errors and `/debug/vars`.
+
+const HIDDEN: &str = "xxxxx";
+/// Flags whose whole value is secret, besides passwords. A discovery URL contains its token.
+const SECRET_FLAGS: [&str; 2] = ["discovery", "discovery-token"];
+
+/// Hides the user and password of every URL in a text.
+pub(crate) fn urls(text: &str) -> String {
+    let mut parts = text.split("://");
+    let mut redacted = parts.next().unwrap_or_default().to_string();
+    for part in parts {
+        redacted += "://";
+        match credentials_end(part) {
+            Some(end) => redacted.extend([HIDDEN, &part[end..]]),
+            None => redacted += part,
+        }
+    }
+    redacted
+}
+
+/// The position of the `@` that ends the credentials, in the text after a scheme. Passwords are
+/// often not escaped, so they may contain `/` and `@`.
+fn credentials_end(text: &str) -> Option<usize> {
+    let end = text.split(char::is_whitespace).next()?.rfind('@')?;
+    let is_in_path = text[..end].split_once('/').is_some_and(|(host, _)| {
+        !host.contains('@')
+            && host.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
+    });
+    (!is_in_path).then_some(end)
+}
+
+/// Hides the secrets in a command line, whether a value follows `=` or is the next argument.
+pub(crate) fn command_line(arguments: &[String]) -> Vec<String> {
+    let previous = std::iter::once("").chain(arguments.iter().map(String::as_str));
+    let redact = |(previous, argument): (&str, &String)| {
+        let argument = value(previous, argument);
+        match argument.split_once('=') {
+            Some((flag, text)) => format!("{flag}={}", value(flag, text)),
+            None => argument,
+        }
+    };
+    previous.zip(arguments).map(redact).collect()
+}
+
+fn value(flag: &str, text: &str) -> String {
+    let is_flag = flag.starts_with('-') && !flag.contains('=');
+    let name = if is_flag { flag.trim_start_matches('-') } else { "" };
+    if name.ends_with("-password") || SECRET_FLAGS.contains(&name) {
+        return HIDDEN.to_string();
+    }
+    if let Some((user, _)) = text.split_once(':').filter(|_| name.ends_with("-user")) {
+        return format!("{user}:{HIDDEN}");
+    }
+    let text = urls(text);
+    // A query may hold a signature or a token.
+    match text.split_once('?').filter(|(url, _)| url.contains("://")) {
+        Some((url, _)) => format!("{url}?{HIDDEN}"),
+        None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_credentials_are_removed_from_urls() {
+        assert_eq!(
+            urls("a=http://u:p@h:1,b=s3://k:s/e@c@b/x y@z"),
+            "a=http://xxxxx@h:1,b=s3://xxxxx@b/x y@z"
+        );
+        for text in ["http://h:1/a@b", "file:///a@b", "s3://bucket/a@b", "root@h"] {
+            assert_eq!(urls(text), text);
+        }
+    }
+
+    #[test]
+    fn secret_values_are_hidden_in_every_spelling() {
+        let line = "quorra -discovery-password -a=b --discovery-password=c --name d \
+                    --discovery-user e:f --import-password-file=g --backup-to=s3://h?i=j";
+        let expected = "quorra -discovery-password xxxxx --discovery-password=xxxxx --name d \
+                        --discovery-user e:xxxxx --import-password-file=g --backup-to=s3://h?xxxxx";
+        assert_eq!(
+            command_line(&Vec::from_iter(line.split(' ').map(String::from))).join(" "),
+            expected
+        );
+    }
+}

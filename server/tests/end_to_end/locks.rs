@@ -1,0 +1,89 @@
+//! Long-running subcommands outlive their auth token, and report a lost lock.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use crate::background::Background;
+use crate::cluster::{Cluster, wait_for};
+use crate::insight::said;
+
+/// Runs until the file `busy` or the test's directory is deleted.
+const JOB: &str = "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
+
+/// The response of `quorractl ui` to a request with this secret.
+fn post(address: &str, secret: &str, path: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    let fields = format!("X-Quorra-Secret: {secret}\r\nContent-Length: {}", body.len());
+    write!(stream, "POST {path} HTTP/1.1\r\n{fields}\r\n\r\n{body}").expect("it reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it responds");
+    response
+}
+
+#[test]
+fn long_running_subcommands_log_in_again() {
+    let mut cluster = Cluster::new("locks-login", 1).with(&["--bcrypt-cost", "4"]);
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    let endpoints = cluster.endpoints();
+    let root =
+        |line: &str| said(&endpoints, &format!("--user root:pw --dial-timeout 30s {line}"), 0);
+    root("auth enable --create-root");
+    let granted = root("lease grant 12");
+    let lease = granted.split(' ').nth(1).expect("an ID");
+    root(&format!("put leased v --lease {lease}"));
+    let start = |name, line: &[&str]| {
+        Background::start(&cluster, name, &[&["-u", "root:pw"], line].concat())
+    };
+    let renewals = start("renewals", &["lease", "keep-alive", lease]);
+    let watch = start("watch", &["watch", "--rev=1", "--prefix", ""]);
+    let ui = start("ui", &["ui"]);
+    let mut first = start("first", &["lock", "--ttl=60", "job", "--", "sh", "-c", JOB]);
+    first.wait_for_text("started");
+    let mut second = start("second", &["lock", "--ttl=60", "job", "echo", "second"]);
+    wait_for("a queue of two", || (watch.output().matches("job/").count() == 2).then_some(()));
+    renewals.wait_for_text("keepalived");
+    ui.wait_for_text("#secret=");
+
+    let printed = ui.output();
+    let url = printed.trim_end().rsplit("http://").next().expect("a URL");
+    let (address, secret) = url.split_once("/ui/#secret=").expect("a secret");
+    let redeemed = post(address, secret, "/secret", "");
+    let secret = redeemed.rsplit('"').nth(1).expect("the secret of the tab");
+
+    // A member forgets its tokens when it restarts.
+    cluster.members[0].kill();
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    let before = renewals.output().matches("keepalived").count();
+    wait_for("a renewal", || {
+        (renewals.output().matches("keepalived").count() > before).then_some(())
+    });
+    root("put after restart");
+    watch.wait_for_text("restart");
+    let range = post(address, secret, "/v3/kv/range", r#"{"key":"YWZ0ZXI="}"#);
+    assert!(range.contains(r#""count":"1""#), "{range}");
+    assert_eq!(second.output(), "", "the first job still holds the lock");
+    fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
+    assert_eq!((first.exit_code(), second.exit_code()), (Some(0), Some(0)), "{}", first.output());
+    assert_eq!(second.output(), "second\n");
+}
+
+#[test]
+fn a_holder_that_loses_its_key_says_so_and_fails() {
+    let cluster = Cluster::start("locks-lost", 1);
+    let lines: [&[&str]; 3] =
+        [&["lock", "job", "--", "sh", "-c", JOB], &["lock", "job"], &["elect", "job", "me"]];
+    for line in lines {
+        for removal in ["lease revoke ", "del job/"] {
+            let mut holder = Background::start(&cluster, "holder", line);
+            holder.wait_for_text("\n");
+            let output = holder.output();
+            let lease = output.split(['/', ' ', '\n']).nth(1).expect("a key");
+            said(&cluster.endpoints(), &format!("{removal}{lease}"), 0);
+            assert_eq!(holder.exit_code(), Some(1), "{line:?} {removal}");
+            assert!(holder.output().contains("is lost, because"), "{}", holder.output());
+        }
+    }
+}
