@@ -91,6 +91,8 @@ def start_empty_then_restore_and_drill(home: Path, programs: Path) -> None:
         drill.uploaded()
         site.await_finding("backup-other-history", drill.running_series())
         site.uploaded()
+        production = f"--series={site.running_series()}"
+        assert "within the last minute" in drill.run("backup", "prune", production, "--yes", code=1)
         assert "more than one history" in site.run("restore", site.url, "--dry-run", code=1)
 
 
@@ -118,6 +120,33 @@ def set_up_one_member_differently(home: Path, programs: Path) -> None:
         site.uploaded()
         wait_for("no finding", lambda: not site.findings())
         assert site.restored_keys(right) == 2
+
+    copy = Site(home, programs, "d")
+    with supervised(copy.nodes):
+        copy.run("restore", site.url, right, "--", *copy.nodes[0].identity())
+        copy.start(flags=[f"--backup-to={home / 'elsewhere'}"])
+        copy.await_finding("backup-old", "--backup-allow-plaintext")
+
+
+def encrypt_to_a_public_key_and_lose_files(home: Path, programs: Path) -> None:
+    site, private, public = Site(home, programs, "a"), home / "private", home / "public"
+    subprocess.run(["age-keygen", "-o", private], check=True, capture_output=True)
+    subprocess.run(["age-keygen", "-y", "-o", public, private], check=True)
+    site.flags.append(f"--backup-key-file={public}")
+    with supervised(site.nodes):
+        site.start()
+        site.uploaded()
+        (full,) = site.store.glob("*.snap.age")
+        full.write_bytes(full.read_bytes()[:-1])
+        site.await_finding("backup-damaged", "differs from what was uploaded")
+
+        site.stop()
+        site.store.rename(home / "unmounted")
+        site.store.mkdir()
+        site.start()
+        wait_for("the note", lambda: list(site.store.glob("*-loss-*.meta")))
+        site.restart(site.nodes[0])
+        site.await_finding("backup-damaged", "have disappeared")
 
 
 def stop_cleanly_damage_a_piece_and_end_the_backup(home: Path, programs: Path) -> None:
@@ -148,5 +177,5 @@ def stop_cleanly_damage_a_piece_and_end_the_backup(home: Path, programs: Path) -
         assert not site.findings() and not site.store.exists()
 
 
-SCENARIOS = [start_empty_then_restore_and_drill, set_up_one_member_differently,
+SCENARIOS = [start_empty_then_restore_and_drill, set_up_one_member_differently, encrypt_to_a_public_key_and_lose_files,
              stop_cleanly_damage_a_piece_and_end_the_backup]

@@ -24,7 +24,10 @@ pub(crate) struct Audit {
     pub(crate) tip: Index,
     /// The full backup that it has stored last.
     pub(crate) latest: Option<Piece>,
-    pub(crate) retention: Retention,
+    /// None while nothing may be deleted yet.
+    pub(crate) retention: Option<Retention>,
+    /// It knows of a loss that the target has no note of.
+    pub(crate) has_new_loss: bool,
     /// The pieces that have failed their last check, with the reason.
     pub(crate) failed: BTreeMap<Piece, String>,
     /// The full backups that the last audit has kept.
@@ -36,6 +39,8 @@ pub(crate) struct Audit {
 pub(crate) struct Audited {
     /// Whether the leader's last entry can be restored.
     pub(crate) reaches: bool,
+    /// A copy of the cluster has written to the series.
+    pub(crate) is_contested: bool,
     /// Of the leader's branch.
     pub(crate) extent: Extent,
     /// The time from which on every point can be restored.
@@ -79,13 +84,21 @@ impl Audit {
                 && catalog.floor(self.series) != Some(EXPIRED),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
             vanished: self.expected.iter().find(is_gone).copied(),
+            is_contested: catalog.contested_after(self.series).is_some(),
             ..Audited::default()
         };
+        let notes = own.iter().flat_map(|series| catalog.notes_of(*series));
+        let mut noted = Vec::from_iter(
+            notes.filter(|it| matches!(it.fact, Fact::Loss(..))).map(Note::to_string),
+        );
         // A later term in the target means that another leader decides.
-        if found.reaches && found.extent.term <= self.term {
+        if found.reaches && found.extent.term <= self.term && !found.is_contested {
             let Self { series: current, tip: stored_until, latest, retention, .. } = self;
             let (catalog, intact) = (&catalog, &intact);
-            let plan = Planner { catalog, intact, current, stored_until, latest, retention }.plan();
+            let planner =
+                |retention| Planner { catalog, intact, current, stored_until, latest, retention };
+            let plan = retention.map(|retention| planner(retention).plan()).unwrap_or_default();
+            noted.retain(|name| !plan.obsolete.contains(name));
             found.prune_failure = prune(&plan, store).err();
             let obsolete =
                 BTreeSet::from_iter(plan.obsolete.iter().filter_map(|it| Piece::parse(it)));
@@ -102,6 +115,13 @@ impl Audit {
             let losses = catalog.losses_until(*series, self.tip).into_iter();
             found.losses.extend(losses.map(|loss| format!("{series}: {loss}")));
         }
+        if self.has_new_loss || found.vanished.is_some() {
+            let fact = Fact::Loss(self.term, found.extent.uptime);
+            store_note(store, &Note { series: self.series, fact })?;
+        }
+        found.losses.extend(
+            noted.last().map(|name| format!("earlier backups have disappeared, as {name} records")),
+        );
         (found.bytes, found.pieces) = (pieces.iter().map(size).sum(), pieces);
         let groups = catalog.groups();
         let is_rival = |group: &Group| group.label.is_some() && !group.is_succeeded(&groups);
@@ -109,6 +129,11 @@ impl Audit {
             let list = if is_rival(group) { &mut found.rivals } else { &mut found.leftovers };
             list.extend(&group.series);
         }
+        // The oldest ancestor is pruned first, so that the others stay linked.
+        let all = found.leftovers.clone();
+        found
+            .leftovers
+            .sort_by_cached_key(|it| all.iter().any(|other| catalog.descends_from(*it, *other)));
         Ok(found)
     }
 }

@@ -70,7 +70,7 @@ fn parse_temporary(name: &str) -> Option<(Series, Index)> {
     }
     Note::parse(stem).map(|note| match note.fact {
         Fact::Heartbeat(Heartbeat { index, .. }) | Fact::Clock(index, _) => (note.series, index),
-        Fact::Label(_) | Fact::Floor(_) => (note.series, Index(0)),
+        _ => (note.series, Index(0)),
     })
 }
 

@@ -23,7 +23,7 @@ pub struct Request {
     pub series: Option<String>,
     /// This cluster's series are ignored.
     pub except: Option<ClusterId>,
-    /// This cluster is meant, unless the goal lies before its beginning.
+    /// This cluster is meant, or its ancestor if the goal lies before its beginning.
     pub prefer: Option<ClusterId>,
 }
 
@@ -104,6 +104,12 @@ impl Request {
         let (timeline, newest) = (Timeline::of(&catalog, &chosen), chosen[chosen.len() - 1]);
         let mut restorer = Restorer::new(&timeline, store);
         let replay = restorer.restore(self.goal)?;
+        let is_contested = |it: &&Series| {
+            catalog.contested_after(**it).is_some_and(|last| last < replay.point.index)
+        };
+        if let Some(series) = chosen.iter().find(is_contested).filter(|_| self.series.is_none()) {
+            return Err(Refusal::Contested(*series));
+        }
         if !replay.is_exact && (has_alternatives || catalog.label(newest).is_some()) {
             let (until, revision) = (timeline.idle_until(replay.point), replay.state.revision());
             return Err(Refusal::Uncovered { until, revision });
@@ -145,6 +151,15 @@ impl Chooser<'_> {
         if meant.iter().any(is_preferred) {
             meant.retain(is_preferred);
         }
+        // On a shared target, an unrelated cluster must not stand in for the preferred one.
+        let own = Vec::from_iter(groups.iter().filter(is_preferred).map(Group::newest));
+        let catalog = self.catalog;
+        let is_related = |group: &Group| {
+            let mut own = own.iter();
+            own.len() == 0
+                || is_preferred(&group)
+                || own.any(|it| catalog.descends_from(*it, group.newest()))
+        };
         if let Goal::Revision(revision) = request.goal
             && meant.len() > 1
         {
@@ -156,7 +171,7 @@ impl Chooser<'_> {
         }
         match meant[..] {
             [] => Err(Refusal::Incomplete(RestoreError::TooEarly(self.catalog.oldest_full()))),
-            [group] => Ok((group.series.clone(), groups.len() > 1)),
+            [group] if is_related(group) => Ok((group.series.clone(), groups.len() > 1)),
             _ => {
                 let series = meant.iter().flat_map(|group| &group.series);
                 let overviews = series.map(|series| self.overview(*series));

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::note::{Branch, Extent, Label};
+use super::note::{Branch, CLOCK_TOLERANCE, Extent, Fact, Label};
 use super::{Catalog, Series};
 use crate::plant::Bug;
 use crate::raft::Index;
@@ -72,6 +72,32 @@ impl Catalog {
             }
         }
         groups
+    }
+
+    /// The last entry that is beyond doubt, if a leader has gone on after a later one took the series
+    /// over. Then one of the two leads a copy of the cluster. An upload that was merely late, or a
+    /// wrong clock alone, does not count.
+    pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
+        self.notes_of(series).iter().find_map(|note| {
+            let Fact::Takeover(term, time, found) = note.fact else { return None };
+            let unseen = self
+                .heartbeats(series)
+                .filter(|it| (it.term, it.uptime) > (found.term, found.uptime));
+            let mut former = unseen.filter(|heartbeat| heartbeat.term < term);
+            former.any(|heartbeat| heartbeat.time > time + CLOCK_TOLERANCE).then_some(found.index)
+        })
+    }
+
+    /// Whether the history of a series was restored or forced from that of `ancestor`, in any number
+    /// of steps that the target shows.
+    #[must_use]
+    pub fn descends_from(&self, series: Series, ancestor: Series) -> bool {
+        let all = Vec::from_iter(self.all_series().into_iter().filter_map(|it| self.history(it)));
+        let parent_of =
+            |id: &_| all.iter().find(|(own, _)| own == id).and_then(|(_, parent)| *parent);
+        let first = self.history(series).and_then(|(_, parent)| parent);
+        let mut ancestors = core::iter::successors(first, parent_of).take(all.len());
+        self.history(ancestor).is_some_and(|(wanted, _)| ancestors.any(|id| id == wanted))
     }
 
     /// This series, and the others that provably hold the same line of log entries.

@@ -4,6 +4,8 @@
 //! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
 //! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY-APPLIED.meta
 //! SERIES-floor-INDEX.meta
+//! SERIES-takeover-TERM-TIME-INDEX-TERM-UPTIME.meta
+//! SERIES-loss-TERM-UPTIME.meta
 //! SERIES-clock-INDEX-FROM-TO.meta
 //! ```
 //!
@@ -18,11 +20,14 @@ use serde::{Deserialize, Serialize};
 use super::{KeyId, Series};
 use crate::history::HistoryId;
 use crate::raft::{Index, Term};
-use crate::time::WallTime;
+use crate::time::{Duration, WallTime};
 
 const SUFFIX: &str = ".meta";
 /// The floor of a series of which only single full backups are kept.
 pub(super) const EXPIRED: Index = Index(u64::MAX);
+
+/// Clocks that differ by less are taken to agree.
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// One line of log entries. A history has several if its log has gone back under the same ID, as when
 /// a member was started from an old copy of its disk.
@@ -113,6 +118,10 @@ pub(crate) enum Fact {
     Heartbeat(Heartbeat),
     /// Retention keeps every point from this entry on. So anything missing there was lost.
     Floor(Index),
+    /// The leader of this term began to continue the series at this time, and had found that much.
+    Takeover(Term, WallTime, Extent),
+    /// The leader found that files had disappeared, after the heartbeat with this term and uptime.
+    Loss(Term, u64),
     /// It happened before the entry after this one.
     Clock(Index, Jump),
 }
@@ -147,6 +156,11 @@ impl Note {
                 applied: Index(at(6)),
             }),
             ("floor", 1) => Fact::Floor(Index(at(0))),
+            ("takeover", 5) => {
+                let found = Extent { index: Index(at(2)), term: Term(at(3)), uptime: at(4) };
+                Fact::Takeover(Term(at(0)), time(1), found)
+            }
+            ("loss", 2) => Fact::Loss(Term(at(0)), at(1)),
             ("clock", 3) => Fact::Clock(Index(at(0)), Jump { from: time(1), to: time(2) }),
             _ => return None,
         };
@@ -177,6 +191,14 @@ impl fmt::Display for Note {
                 write!(f, "-{:x}-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key), applied.0)?;
             }
             Fact::Floor(index) => write!(f, "floor-{:x}", index.0)?,
+            Fact::Takeover(own, time, Extent { index, term, uptime }) => {
+                write!(
+                    f,
+                    "takeover-{:x}-{:x}-{:x}-{:x}-{uptime:x}",
+                    own.0, time.0, index.0, term.0
+                )?;
+            }
+            Fact::Loss(term, uptime) => write!(f, "loss-{:x}-{uptime:x}", term.0)?,
             Fact::Clock(index, Jump { from, to }) => {
                 write!(f, "clock-{:x}-{:x}-{:x}", index.0, from.0, to.0)?;
             }

@@ -22,6 +22,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// What a restored cluster inherits: it has no target yet, but its data must stay encrypted.
+    pub(crate) fn inherited(&self) -> Option<Self> {
+        self.key.map(|_| Self { target: String::new(), ..*self })
+    }
+
     pub(crate) fn write(&self, out: &mut impl Write) {
         out.put_block(self.target.as_bytes());
         self.branch.history.write(out);

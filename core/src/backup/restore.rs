@@ -81,6 +81,8 @@ pub enum Refusal {
     Ambiguous(Vec<Overview>),
     /// Two clusters have written different entries to one series. This piece is one of them.
     Mixed(Piece),
+    /// Two copies of a cluster have written to this series, and the point may be either's.
+    Contested(Series),
     /// The timestamps jump around the wanted time. These points and revisions could be meant.
     ClockJump(Vec<(Point, i64)>),
     /// The backup ends before the wanted time.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::note::{EXPIRED, Fact, Heartbeat, Note};
 use super::{Catalog, Piece, Series};
 use crate::plant::Bug;
-use crate::raft::Index;
+use crate::raft::{Index, Term};
 use crate::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -23,6 +23,8 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// So many emptied series keep their label. Without it, a former leader's late upload would pass for
 /// another history.
 const EMPTY_SERIES_KEPT: usize = 3;
+/// A series keeps the notes of so many takeovers.
+const TAKEOVERS_KEPT: usize = 2;
 
 /// `--backup-keep`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +89,15 @@ impl Ages {
     /// The entry was committed at least so long ago.
     fn of_entry(&self, index: Index) -> Duration {
         self.first_with(index).map_or(Duration::ZERO, |place| self.0[place].2)
+    }
+
+    /// The least time that has passed since a leader had this uptime.
+    fn since(&self, term: Term, uptime: u64) -> Duration {
+        let next = self.0.iter().find(|(beat, ..)| (beat.term, beat.uptime) >= (term, uptime));
+        next.map_or(Duration::ZERO, |(beat, _, age)| {
+            let counted = if beat.term == term { uptime } else { 0 };
+            age.saturating_add(Duration::from_millis(beat.uptime - counted))
+        })
     }
 
     /// The heartbeats that neither date a kept full backup, nor end a term or a series since the
@@ -178,7 +189,7 @@ impl Planner<'_> {
         let outdated = used
             .iter()
             .chain(empty.iter().rev().take(EMPTY_SERIES_KEPT))
-            .flat_map(|series| self.obsolete_notes(*series, start));
+            .flat_map(|series| self.obsolete_notes(*series, start, &ages));
         plan.obsolete.extend(outdated.map(Note::to_string));
         let forgotten = empty.iter().rev().skip(EMPTY_SERIES_KEPT);
         plan.obsolete.extend(forgotten.flat_map(|series| self.catalog.files_of(*series)));
@@ -248,12 +259,20 @@ impl Planner<'_> {
 
     /// The notes of a series, other than heartbeats, that say nothing about what is kept. `start` is
     /// the first entry of the window.
-    fn obsolete_notes(&self, series: Series, start: Index) -> impl Iterator<Item = &Note> {
+    fn obsolete_notes(
+        &self,
+        series: Series,
+        start: Index,
+        ages: &Ages,
+    ) -> impl Iterator<Item = &Note> {
         let (catalog, notes) = (self.catalog, self.catalog.notes_of(series));
-
+        let takeovers = notes.iter().rev().filter(|note| matches!(note.fact, Fact::Takeover(..)));
+        let newest_outdated = takeovers.copied().nth(TAKEOVERS_KEPT);
         let floor = catalog.floor(series);
         let newest_jump = notes.last().map(|note| note.fact);
         notes.iter().rev().filter(move |note| match (note.fact, newest_jump) {
+            (Fact::Takeover(..), _) => Some(**note) <= newest_outdated,
+            (Fact::Loss(term, uptime), _) => ages.since(term, uptime) >= self.retention.window,
             (Fact::Floor(index), _) => Some(index) < floor,
             (Fact::Clock(index, jump), Some(fact @ Fact::Clock(_, newest))) => {
                 index < start || note.fact != fact && newest.join(jump) == newest

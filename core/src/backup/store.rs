@@ -71,6 +71,7 @@ pub struct KeyRing {
     pub(crate) current: Option<KeyId>,
     pub(crate) known: Vec<KeyId>,
     pub(crate) can_decrypt: bool,
+    pub(crate) has_offline_key: bool,
 }
 
 impl KeyRing {
@@ -78,7 +79,14 @@ impl KeyRing {
     #[must_use]
     pub fn new(current: &str, known: &[String], can_decrypt: bool) -> Self {
         let known = known.iter().map(|key| KeyId::of(key)).collect();
-        Self { current: Some(KeyId::of(current)), known, can_decrypt }
+        Self { current: Some(KeyId::of(current)), known, can_decrypt, has_offline_key: false }
+    }
+
+    /// Says whether the file holds only the public half of some key. A piece that cannot be decrypted
+    /// is then expected, and no loss.
+    #[must_use]
+    pub fn with_offline_key(self, has_offline_key: bool) -> Self {
+        Self { has_offline_key, ..self }
     }
 }
 

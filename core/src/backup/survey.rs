@@ -6,12 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::lineage::Group;
-use super::note::{Branch, Extent, Label};
+use super::note::{Branch, CLOCK_TOLERANCE, Extent, Jump, Label};
 use super::work::{check, list_once, touch};
 use super::{Catalog, Fault, KeyId, KeyRing, Piece, Point, Series, Store};
 use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
+use crate::time::{Duration, WallTime};
 
 /// A new leader compares at most so many groups of series with its log.
 const CANDIDATES_MAX: usize = 16;
@@ -41,6 +42,25 @@ pub(crate) struct Candidate {
     pub(crate) tip: Option<(Point, Piece)>,
     /// The key that it was last encrypted with.
     pub(crate) key: Option<KeyId>,
+    /// The times of the last heartbeat before its last term, of the start of that term, and of its end.
+    times: Option<[WallTime; 3]>,
+}
+
+impl Candidate {
+    /// The times in doubt if its last leader's clock was later than `now`. If it was so for that whole
+    /// term, the jump ahead has happened at a restart, where no member could notice it.
+    pub(crate) fn jump_to(&self, now: WallTime) -> Option<Jump> {
+        let [before, first, to] = self.times.filter(|[.., last]| *last > now + CLOCK_TOLERANCE)?;
+        Some(Jump { from: if now < first { before.min(now) } else { now }, to })
+    }
+}
+
+fn last_times(catalog: &Catalog, group: &Group) -> Option<[WallTime; 3]> {
+    let all = || group.series.iter().flat_map(|series| catalog.heartbeats(*series));
+    let last = all().max()?;
+    let start = last.time - Duration::from_millis(last.uptime);
+    let before = all().filter(|heartbeat| heartbeat.term < last.term).max();
+    Some([before.map_or(start, |heartbeat| heartbeat.time), start, last.time])
 }
 
 /// `creates` is false once the cluster has used the target: a missing directory may be an unmounted share.
@@ -104,7 +124,15 @@ fn candidate(
     let pieces = catalog.unmarked.iter().filter(|piece| piece.series == series);
     let end = pieces.chain(catalog.pieces_of(series).last()).map(|piece| piece.end).max();
     let tip = tip.map(|piece| piece.end).zip(catalog.fulls(series).next_back().copied());
-    Ok(Candidate { series, label: group.label, extent: group.extent, end, tip, key })
+    Ok(Candidate {
+        series,
+        label: group.label,
+        extent: group.extent,
+        end,
+        tip,
+        key,
+        times: last_times(catalog, group),
+    })
 }
 
 /// Checks that a follower sees what the leader has stored, and that it may write and read there.

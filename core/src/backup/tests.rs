@@ -152,7 +152,15 @@ impl Target {
         let Point { index, term, time: stamp } = self.point;
         let (uptime, time) =
             (1_000 * (3_600 * index.0 + seconds), stamp + Duration::from_secs(seconds));
-        self.note(Fact::Heartbeat(Heartbeat { term, uptime, index, stamp, time, key: None }));
+        self.note(Fact::Heartbeat(Heartbeat {
+            term,
+            uptime,
+            index,
+            stamp,
+            time,
+            key: None,
+            applied: index,
+        }));
     }
 
     /// An hour passes with one write, a full backup and retention.
@@ -166,7 +174,17 @@ impl Target {
     fn audit(&mut self, retention: Retention) -> Audited {
         let Self { series, label, term, last_full: latest, .. } = *self;
         let (tip, failed, expected) = (self.point.index, [].into(), [].into());
-        let audit = Audit { series, label, term, tip, latest, retention, failed, expected };
+        let audit = Audit {
+            series,
+            label,
+            term,
+            tip,
+            latest,
+            retention: Some(retention),
+            has_new_loss: false,
+            failed,
+            expected,
+        };
         audit.run(self).expect("the target answers")
     }
 
@@ -322,7 +340,7 @@ fn notes_keep_their_names() {
     let expected = [
         "clock-a-ffffffffffffffff-ff".into(),
         "floor-a".into(),
-        "heartbeat-00000001-0002255100-a-20bde7364000-20bde7364000-0".into(),
+        "heartbeat-00000001-0002255100-a-20bde7364000-20bde7364000-0-a".into(),
         format!("history-{one}-0-34630b8a000"),
         format!("history-{two}-0-34630b8a000-{one}-b-a-1-2255100"),
     ];
@@ -441,7 +459,7 @@ fn a_wrong_clock_costs_no_restore_point() {
 }
 
 #[test]
-fn a_series_outlives_a_long_outage_by_a_whole_window_and_then_goes_entirely() {
+fn a_series_outlives_a_long_outage_by_a_whole_window() {
     let mut target = Target::labelled(1, 1);
     target.log(3);
     target.begin_series(100);
@@ -452,7 +470,7 @@ fn a_series_outlives_a_long_outage_by_a_whole_window_and_then_goes_entirely() {
     }
     target.live(keeping(5, 0, 0));
     target.live(keeping(5, 0, 0));
-    assert_eq!(target.catalog().all_series(), [target.series].into());
+    assert_eq!(Vec::from_iter(target.catalog().series()), [target.series]);
 }
 
 #[test]
@@ -461,4 +479,45 @@ fn an_expired_full_backup_is_a_loss_until_the_window_has_passed_it() {
     target.files.retain(|name, _| !name.contains("-full-"));
     let losses = [(); 5].map(|()| target.live(keeping(3, 0, 0)).losses.len());
     assert_eq!((losses[0], losses[2], losses[4]), (1, 1, 0));
+}
+
+#[test]
+fn a_leader_that_goes_on_after_a_takeover_shows_that_one_of_the_two_is_a_copy() {
+    let mut target = Target::labelled(1, 1);
+    let original = target.point;
+    let found = target.catalog().extent(target.series);
+    target.note(Fact::Takeover(Term(2), hours(1) + Duration::from_secs(15), found));
+    target.heartbeat(10);
+    target.term = Term(2);
+    target.log(1);
+    target.full();
+    assert_eq!(target.request(Goal::Latest), Ok(2), "that heartbeat was only late");
+    target.point = original;
+    target.heartbeat(20);
+    assert_eq!(target.request(Goal::Latest), Err(Refusal::Contested(target.series)));
+    assert!(target.audit(Retention::default()).is_contested);
+    assert_eq!(target.request(Goal::Revision(2)), Ok(1));
+}
+
+#[test]
+fn an_unrelated_cluster_does_not_stand_in_for_the_preferred_one() {
+    let (mut target, mut own) = (Target::labelled(1, 1), Target::new());
+    target.log(9);
+    (own.series.cluster, own.label) = (ClusterId(8), Label { born: hours(6), ..label(2) });
+    own.begin_series(6);
+    target.files.extend(own.files);
+    let request = Request { prefer: Some(ClusterId(8)), ..Request::new(Goal::Time(hours(3))) };
+    assert!(matches!(request.restore(&mut target), Err(Refusal::Ambiguous(_))));
+}
+
+#[test]
+fn a_clock_that_was_ahead_for_a_whole_term_puts_that_term_in_doubt() {
+    let mut target = Target::labelled(1, 1);
+    (target.term, target.skew) = (Term(2), 100);
+    target.log(1);
+    target.heartbeat(0);
+    let own = (CLUSTER, crate::history::History { id: HistoryId(1), parent: None });
+    let found = survey::survey(&mut target, KeyRing::default(), own, false).expect("it answers");
+    let jumps = [3, 102].map(|now| found.candidates[0].jump_to(hours(now)));
+    assert_eq!(jumps, [Some(Jump { from: hours(1), to: hours(102) }), None]);
 }

@@ -278,7 +278,10 @@ fn is_sealed(keys: &KeyRing, piece: &Piece) -> bool {
 
 /// Checks a stored piece as far as the keys allow, and returns its size.
 pub(super) fn check(store: &mut dyn Store, keys: &KeyRing, piece: &Piece) -> Result<u64, Fault> {
-    if is_sealed(keys, piece) { store.inspect(piece) } else { reading::check(piece, store) }
+    match (!is_sealed(keys, piece)).then(|| reading::check(piece, store)) {
+        Some(Err(Fault::Locked(_))) if keys.has_offline_key => store.inspect(piece),
+        verdict => verdict.unwrap_or_else(|| store.inspect(piece)),
+    }
 }
 
 /// Checks a piece, and returns its size and whether it agrees with these points.
@@ -293,7 +296,10 @@ fn verify(
         let is_ordered = points.iter().all(|point| point.term <= piece.end.term);
         return Ok((check(store, keys, piece)?, is_ordered && agrees(piece.end)));
     }
-    let (start, entries) = reading::read_log(piece, store)?;
+    let (start, entries) = match reading::read_log(piece, store) {
+        Err(Fault::Locked(_)) if keys.has_offline_key => return Ok((store.inspect(piece)?, true)),
+        read => read?,
+    };
     let end =
         entries.iter().try_fold(start, |point, entry| agrees(point).then(|| point.after(entry)));
     Ok((entries.iter().map(|entry| entry.payload.len() as u64).sum(), end.is_some_and(agrees)))

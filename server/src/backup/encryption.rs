@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
+use quorra_core::backup::KeyRing;
 
 /// The error of [`Keys::decrypt`] if no private key matches.
 pub(super) const WRONG_KEY: &str =
@@ -48,6 +49,9 @@ impl Key {
 
 impl Keys {
     pub(super) fn read(path: &Path) -> Result<Self, String> {
+        if path.to_string_lossy().contains("AGE-SECRET-KEY") {
+            return Err("--backup-key-file must be the path of a file, not the key itself".into());
+        }
         let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
         let keys = text.and_then(|text| Self::parse(&text));
         keys.map_err(|reason| format!("--backup-key-file {}: {reason}", path.display()))
@@ -92,6 +96,15 @@ impl Keys {
     /// The public keys of all keys in the file, sorted.
     pub(super) fn known(&self) -> Vec<String> {
         sorted(self.all())
+    }
+
+    /// The keys as members compare them. Several keys that encrypt together count as one.
+    pub(super) fn ring(&self) -> KeyRing {
+        let sets = [self.recipients(), sorted(self.old.iter())].map(|keys| keys.join(" "));
+        let is_private = |public| self.all().any(|it| it.identity.is_some() && it.public == public);
+        let has_offline_key = !self.old.iter().all(|key| is_private(key.public.as_str()));
+        KeyRing::new(&sets[0], &[&sets[..], &self.known()].concat(), self.can_decrypt())
+            .with_offline_key(has_offline_key)
     }
 
     /// Logs which keys encrypt, because `age -R` would use every line of the same file.

@@ -83,6 +83,10 @@ pub(super) fn describe(refusal: &Refusal) -> String {
             "two copies of one cluster have written different entries to this series, as {piece} \
              shows. Choose an earlier point or another --series, or move the copy's pieces away"
         ),
+        Refusal::Contested(series) => format!(
+            "two copies of one cluster have written to this backup at the same time, so that point \
+             may be either's. Choose an earlier one, or accept it with --series {series}"
+        ),
         Refusal::ClockJump(offers) => {
             let offer = |(point, revision): &(Point, i64)| {
                 format!(

@@ -100,6 +100,18 @@ impl Target {
         io::copy(&mut self.storage.open(name).map_err(fault)?, out).map_err(fault)
     }
 
+    /// The digest of a piece as it was uploaded, if that is known.
+    fn uploaded_digest(&self, piece: &Piece) -> Result<Option<[u8; 32]>, Fault> {
+        match self.sent {
+            Some((name, digest)) if name == *piece => Ok(Some(digest)),
+            _ if piece.taken().is_none() => Ok(None),
+            _ => match self.storage.open(&piece.marker()).map_err(fault) {
+                Err(Fault::Missing) => Ok(None),
+                marker => Ok(read_part(&mut marker?).map_err(fault)?[..].try_into().ok()),
+            },
+        }
+    }
+
     fn copy(
         &mut self,
         piece: &Piece,
@@ -154,9 +166,7 @@ impl Fetch for Target {
 impl Store for Target {
     fn reload_keys(&mut self) -> Result<KeyRing, String> {
         self.keys = self.key_file.as_deref().map(Keys::read).transpose()?;
-        let ring =
-            |keys: &Keys| KeyRing::new(&keys.recipients()[0], &keys.known(), keys.can_decrypt());
-        Ok(self.keys.as_ref().map(ring).unwrap_or_default())
+        Ok(self.keys.as_ref().map(Keys::ring).unwrap_or_default())
     }
 
     fn prepare(&mut self) -> Result<(), Fault> {
@@ -192,16 +202,20 @@ impl Store for Target {
         if !start.starts_with(AGE_MAGIC) || size < ENCRYPTED_BYTES_MIN {
             return Err(Fault::Damaged("its encryption header is damaged".into()));
         }
-        match self.sent {
-            Some((name, sent)) if name == *piece && sent != digest => {
+        match self.uploaded_digest(piece)? {
+            Some(sent) if sent != digest => {
                 Err(Fault::Damaged("it differs from what was uploaded".into()))
             }
             _ => Ok(size),
         }
     }
 
+    /// The marker of a full backup that cannot be decrypted here holds its digest.
     fn touch(&mut self, name: &str) -> Result<(), Fault> {
-        self.storage.create(name, &mut |_| Ok(())).map_err(fault)
+        let sent = self.sent.filter(|(piece, _)| piece.marker() == name);
+        let mut fill =
+            |out: &mut dyn Write| sent.map_or(Ok(()), |(_, digest)| out.write_all(&digest));
+        self.storage.create(name, &mut fill).map_err(fault)
     }
 
     fn peek(&mut self, name: &str) -> Result<(), Fault> {

@@ -1,10 +1,7 @@
 //! Notices the times that a restore cannot rely on.
 
-use crate::backup::note::Jump;
-use crate::time::{Now, WallTime};
-
-/// Clocks may differ by this many nanoseconds, and by a thousandth of the time between two readings.
-const TOLERANCE: u64 = 1_000_000_000;
+use crate::backup::note::{CLOCK_TOLERANCE, Jump};
+use crate::time::{Duration, Now, WallTime};
 
 /// Compares the leader's wall clock with the monotonic one, and with the stamps of commands. Those
 /// follow a corrected clock only slowly while v2 keys have a TTL.
@@ -27,13 +24,14 @@ impl ClockWatch {
     pub(super) fn observe(&mut self, now: Now, stamp: WallTime) {
         if let Some(last) = self.last.replace(now) {
             let passed = now.monotonic.since(last.monotonic);
-            self.compare(last.wall + passed, now.wall, TOLERANCE + passed.as_micros() as u64);
+            let drift = passed / 1_000;
+            self.compare(last.wall + passed, now.wall, CLOCK_TOLERANCE + drift);
         }
-        self.compare(stamp, now.wall, TOLERANCE);
+        self.compare(stamp, now.wall, CLOCK_TOLERANCE);
     }
 
-    fn compare(&mut self, one: WallTime, other: WallTime, tolerance: u64) {
-        if one.0.abs_diff(other.0) > tolerance {
+    fn compare(&mut self, one: WallTime, other: WallTime, tolerance: Duration) {
+        if Duration::from_nanos(one.0.abs_diff(other.0)) > tolerance {
             let jump = Jump { from: one.min(other), to: one.max(other) };
             let touched = self.noted.filter(|noted| noted.from <= jump.to && jump.from <= noted.to);
             self.unnoted = Some(self.unnoted.into_iter().chain(touched).fold(jump, Jump::join));

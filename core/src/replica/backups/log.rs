@@ -61,6 +61,8 @@ pub(super) struct LogUpload {
     moment: Option<Moment>,
     /// Those that were read and not stored yet.
     entries: Vec<Entry>,
+    /// Notes that must not arrive later than the next entries.
+    pub(super) facts: Vec<Fact>,
 }
 
 impl LogUpload {
@@ -72,7 +74,19 @@ impl LogUpload {
     ) -> Self {
         let (stage, due, entries) = (Stage::Idle, Instant(0), Vec::new());
         let (failures, last, moment) = (0, tip.index, None);
-        Self { series, tip, key, leadership, stage, due, failures, last, moment, entries }
+        Self {
+            series,
+            tip,
+            key,
+            leadership,
+            stage,
+            due,
+            failures,
+            last,
+            moment,
+            entries,
+            facts: Vec::new(),
+        }
     }
 
     pub(super) fn hurry(&mut self) {
@@ -123,10 +137,8 @@ impl LogUpload {
             _ => return None,
         };
         self.last = context.applied;
-        // The warning must not arrive later than the entries that it is about.
-        let Some(jump) = clock.unnoted() else { return self.continue_round(context) };
-        self.store_note(Fact::Clock(self.last, jump), context);
-        None
+        self.facts.extend(clock.unnoted().map(|jump| Fact::Clock(self.last, jump)));
+        self.continue_round(context)
     }
 
     fn store(&mut self, step: Step, context: &mut Context<'_>) {
@@ -144,6 +156,10 @@ impl LogUpload {
 
     /// Reads more of a round, stores what was read, or ends it.
     fn continue_round(&mut self, context: &mut Context<'_>) -> Option<Event> {
+        if let Some(fact) = self.facts.pop() {
+            self.store_note(fact, context);
+            return None;
+        }
         let (from, bytes_max) = (self.next_index(), context.policy.piece_bytes);
         let bytes: usize = self.entries.iter().map(|entry| entry.payload.len()).sum();
         self.stage = Stage::Idle;
@@ -218,7 +234,10 @@ impl LogUpload {
             Step::StoreNote { note: Note { fact: Fact::Clock(_, jump), .. }, .. } => {
                 clock.on_noted(jump);
             }
-            _ => return self.moment.map(Event::Complete),
+            Step::StoreNote { note: Note { fact: Fact::Heartbeat(_), .. }, .. } => {
+                return self.moment.map(Event::Complete);
+            }
+            _ => {}
         }
         self.continue_round(context)
     }

@@ -107,7 +107,7 @@ impl Replica {
     #[must_use]
     pub fn backup_health(&self) -> Option<Health> {
         let (own, heard, now) = (self.backups.as_deref(), &self.backup_reports, self.now.monotonic);
-        let record = self.state().backup_record();
+        let record = self.state().backup_record().filter(|record| !record.target.is_empty());
         if own.is_none() && record.is_none() && heard.reports.is_empty() {
             return None;
         }
@@ -226,7 +226,11 @@ impl Replica {
             self.backups.iter_mut().for_each(|backups| backups.schedule.clock.follow(reading));
         }
         if self.peers.is_connected(from) {
-            self.backup_reports.reports.insert(from, report);
+            let (heard, members) =
+                (&mut self.backup_reports, &self.machine.state().membership().members);
+            heard.retentions.insert(from, report.retention);
+            heard.retentions.retain(|member, _| members.contains_key(member));
+            heard.reports.insert(from, report);
         }
     }
 

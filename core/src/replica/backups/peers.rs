@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use super::context::Context;
-use crate::backup::{KeyId, KeyRing, Progress, Record, Report, Retention};
+use crate::backup::{Fitness, KeyId, KeyRing, Progress, Record, Report, Retention};
 use crate::identity::MemberId;
 use crate::plant::Bug;
 use crate::raft::Index;
@@ -15,6 +15,8 @@ use crate::time::{Duration, Instant, WallTime};
 pub(in crate::replica) struct PeerReports {
     /// Of the connected members.
     pub(super) reports: BTreeMap<MemberId, Report>,
+    /// The last `--backup-keep` of each, also while it is down.
+    pub(super) retentions: BTreeMap<MemberId, Retention>,
     /// What the last leader has stored, which may have been this member.
     pub(super) stored: Option<(Record, Index)>,
     /// The last restorable point, its age when it was reported, and when that was.
@@ -44,8 +46,24 @@ impl Context<'_> {
 
     /// A member with a shorter `--backup-keep` does not delete what another one would keep.
     pub(super) fn retention(&self) -> Retention {
-        let others = self.peers.reports.values().map(|report| report.retention);
+        let others = self
+            .state
+            .membership()
+            .members
+            .keys()
+            .filter_map(|id| self.peers.retentions.get(id).copied());
         others.fold(self.safeguards.retention, Retention::join)
+    }
+
+    /// Whether every other member has read its key file, and reported.
+    pub(super) fn has_heard_all(&self) -> bool {
+        let checked = self.peers.reports.values().filter(|it| it.fitness != Fitness::Unknown);
+        checked.count() + 1 >= self.state.membership().members.len()
+    }
+
+    /// Whether another member would encrypt a backup that has yet to begin.
+    pub(super) fn expects_encryption(&self) -> bool {
+        self.record().is_none() && self.peers.reports.values().any(|report| report.key.is_some())
     }
 
     /// Checks that a member with these keys may continue the backup. `found` is the key that the
@@ -53,7 +71,7 @@ impl Context<'_> {
     pub(super) fn admit(&self, keys: &KeyRing, found: Option<KeyId>) -> Result<(), String> {
         let used = [self.record().and_then(|record| record.key), found];
         let (reports, members) = (&self.peers.reports, self.state.membership().members.len());
-        let is_unanimous = 2 * (reports.len() + 1) > members
+        let is_unanimous = reports.len() + 1 >= members
             && reports.values().all(|report| report.key == keys.current);
         match keys.current {
             _ if used == [None; 2] || Bug::BackupKeyIsLocal.is_planted() => Ok(()),

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -12,7 +13,7 @@ use super::full::FullUpload;
 use super::log::{Event, Leadership, LogUpload};
 use super::takeover::{Start, Takeover};
 use super::upkeep::Upkeep;
-use crate::backup::note::{Branch, Label};
+use crate::backup::note::{Branch, CLOCK_TOLERANCE, Fact, Label};
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{KeyId, Policy, Progress, Record};
 use crate::disk::{DiskFailure, DiskRead};
@@ -22,6 +23,8 @@ use crate::time::{Duration, Instant, Now};
 
 /// How much longer than its interval a full backup may take.
 const FULL_SLACK: Duration = Duration::from_secs(600);
+/// How long a first backup waits for the reports of all members.
+const REPORTS_WAIT: Duration = Duration::from_secs(2);
 
 enum Stage {
     /// The target is surveyed then.
@@ -40,6 +43,8 @@ struct Uploads {
     full: FullUpload,
     /// The series is known to have its label.
     is_labelled: bool,
+    /// What the takeover wants noted, until there is a series.
+    facts: Vec<Fact>,
 }
 
 impl Uploads {
@@ -129,8 +134,18 @@ impl Session {
     }
 
     pub(super) fn advance(&mut self, clock: &ClockWatch, context: &mut Context<'_>) {
+        let now = context.now.monotonic;
         match self.stage {
-            Stage::Waiting(due) if due <= context.now.monotonic => {
+            // The first leader of a backup learns whether the others would encrypt it.
+            Stage::Waiting(_)
+                if !context.is_stopping
+                    && context.record().is_none()
+                    && !context.has_heard_all()
+                    && now < self.leadership.since + REPORTS_WAIT =>
+            {
+                self.stage = Stage::Waiting(now + REPORTS_WAIT / 20);
+            }
+            Stage::Waiting(due) if due <= now => {
                 let (cluster, history) = (context.state.membership().cluster, context.history());
                 let creates = context.record().is_none_or(|it| it.target != context.policy.target);
                 self.stage =
@@ -150,6 +165,7 @@ impl Session {
         }
         let series = uploads.log.as_ref().map(|log| log.series);
         uploads.full.advance(series, (uploads.label, uploads.key), context);
+        uploads.log.iter_mut().for_each(|log| log.facts.append(&mut uploads.facts));
         let event = uploads.log.as_mut().and_then(|log| log.advance(clock, context));
         self.on_log_event(event, context);
         self.upkeep.advance(context);
@@ -165,8 +181,8 @@ impl Session {
             self.stage = Stage::Comparing(read, takeover);
             return;
         }
-        match takeover.finish(context) {
-            Ok(start) => self.start(&start, context),
+        match takeover.finish(self.leadership.term, context) {
+            Ok(start) => self.start(start, context),
             Err(reason) => {
                 self.status.failures += 1;
                 self.retry_takeover(reason, context);
@@ -179,10 +195,15 @@ impl Session {
         (self.failures, self.status.log_failure) = (self.failures.saturating_add(1), Some(reason));
     }
 
-    fn start(&mut self, start: &Start, context: &Context<'_>) {
-        let Start { label, key, tip, needs_full, has_vanished } = *start;
+    fn start(&mut self, start: Start, context: &Context<'_>) {
+        let Start { label, key, tip, needs_full, has_vanished, facts } = start;
         (self.failures, self.upkeep) = (0, Upkeep::default());
         (self.status.log_failure, self.status.full_failure) = (None, None);
+        if tip.is_some() {
+            // If this cluster is a copy, the original's next heartbeat shows that.
+            self.upkeep.prunes_from =
+                context.now.monotonic + context.policy.log_interval * 2 + CLOCK_TOLERANCE;
+        }
         if has_vanished {
             let what = "the target has none of this cluster's earlier backups, as if its share were not mounted";
             self.upkeep.note_loss(what.into(), context);
@@ -193,7 +214,8 @@ impl Session {
             context.now.monotonic + context.policy.full_interval.saturating_sub(age)
         });
         let log = tip.map(|(tip, full)| LogUpload::new(full.series, tip, key, self.leadership));
-        let uploads = Uploads { label, key, log, full: FullUpload::new(due), is_labelled: false };
+        let uploads =
+            Uploads { label, key, log, full: FullUpload::new(due), is_labelled: false, facts };
         self.stage = Stage::Writing(Box::new(uploads));
     }
 
@@ -286,7 +308,10 @@ impl Session {
         let Stage::Writing(uploads) = &mut self.stage else { return };
         let Some(found) = self.upkeep.on_done(id, outcome, context) else { return };
         uploads.is_labelled = true;
-        if found.extent.index > context.applied || found.extent.term > self.leadership.term {
+        if found.is_contested {
+            self.mixed = Some(uploads.label.branch);
+            self.stage = Stage::Waiting(Instant(0));
+        } else if found.extent.index > context.applied || found.extent.term > self.leadership.term {
             // A successor has written that, or a copy of this cluster. A takeover tells which.
             self.stage = Stage::Waiting(Instant(0));
         } else if !found.reaches && uploads.log.is_some() {

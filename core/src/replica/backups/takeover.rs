@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::context::Context;
-use crate::backup::note::{Branch, Label, Parent};
+use crate::backup::note::{Branch, Fact, Label, Parent};
 use crate::backup::survey::{Candidate, Survey};
 use crate::backup::{KeyId, Piece, Point};
 use crate::disk::DiskRead;
@@ -22,6 +22,8 @@ pub(super) struct Start {
     pub(super) needs_full: bool,
     /// The cluster has backed up to this target, which has no trace of that.
     pub(super) has_vanished: bool,
+    /// To be stored before the first log piece.
+    pub(super) facts: Vec<Fact>,
 }
 
 /// Compares the ends of series with the member's log, the furthest first.
@@ -91,7 +93,7 @@ impl Takeover {
 
     /// # Errors
     /// If the member's key is not the backup's.
-    pub(super) fn finish(&self, context: &Context<'_>) -> Result<Start, String> {
+    pub(super) fn finish(&self, term: Term, context: &Context<'_>) -> Result<Start, String> {
         let Survey { keys, candidates, parent, is_encrypted } = &self.survey;
         let record = context.record().filter(|it| it.branch.history == context.history().id);
         let recorded = record.map(|record| record.branch);
@@ -102,7 +104,8 @@ impl Takeover {
             candidate.label.is_some_and(|label| is_only || recorded == Some(label.branch))
         });
         let own = self.confirmed.as_ref().or(presumed);
-        let foreign = (*is_encrypted && keys.current.is_none()).then_some(KeyId::UNKNOWN);
+        let is_encrypted = *is_encrypted || context.expects_encryption();
+        let foreign = (is_encrypted && keys.current.is_none()).then_some(KeyId::UNKNOWN);
         context.admit(keys, own.map_or(foreign, |own| own.key))?;
 
         let unused = recorded.filter(|branch| labels().all(|label| label.branch != *branch));
@@ -123,7 +126,17 @@ impl Takeover {
         });
         let tip = self.confirmed.and_then(|own| own.tip);
         let is_same_target = record.is_some_and(|record| record.target == context.policy.target);
+        let (now, continued) = (context.now.wall, self.confirmed.filter(|own| own.tip.is_some()));
+        // A member that stops may not be the leader.
+        let takeover = continued.filter(|own| own.extent.term < term && !context.is_stopping);
+        let jump =
+            own.and_then(|own| own.jump_to(now)).map(|jump| Fact::Clock(context.applied, jump));
         Ok(Start {
+            facts: takeover
+                .map(|own| Fact::Takeover(term, now, own.extent))
+                .into_iter()
+                .chain(jump)
+                .collect(),
             label,
             key: keys.current,
             tip,

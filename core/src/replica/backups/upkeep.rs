@@ -41,6 +41,8 @@ pub(super) struct Upkeep {
     /// The audit that is under way, and its start.
     audit: Option<(JobId, Instant)>,
     audit_due: Instant,
+    /// Nothing is deleted before then.
+    pub(super) prunes_from: Instant,
     audit_failure: Option<String>,
     found: Audited,
     /// The full backup that this leader has stored last.
@@ -86,7 +88,8 @@ impl Upkeep {
             term,
             tip: log.tip.index,
             latest: self.latest,
-            retention: context.retention(),
+            retention: (now >= self.prunes_from).then(|| context.retention()),
+            has_new_loss: self.vanished.is_some() && self.found.pieces.is_empty(),
             failed: self.failed.clone(),
             expected: fulls.copied().chain(self.latest).collect(),
         };
@@ -222,7 +225,7 @@ impl Upkeep {
                 .cloned()
                 .or(hang),
             prune_failure: self.found.prune_failure.clone(),
-            losses: self.found.losses.iter().chain(vanished).take(NAMED_MAX).cloned().collect(),
+            losses: vanished.chain(&self.found.losses).take(NAMED_MAX).cloned().collect(),
             rivals: self.found.rivals.iter().take(NAMED_MAX).copied().collect(),
             leftovers: self.found.leftovers.iter().take(NAMED_MAX).copied().collect(),
             ..Progress::default()

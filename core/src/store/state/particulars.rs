@@ -34,7 +34,7 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) cluster_key: Option<PeerKey>,
     /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
     pub(in crate::store) lineage: Option<Lineage>,
-    /// Stored like the lineage. A restored cluster has none.
+    /// Stored like the lineage.
     pub(in crate::store) backup: Option<Box<backup::Record>>,
     /// The start in which each member published itself last. No part of the hash: checkpoints of
     /// earlier builds lack it.

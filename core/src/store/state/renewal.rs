@@ -1,6 +1,7 @@
 //! Turns a state from a backup into the first state of a new cluster.
 
 use super::{Particulars, State};
+use crate::backup::Record;
 use crate::format::Level;
 use crate::history::{Fork, HistoryId, Lineage};
 use crate::raft::Index;
@@ -32,11 +33,13 @@ impl State {
     pub fn renew_cluster(&mut self, membership: Membership) {
         self.leave_history(Index(0), self.revision());
         let lineage = self.particulars.lineage;
+        let backup = self.backup_record().and_then(Record::inherited).map(Into::into);
         let Particulars { stamp, auth, authors, level, is_v2_closed, live_import, .. } =
             core::mem::take(&mut self.particulars);
         let kept = Particulars {
             membership,
             lineage,
+            backup,
             stamp,
             auth,
             authors,

@@ -112,8 +112,9 @@ fn other_history(progress: &Progress) -> Option<Finding> {
     let what = "Another history has written to the backup target";
     let evidence = format!("Its series include {}.", names(&progress.rivals));
     let follows = "A restore needs --series. If this cluster was started empty by mistake, the other \
-                   history holds its data. If that is a drill, stop it, and delete its series with \
-                   \"quorractl backup prune\".";
+                   history holds its data. If both have one history ID, a copy of a disk has run, and the series \
+                   also holds this cluster's earlier backups. If it is a drill's, stop that, and delete \
+                   the series with \"quorractl backup prune\".";
     let mend = "quorractl backup list".into();
     Some(Finding { mend, ..warning("backup-other-history", what, evidence, follows) })
 }
@@ -130,7 +131,7 @@ fn unpruned(progress: &Progress) -> Option<Finding> {
                 "These series belong to an earlier history, or name none: {}.",
                 names(&progress.leftovers)
             ),
-            "Retention never deletes them. Do that when you no longer need them.",
+            "Retention never deletes them, and a restore may ask for --series. Prune them when you no longer need them.",
             format!("quorractl backup prune --series {}", series?),
         ),
     };

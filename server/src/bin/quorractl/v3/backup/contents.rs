@@ -234,11 +234,21 @@ impl Contents {
         let until = |series| self.catalog.spans(series).last().map(|span| span.until);
         let is_recent =
             until(series).is_some_and(|it| (now - RECENTLY..now + RECENTLY).contains(&it));
+        let (catalog, all) = (&self.catalog, self.catalog.all_series());
+        // The running cluster may be a drill, whose parent is between two uploads.
+        let has_ended = self.running.is_some_and(|running| {
+            until(series) < Some(running.begun) && !catalog.descends_from(running, series)
+        });
+        let is_link = catalog.series().any(|other| catalog.descends_from(series, other))
+            && all.iter().any(|other| catalog.descends_from(*other, series));
         if self.is_own(series) {
             Err("it belongs to the running cluster, whose --backup-keep decides what is kept")
-        } else if is_recent && self.running.is_none() {
-            Err("it was written within the last minute. Stop its cluster and wait, or give the \
-                 --endpoints of the cluster whose backup is to stay")
+        } else if is_recent && !has_ended {
+            Err(
+                "it was written within the last minute. Stop its cluster, and try again a minute later",
+            )
+        } else if is_link {
+            Err("it links an older history to a newer one. Prune the older history first")
         } else if self.catalog.series().filter(|other| until(*other).is_some()).eq([series]) {
             Err("it is the only series that can be restored")
         } else {
