@@ -49,6 +49,11 @@ impl ImportWorld {
                 |it: &Self| it.copy_view().passwords == it.checker.source().passwords;
             self.wait_until(2 * PASSWORD_BOUND, has_passwords).await?;
         }
+        if self.chance.per_mille(500) {
+            self.act(Act::SwitchAuth)?;
+            let pause = self.chance.pick(&[0, SECOND, BOUND + SECOND]);
+            self.wait(pause).await?;
+        }
         if self.finish().await? == Phase::Aborted {
             self.servers.trace.count("imports aborted");
             self.wait(BOUND + SECOND).await?;

@@ -23,6 +23,9 @@ pub(super) const SOURCE_ID: ClusterId = ClusterId(0xe7cd);
 const COPY_ID: ClusterId = ClusterId(0xc0b1);
 /// A key that the source has from the start.
 const CONFIGURATION: Bytes = Bytes::from_static(b"configuration");
+/// The source's log begins with this many entries that made no revision. An import cannot recognize a
+/// restored source that has made more of them unseen, and is compacted beyond the copy.
+const AGE: usize = 120;
 /// How long anything may take without faults.
 pub(super) const PATIENCE: u64 = 60 * SECOND;
 
@@ -90,6 +93,14 @@ impl ImportWorld {
             source
                 .ask::<()>("KV/Put", PutRequest { key: CONFIGURATION, ..Default::default() })
                 .await?;
+            let nothing =
+                DeleteRangeRequest { key: "absent".into(), ..Default::default() }.encode_to_vec();
+            let delete = |_| source.stream("etcdserverpb.KV/DeleteRange", &nothing);
+            for _ in 0..AGE / 20 {
+                for response in Vec::from_iter((0..20).map(delete)) {
+                    response.pop().await.ok()?;
+                }
+            }
             add_user(&source, ROOT, ROOT).await
         })
         .await
@@ -196,6 +207,8 @@ impl ImportWorld {
             self.act(act)?;
             if matches!(act, Finish) {
                 self.await_any_step().await?;
+                let pause = self.chance.pick(&[0, 1, SECOND / 25]);
+                self.wait(pause).await?;
                 let act =
                     if self.chance.per_mille(aborts) { Abort } else { self.chance.pick(&acts) };
                 self.act(act)?;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::ClusterId;
-use quorra_core::replica::{Bootstrap, Job, JobResult, Replica};
+use quorra_core::replica::{Bootstrap, ImportNext, Job, JobId, JobResult, Replica};
 use quorra_net::host::{Action, Host, Input, Listener, Machine as _};
 
 use super::clients::Response;
@@ -43,6 +43,8 @@ enum Event {
     Tick,
     Turn(usize, u64),
     LaneDone(usize, u64, Lane),
+    /// The import's driver has answered.
+    Job(usize, u64, JobId, ImportNext),
     Wire(Happening),
     Start(usize),
     Heal,
@@ -80,6 +82,8 @@ pub(crate) struct Servers {
     deployments: Deployment,
     incarnation: u64,
     troubled_until: u64,
+    /// The driver has a thread of its own, so commands can be applied between its turns.
+    job_delay_max: u64,
     chance: Chance,
 }
 
@@ -102,6 +106,7 @@ impl Servers {
             deployments: 0,
             incarnation: 0,
             troubled_until: 0,
+            job_delay_max: chance.pick(&[4, 20, 50]) * MILLISECOND,
             chance,
         }
     }
@@ -232,6 +237,9 @@ impl Servers {
                 news.push(News::Turn(at));
             }
             Event::LaneDone(at, incarnation, lane) => self.on_lane_done(at, incarnation, lane),
+            Event::Job(at, incarnation, job, next) => {
+                self.tell(at, incarnation, Input::Job(job, JobResult::Import(next)));
+            }
             Event::Wire(happening) => self.wires.happen(happening),
             Event::Start(at) => self.start(at)?,
             Event::Heal => self.wires.network.heal(),
@@ -259,7 +267,8 @@ impl Servers {
     fn on_report(&mut self, report: Report) -> Option<News> {
         match report {
             Report::Job(at, incarnation, job, next) => {
-                self.tell(at, incarnation, Input::Job(job, JobResult::Import(next)));
+                let due = self.now + self.chance.between(0, self.job_delay_max);
+                self.queue.push(due, Event::Job(at, incarnation, job, next));
             }
             Report::Logged(at, line) => self.note(Kind::Member(at), &format!("m{at} logs: {line}")),
             Report::Client(response) => {
