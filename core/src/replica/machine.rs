@@ -26,6 +26,8 @@ pub(super) type Settled = (RequestId, Result<Response, Failure>);
 struct Works {
     requests: BTreeMap<WorkId, RequestId>,
     works: BTreeMap<RequestId, WorkId>,
+    /// The work from this ID on has no client yet.
+    unassigned: u64,
 }
 
 impl Works {
@@ -124,6 +126,20 @@ impl Machine {
     /// Requests whose answer is being worked out, or told.
     pub(super) fn works(&self) -> usize {
         self.works.requests.len() + self.state.v2().listings()
+    }
+
+    pub(super) fn take_new_work(&mut self) -> Vec<RequestId> {
+        let new = self.works.requests.range(WorkId(self.works.unassigned)..);
+        if let Some((last, _)) = new.clone().next_back() {
+            self.works.unassigned = last.0 + 1;
+        }
+        new.map(|(_, request)| *request).collect()
+    }
+
+    pub(super) fn assign_work(&mut self, request: RequestId, client: u64) {
+        if let Some(work) = self.works.works.get(&request) {
+            self.state.v3_mut().assign(*work, client);
+        }
     }
 
     /// How far a read sees: an entry that is still being worked off does not show yet.

@@ -248,6 +248,17 @@ impl Replica {
         self.drain_raft(effects);
     }
 
+    /// The requests that have turned out to need several slices since the last call.
+    pub fn take_new_work(&mut self) -> Vec<RequestId> {
+        self.machine.take_new_work()
+    }
+
+    /// Names the client of such a request. Clients get equal shares of the slices, and all requests
+    /// without one count as one client.
+    pub fn assign_work(&mut self, request: RequestId, client: u64) {
+        self.machine.assign_work(request, client);
+    }
+
     /// When [`Input::Tick`] is wanted next; in the past while work is left.
     #[must_use]
     pub fn deadline(&self) -> Instant {

@@ -2,23 +2,26 @@
 //!
 //! A long answer is a list of handles, eight bytes for a record, that goes as its reader takes it.
 //! Who asks again and again and takes nothing would have ever more of them gathered. So a long read
-//! is begun only while few are under way and little is lent; the others wait in the order of their
-//! coming, and hold nothing but their question.
+//! is begun only while few are under way and little is lent; the others wait, and hold nothing but
+//! their request. Each size class has its own queue, so a list never waits for much longer ones.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use super::assembly::Hole;
+use super::read_queue::ReadQueue;
 use super::reading::Reading;
-use super::{Record, Records, Revision};
+use super::{Queued, Record, Records, Revision};
 use crate::store::WorkId;
 
 /// Blocks of answers above which no long read is begun: 32 MiB of handles.
 const LENT_MAX: usize = 1_024;
 /// The same for the reads of a request that has begun: beyond it, the request is given up.
 const LENT_ALONE_MAX: usize = 4 * LENT_MAX;
-/// Long reads that are worked off side by side, so that a short one need not wait for a huge one.
+/// The most slices that a request of each size class takes. The last class has no bound.
+const CLASS_SLICES: [usize; 2] = [16, 128];
+/// Long reads of one size class that run side by side.
 const READS_AT_ONCE: usize = 8;
 /// How many blocks of answers a slice looks at to find one that came back.
 const LENT_PER_SLICE: usize = 16;
@@ -33,56 +36,56 @@ pub(super) struct Lending {
     lent: VecDeque<Rc<Vec<Record>>>,
     /// A block came back when it was looked at last: others may have.
     is_reclaiming: bool,
-    waiting: BTreeMap<(WorkId, Hole), Reading>,
-    /// How many reads are worked off.
-    under_way: usize,
-    /// The request whose read was begun last. Its answer is given once all its reads are done, so
-    /// these do not wait for what is lent to the first of them.
-    begun: Option<WorkId>,
+    queues: [ReadQueue; CLASS_SLICES.len() + 1],
 }
 
 impl Lending {
-    /// Whether a read of this request may begin, behind nobody who waits. It counts as begun then.
-    pub(super) fn begin(&mut self, work: WorkId) -> bool {
-        let begins = self.waiting.is_empty() && self.has_place(work);
-        if begins {
-            self.under_way += 1;
-            self.begun = Some(work);
+    /// Returns the read if it may begin now. Otherwise it waits, and drops what it has gathered.
+    /// `slices` estimates the work of its whole request.
+    pub(super) fn begin(
+        &mut self,
+        work: WorkId,
+        slices: usize,
+        hole: &Hole,
+        reading: Reading,
+    ) -> Option<Reading> {
+        let class = CLASS_SLICES.partition_point(|most| *most < slices);
+        if self.queues[class].len() == 0 && self.has_place(&self.queues[class], work) {
+            self.queues[class].start(work);
+            return Some(reading);
         }
-        begins
+        self.queues[class].push(work, hole.clone(), reading.anew());
+        None
     }
 
-    /// A read that may not begin. What it has gathered is dropped.
-    pub(super) fn wait(&mut self, work: WorkId, hole: Hole, reading: Reading) {
-        self.waiting.insert((work, hole), reading.anew());
+    /// Names the client of a request.
+    pub(super) fn assign(&mut self, work: WorkId, client: u64) {
+        self.queues.iter_mut().for_each(|queue| queue.assign(work, client));
     }
 
     /// The next read that may begin.
-    pub(super) fn next(&mut self) -> Option<(WorkId, Hole, Reading)> {
-        let next = self.first().filter(|(work, _)| self.has_place(*work))?.clone();
-        let ((work, hole), reading) = self.waiting.remove_entry(&next)?;
-        self.under_way += 1;
-        self.begun = Some(work);
-        Some((work, hole, reading))
+    pub(super) fn next(&mut self) -> Option<Queued> {
+        let class = self.queues.iter().position(|queue| self.has_next(queue))?;
+        self.queues[class].pop()
     }
 
-    /// The request that is being answered, if it has more to read and holds too much already.
+    /// The largest request that is being answered, if it has more to read and too much is held already.
     pub(super) fn overdrawn(&self) -> Option<WorkId> {
-        let begun = self.begun.filter(|_| self.lent.len() >= LENT_ALONE_MAX)?;
-        let next = self.waiting.range((begun, Hole::new())..).next();
-        next.is_some_and(|((work, _), _)| *work == begun).then_some(begun)
+        let largest = self.queues.iter().rev().find_map(ReadQueue::unfinished);
+        largest.filter(|_| self.lent.len() >= LENT_ALONE_MAX)
     }
 
     /// A read that was begun is over.
-    pub(super) fn ended(&mut self) {
-        self.under_way -= 1;
+    pub(super) fn ended(&mut self, work: WorkId) {
+        let ended = self.queues.iter_mut().find_map(|queue| {
+            queue.running.remove(queue.running.iter().position(|it| *it == work)?)
+        });
+        assert!(ended.is_some(), "a read that ends has begun");
     }
 
     /// Nobody waits for these reads any more.
     pub(super) fn cancel(&mut self, work: WorkId) {
-        let behind = WorkId(work.0 + 1);
-        let reads = (work, Hole::new())..(behind, Hole::new());
-        self.waiting.extract_if(reads, |_, _| true).for_each(drop);
+        self.queues.iter_mut().for_each(|queue| queue.remove(work));
     }
 
     /// These go into an answer.
@@ -105,7 +108,7 @@ impl Lending {
 
     /// Whether there is something to do: to begin, or to take back.
     pub(super) fn has_work(&self) -> bool {
-        self.is_reclaiming || self.has_next()
+        self.is_reclaiming || self.queues.iter().any(|queue| self.has_next(queue))
     }
 
     /// Whether anything is lent.
@@ -115,35 +118,27 @@ impl Lending {
 
     /// Whether reads wait for nothing but readers who keep their answers.
     pub(super) fn is_starved(&self) -> bool {
-        !self.waiting.is_empty() && self.under_way == 0 && !self.has_next()
+        self.waiting() > 0
+            && self.queues.iter().all(|queue| queue.running.is_empty() && !self.has_next(queue))
     }
 
     /// How many reads wait.
     pub(super) fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.queues.iter().map(ReadQueue::len).sum()
     }
 
     /// Whether a read that waits is of the state before a place.
     pub(super) fn reads_before(&self, place: Revision) -> bool {
-        self.waiting.values().any(|reading| reading.at() < place)
+        self.queues.iter().flat_map(ReadQueue::readings).any(|reading| reading.at() < place)
     }
 
-    fn has_next(&self) -> bool {
-        self.first().is_some_and(|(work, _)| self.has_place(*work))
+    fn has_next(&self, queue: &ReadQueue) -> bool {
+        queue.first().is_some_and(|work| self.has_place(queue, work))
     }
 
-    /// Whose turn is next: the rest of what was begun, or whoever waits longest.
-    fn first(&self) -> Option<&(WorkId, Hole)> {
-        let (first, _) = self.waiting.first_key_value()?;
-        let begun = self.begun.and_then(|begun| {
-            let (next, _) = self.waiting.range((begun, Hole::new())..).next()?;
-            (next.0 == begun).then_some(next)
-        });
-        Some(begun.unwrap_or(first))
-    }
-
-    fn has_place(&self, work: WorkId) -> bool {
-        let is_free = self.lent.len() < LENT_MAX || self.begun == Some(work);
-        self.under_way < READS_AT_ONCE && is_free
+    /// A response is sent once all its reads are done, so they do not wait for what the first one holds.
+    fn has_place(&self, queue: &ReadQueue, work: WorkId) -> bool {
+        let is_free = self.lent.len() < LENT_MAX || queue.begun == Some(work);
+        queue.running.len() < READS_AT_ONCE && is_free
     }
 }

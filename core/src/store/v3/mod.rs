@@ -42,6 +42,7 @@ mod content;
 mod counting_filter;
 mod decision;
 mod difference;
+mod estimate;
 mod evaluation;
 mod hashed;
 mod hashing;
@@ -54,6 +55,7 @@ mod lease;
 mod lease_list;
 mod lending;
 mod pins;
+mod read_queue;
 mod reading;
 mod reads;
 mod record;
@@ -61,6 +63,7 @@ mod records;
 mod removal;
 mod request;
 mod revision;
+mod rotation;
 mod scan;
 mod snapshot;
 mod statistics;
@@ -81,6 +84,7 @@ pub use blocks::Blocks;
 pub use browsing::{Page, Row, Since, Version};
 pub(super) use census::Census;
 pub use changes::{Change, Filter, Reached};
+pub use estimate::Estimator;
 pub use hashed::Hashed;
 pub(super) use hashing::put_revision;
 pub use hits::Hit;
@@ -124,6 +128,7 @@ pub struct Store {
     slice_keys: usize,
     blocked: Option<Blocked>,
     tasks: VecDeque<Queued>,
+    rotation: rotation::Rotation,
     assemblies: BTreeMap<WorkId, Assembly>,
     /// What long answers hold, and the long reads that wait for some of it.
     lending: Lending,
@@ -149,6 +154,8 @@ struct Queued {
     work: WorkId,
     hole: Hole,
     task: Task,
+    /// Zero until [`Store::assign`] names one.
+    client: u64,
 }
 
 impl Store {
@@ -165,6 +172,7 @@ impl Store {
             slice_keys,
             blocked: None,
             tasks: VecDeque::new(),
+            rotation: rotation::Rotation::default(),
             assemblies: BTreeMap::new(),
             lending: Lending::default(),
             is_written_down: false,

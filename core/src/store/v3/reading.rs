@@ -73,6 +73,14 @@ impl Reading {
         }
     }
 
+    /// About how many keys the whole read visits.
+    pub(super) fn keys(&self, estimator: &mut super::Estimator<'_>) -> usize {
+        match self.is_counted {
+            true => estimator.range(&self.range),
+            false => estimator.interval(&self.range.interval),
+        }
+    }
+
     /// The place whose state is read.
     pub(super) fn at(&self) -> Revision {
         self.at

@@ -83,7 +83,7 @@ impl Store {
     pub fn read_txn(&mut self, txn: &Txn, work: WorkId) -> Option<Finished> {
         let decision = Decision::new(txn.clone(), evaluation::now(&self.content));
         let mut keys = self.slice_keys;
-        let queued = Queued { work, hole: Hole::new(), task: Task::Decide(decision) };
+        let queued = Queued { work, hole: Hole::new(), task: Task::Decide(decision), client: 0 };
         let outcome = self.decide(queued, &mut keys);
         self.visit(self.slice_keys - keys);
         outcome
@@ -110,6 +110,10 @@ impl Store {
         }
         self.content.statistics.count(operations.with(&steps));
         let carried = evaluation::carry_out_reads(steps, at, &self.content, keys);
-        self.assemble(queued.work, carried).map(Ok)
+        let answer = self.assemble(queued.work, carried);
+        if answer.is_none() && queued.client != 0 {
+            self.assign(queued.work, queued.client);
+        }
+        answer.map(Ok)
     }
 }

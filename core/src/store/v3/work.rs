@@ -17,29 +17,45 @@ impl Store {
         let assembly = Assembly::new(carried.answer, carried.tasks.len());
         let before = self.assemblies.insert(work, assembly);
         assert!(before.is_none(), "work ids are not reused");
+        let mut estimator = self.estimator();
+        let keys = carried.tasks.iter().map(|(_, task)| match task {
+            Task::Read(reading) => reading.keys(&mut estimator),
+            _ => 0,
+        });
+        let slices = keys.sum::<usize>() / self.slice_keys;
         for (hole, task) in carried.tasks {
-            match task {
-                Task::Read(reading) if !self.lending.begin(work) => {
-                    self.lending.wait(work, hole, reading);
+            let task = match task {
+                Task::Read(reading) => {
+                    self.lending.begin(work, slices, &hole, reading).map(Task::Read)
                 }
-                task => self.tasks.push_back(Queued { work, hole, task }),
-            }
+                task => Some(task),
+            };
+            self.tasks.extend(task.map(|task| Queued { work, hole, task, client: 0 }));
         }
         None
     }
 
+    /// Names the client that waits for unfinished work. Clients get equal shares of the slices.
+    pub(crate) fn assign(&mut self, work: WorkId, client: u64) {
+        self.lending.assign(work, client);
+        self.tasks.iter_mut().filter(|it| it.work == work).for_each(|it| it.client = client);
+    }
+
     /// Works off one slice. What got finished comes back.
+    ///
+    /// A blocked write, a compaction and the tasks each get a share of it, of at least one key.
     pub fn work(&mut self) -> Vec<(WorkId, Finished)> {
         self.lending.reclaim();
         self.content.watches.tidy(self.slice_keys);
-        while let Some((work, hole, reading)) = self.lending.next() {
-            self.tasks.push_back(Queued { work, hole, task: Task::Read(reading) });
-        }
+        self.tasks.extend(core::iter::from_fn(|| self.lending.next()));
         let mut keys = self.slice_keys;
         let mut finished = Vec::new();
         if let Some(blocked) = self.blocked.take() {
             let (work, is_cancelled) = (blocked.work, blocked.is_cancelled);
+            let reserved = if self.tasks.is_empty() && !self.can_sweep() { 0 } else { keys / 2 };
+            keys -= reserved;
             let outcome = self.evaluate(blocked, &mut keys);
+            keys = (keys + reserved).max(1);
             finished.extend(outcome.map(|outcome| (work, outcome)));
             if is_cancelled {
                 finished.clear();
@@ -52,7 +68,7 @@ impl Store {
             let mut share = keys.div_ceil(2);
             keys -= share;
             self.content.sweep(&mut share);
-            keys += share;
+            keys = (keys + share).max(1);
             let compacted = self.content.compaction.finished();
             finished.extend(compacted.map(|(work, answer)| (work, Ok(answer))));
         }
@@ -62,7 +78,7 @@ impl Store {
         }
         self.awaits_snapshot = false;
         while keys > 0
-            && let Some(queued) = self.tasks.pop_front()
+            && let Some(queued) = self.rotation.take(&mut self.tasks)
         {
             let work = queued.work;
             let outcome = self.continue_task(queued, &mut keys);
@@ -96,7 +112,7 @@ impl Store {
         let answer = match queued.task {
             Task::Decide(_) => panic!("a decision went on above"),
             Task::Read(reading) => {
-                self.lending.ended();
+                self.lending.ended(queued.work);
                 Answer::Range(reading.finish())
             }
             Task::Hash(hashing) if hashing.is_remembered => {

@@ -104,7 +104,7 @@ impl Store {
         // those of all that come behind it.
         if self.content.remembered.is_on && self.content.compaction.is_done(before) {
             let task = Task::Hash(Hashing::new(revision, before, true));
-            self.tasks.push_back(Queued { work, hole: Hole::new(), task });
+            self.tasks.push_back(Queued { work, hole: Hole::new(), task, client: 0 });
         }
         let answer = Answer::Compact { revision: present };
         if physical {

@@ -308,3 +308,52 @@ fn a_compaction_keeps_only_the_keys_that_its_revision_deleted() {
         assert_eq!(store.bytes(), store_of(&[("0007", "new")]).bytes());
     }
 }
+
+fn compare_all() -> Txn {
+    let (target, result) = (CompareTarget::Version(0), CompareResult::Greater);
+    Txn { compares: vec![Compare { interval: everything(), target, result }], ..Txn::default() }
+}
+
+/// How many other requests finish before this one.
+fn finished_before(store: &mut Store, work: WorkId) -> Option<usize> {
+    drain(store).0.iter().position(|(finished, _)| *finished == work)
+}
+
+#[test]
+fn lists_and_compactions_advance_beside_range_compares() {
+    let mut store = store();
+    let compact = Write::Compact { revision: store.revision(), physical: true };
+    assert_eq!(store.apply(compact, WorkId(1)), None);
+    assert_eq!(store.range(&range(everything()), WorkId(2)), None);
+    let mut finished = Vec::new();
+    for slice in 0..10 * KEYS / SLICE {
+        if !store.is_blocked() {
+            assert_eq!(store.apply(Write::Txn(compare_all()), WorkId(3 + slice as u64)), None);
+        }
+        finished.extend(store.work().into_iter().map(|(work, _)| work.0));
+    }
+    assert!([1, 2, 3].iter().all(|work| finished.contains(work)), "{finished:?}");
+}
+
+#[test]
+fn a_short_list_passes_long_ones() {
+    let mut store = store();
+    (1..60).for_each(|work| assert_eq!(store.range(&range(everything()), WorkId(work)), None));
+    assert_eq!(store.range(&range(Interval::From(bytes("0950"))), WorkId(60)), None);
+    assert_eq!(finished_before(&mut store, WorkId(60)), Some(0));
+}
+
+#[test]
+fn a_client_passes_the_queued_lists_and_compares_of_another() {
+    for (is_list, ahead) in [(true, 8), (false, 0)] {
+        let mut store = store();
+        for work in (1..=60).map(WorkId) {
+            match is_list {
+                true => store.range(&range(everything()), work),
+                false => store.read_txn(&compare_all(), work),
+            };
+            store.assign(work, if work.0 == 60 { 2 } else { 1 });
+        }
+        assert_eq!(finished_before(&mut store, WorkId(60)), Some(ahead));
+    }
+}
