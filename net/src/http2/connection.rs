@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::time::{Instant, Now};
 
 use self::answers::Unsent;
+use super::class::Class;
 use super::echo::Echo;
 use super::frame::{self, ErrorCode};
 use super::head::{Head, HeadReader};
@@ -28,12 +29,14 @@ const CONNECTION_WINDOW: u32 = 64 << 20;
 /// Bytes of all requests that are not complete or not handed out; others are refused beyond. There
 /// is always room for the largest.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Answers' bytes that wait for the peer's windows before no further request is begun.
+/// Response bytes of a class that wait for the peer's windows before no further request of it begins.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// What an answer counts for that is due: how long it will be is not known before it is there.
 const DUE_BYTES: usize = 16 << 10;
-/// Lazy answers at once before no further request is begun: each keeps its records alive.
+/// Lazy responses of a class before no further request of it begins: each keeps its records alive.
 const LARGE_ANSWERS_MAX: usize = 64;
+/// How much other responses may send between two frames of large ones.
+const PASSING_BYTES_MAX: usize = 64 << 10;
 /// Events that may wait for the driver before no more is read: one may be five bytes on the wire, and
 /// hundreds here.
 const EVENTS_MAX: usize = 1_024;
@@ -61,15 +64,24 @@ fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Strea
     queue.push_back(id);
 }
 
+/// The requests of one [`Class`].
+#[derive(Debug, Default)]
+struct Share {
+    /// Those that may not begin yet, in order.
+    late: VecDeque<Event>,
+    large_answers: usize,
+    /// The number of those that were handed out and not answered, and what they hold.
+    due: usize,
+    due_bytes: usize,
+}
+
 /// The server's side of an HTTP/2 connection.
 ///
 /// # Invariants
 /// - A stream is in the table from its head until both sides have ended it.
-/// - A stream is in `ready` at most once, exactly if its flag says so.
+/// - A stream is in `ready` or `ready_large` at most once, exactly if its flag says so.
 /// - `held_bytes` is the sum of what all streams' incoming sides and all events hold, and of what
 ///   clients were promised that may still come.
-/// - `due` is the number of streams that were handed out and not answered, `due_bytes` what their
-///   requests hold.
 /// - A stream whose flag says so is in `pulled` once. Others that stand there are passed over.
 /// - Messages of a call are told in order: while some stand in its inbox, others join them.
 #[derive(Debug)]
@@ -87,20 +99,22 @@ pub struct Connection {
     streams: BTreeMap<u32, Box<Stream>>,
     last_stream: u32,
     events: VecDeque<Event>,
-    /// Requests that may not begin yet, in order. Nobody else waits behind them.
-    late: VecDeque<Event>,
+    shares: [Share; Class::COUNT],
+    /// The number of late requests in all shares.
+    late: usize,
     /// Streams whose messages have waited and may go on.
     resumed: VecDeque<u32>,
     /// How many streams have an inbox.
     inboxes: usize,
     sender: Sender,
     pub(super) ready: VecDeque<u32>,
+    /// Like `ready`, for lists and other large responses.
+    ready_large: VecDeque<u32>,
+    /// What the streams of `ready` have sent since the last frame of a large response.
+    passed_bytes: usize,
     /// Streams that have sent all that they were given, and may send more.
     pulled: VecDeque<u32>,
     unsent: Unsent,
-    large_answers: usize,
-    due: usize,
-    due_bytes: usize,
     held_bytes: usize,
     held_bytes_max: usize,
     /// Windows are opened no further when so much is held.
@@ -138,16 +152,16 @@ impl Connection {
             streams: BTreeMap::new(),
             last_stream: 0,
             events: VecDeque::new(),
-            late: VecDeque::new(),
+            shares: Default::default(),
+            late: 0,
             resumed: VecDeque::new(),
             inboxes: 0,
             sender,
             ready: VecDeque::new(),
             pulled: VecDeque::new(),
             unsent: Unsent::default(),
-            large_answers: 0,
-            due: 0,
-            due_bytes: 0,
+            ready_large: VecDeque::new(),
+            passed_bytes: 0,
             held_bytes: 0,
             held_bytes_max: HELD_BYTES_MAX.max(limits.longest_body() + (8 << 20)),
             room: limits.room,
@@ -285,12 +299,13 @@ impl Connection {
     fn forget(&mut self, id: u32) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.held_bytes -= stream.held_bytes();
-        self.due -= usize::from(stream.due_bytes > 0);
-        self.due_bytes -= stream.due_bytes;
+        let share = &mut self.shares[stream.class as usize];
+        share.due -= usize::from(stream.due_bytes > 0);
+        share.due_bytes -= stream.due_bytes;
         self.inboxes -= usize::from(stream.inbox.is_some());
         if let Some(outgoing) = &stream.outgoing {
             self.unsent.remove(outgoing);
-            self.large_answers -= usize::from(outgoing.is_large());
+            share.large_answers -= usize::from(outgoing.is_large());
         }
         if stream.told {
             self.tell_cancelled(id);
@@ -334,6 +349,7 @@ impl Connection {
         self.done = true;
         self.forget_all(|_| true);
         self.ready.clear();
+        self.ready_large.clear();
         self.pulled.clear();
         self.pending = BytesMut::new();
         self.is_behind = false;
@@ -341,14 +357,24 @@ impl Connection {
 
     /// Whether another request may be begun: not while too many answers are not read. Those that
     /// are due count as well, or all would be begun before the first answer is there.
-    fn may_begin(&self) -> bool {
-        let waiting_bytes = self.unsent.bytes + self.due_bytes + self.due * DUE_BYTES;
-        waiting_bytes <= WAITING_BYTES_MAX.min(self.room) && self.large_answers < LARGE_ANSWERS_MAX
+    fn may_begin(&self, class: usize) -> bool {
+        let share = &self.shares[class];
+        let waiting_bytes = self.unsent.bytes[class] + share.due_bytes + share.due * DUE_BYTES;
+        waiting_bytes <= WAITING_BYTES_MAX.min(self.room) && share.large_answers < LARGE_ANSWERS_MAX
+    }
+
+    /// A class whose first late request may begin now.
+    fn resumable(&self) -> Option<usize> {
+        if self.late == 0 {
+            return None;
+        }
+        (0..Class::COUNT)
+            .find(|class| !self.shares[*class].late.is_empty() && self.may_begin(*class))
     }
 
     /// Whether so much waits here that nothing more is begun.
     pub(super) fn is_crowded(&self) -> bool {
-        let events = self.events.len() + self.late.len();
+        let events = self.events.len() + self.late;
         let many_wait = events > EVENTS_MAX && self.held_bytes > self.room;
         many_wait || self.held_bytes > self.held_bytes_max
     }
@@ -395,12 +421,16 @@ impl Protocol for Connection {
             if let Some(message) = self.next_message() {
                 return Some(message);
             }
-            let may_begin = self.may_begin();
-            let late = if may_begin { self.late.pop_front() } else { None };
+            let late = self.resumable().and_then(|class| self.shares[class].late.pop_front());
+            self.late -= usize::from(late.is_some());
             let event = late.or_else(|| self.events.pop_front())?;
             let current = self.is_current(&event);
-            if matches!(event, Event::Request(..)) && current && !may_begin {
-                self.put_off(event);
+            let class = match &event {
+                Event::Request(_, request) if current => Some(Class::of(request)),
+                _ => None,
+            };
+            if let Some(class) = class.filter(|class| !self.may_begin(*class as usize)) {
+                self.put_off(class, event);
                 continue;
             }
             let bytes = event_bytes(&event);
@@ -411,12 +441,14 @@ impl Protocol for Connection {
             if let Event::Request(StreamId(id), request) = &event {
                 let stream = self.streams.get_mut(id).expect("a current request has a stream");
                 stream.told = true;
+                stream.class = class.unwrap_or_default();
                 let was_late = std::mem::take(&mut stream.late);
                 // Nobody waits for an answer to what may never be asked.
                 if !request.is_conversation() {
                     stream.due_bytes = bytes;
-                    self.due += 1;
-                    self.due_bytes += bytes;
+                    let share = &mut self.shares[stream.class as usize];
+                    share.due += 1;
+                    share.due_bytes += bytes;
                 }
                 if was_late {
                     self.hold_messages(*id, false);
@@ -427,7 +459,7 @@ impl Protocol for Connection {
     }
 
     fn has_event(&self) -> bool {
-        let may_begin = !self.late.is_empty() && self.may_begin();
+        let may_begin = self.resumable().is_some();
         self.is_behind || may_begin || !self.events.is_empty() || !self.resumed.is_empty()
     }
 
@@ -504,11 +536,16 @@ impl Protocol for Connection {
 
     fn pump(&mut self) {
         while self.sender.window > 0 && self.sender.output.len() < sender::OUTPUT_BYTES_TARGET {
-            let Some(id) = self.ready.pop_front() else { break };
+            let has_passed = self.passed_bytes >= PASSING_BYTES_MAX || self.ready.is_empty();
+            let large = self.ready_large.pop_front_if(|_| has_passed);
+            let Some(id) = large.or_else(|| self.ready.pop_front()) else { break };
+            let before = self.sender.output.len();
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.ready = false;
                 self.advance(id);
             }
+            let sent = self.sender.output.len() - before;
+            self.passed_bytes = if has_passed { 0 } else { self.passed_bytes + sent };
         }
         if self.ended && !self.is_behind && self.sender.output.is_empty() {
             // All that still waits needs a window, and nobody will open one.
@@ -532,11 +569,14 @@ impl Protocol for Connection {
 
     fn held_bytes(&self) -> usize {
         let unread_bytes = self.pending.len() + self.reader.held_bytes();
-        unread_bytes + self.held_bytes + self.unsent.bytes + self.sender.output.len()
+        unread_bytes
+            + self.held_bytes
+            + self.unsent.bytes.iter().sum::<usize>()
+            + self.sender.output.len()
     }
 
     fn due_bytes(&self) -> usize {
-        self.due_bytes
+        self.shares.iter().map(|share| share.due_bytes).sum()
     }
 
     fn allow(&mut self, _now: Now, bytes: usize) {

@@ -15,6 +15,7 @@
 //! in its answer until its windows and the output have room. Priorities are ignored (RFC 9113,
 //! 5.3.2); there is no server push, and the encoder keeps no table.
 
+mod class;
 mod connection;
 mod echo;
 mod frame;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::STREAM_BYTES;
+use super::class::Class;
 use super::frame::{self, END_HEADERS, END_STREAM, ErrorCode, PAYLOAD_BYTES_MAX, WINDOW_DEFAULT};
 use super::hpack;
 use crate::grpc;
@@ -190,6 +191,8 @@ fn message_bytes(messages: &[u8]) -> Option<usize> {
 /// The body of an answer on its way out.
 #[derive(Debug)]
 pub(super) struct Outgoing {
+    /// The class of its request.
+    pub(super) class: Class,
     /// Pieces that were given.
     queue: VecDeque<Bytes>,
     /// What a lazy body has encoded.
@@ -211,6 +214,7 @@ pub(super) struct Outgoing {
 impl Outgoing {
     fn from(source: Source, trailers: Vec<(&'static str, Bytes)>) -> Self {
         Self {
+            class: Class::default(),
             queue: VecDeque::new(),
             encoded: BytesMut::new(),
             bytes: 0,

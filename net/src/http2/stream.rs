@@ -1,6 +1,7 @@
 //! One request and its answer.
 
 use super::STREAM_BYTES;
+use super::class::Class;
 use super::inbox::Inbox;
 use super::incoming::Incoming;
 use super::sender::Outgoing;
@@ -28,6 +29,8 @@ pub(super) struct Stream {
     pub(super) told: bool,
     /// The request may not begin yet.
     pub(super) late: bool,
+    /// Known once the request is handed out.
+    pub(super) class: Class,
     /// What it was handed out with, until its answer begins; zero before and behind that.
     pub(super) due_bytes: usize,
     /// Only the head is answered (HEAD).
@@ -56,6 +59,7 @@ impl Stream {
             inbox: None,
             told: false,
             late: false,
+            class: Class::default(),
             due_bytes: 0,
             head_only: false,
             rpc: true,

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Connection, line_up};
+use super::{Class, Connection, line_up};
 use crate::http::{Body, Response};
 use crate::http2::frame::ErrorCode;
 use crate::http2::incoming::Incoming;
@@ -13,19 +13,19 @@ use crate::http2::sender::{self, Outgoing, Progress};
 /// What is held of answers that wait for the peer's windows.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
-    pub(super) bytes: usize,
+    pub(super) bytes: [usize; Class::COUNT],
     /// Of those that are asked for piece by piece.
     pub(super) pieces_bytes: usize,
 }
 
 impl Unsent {
     pub(super) fn add(&mut self, outgoing: &Outgoing) {
-        self.bytes += outgoing.bytes();
+        self.bytes[outgoing.class as usize] += outgoing.bytes();
         self.pieces_bytes += outgoing.pieces_bytes();
     }
 
     pub(super) fn remove(&mut self, outgoing: &Outgoing) {
-        self.bytes -= outgoing.bytes();
+        self.bytes[outgoing.class as usize] -= outgoing.bytes();
         self.pieces_bytes -= outgoing.pieces_bytes();
     }
 }
@@ -34,9 +34,13 @@ impl Connection {
     /// Puts a stream that has something to send into the queue.
     pub(super) fn make_ready(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        if stream.outgoing.is_some() && !stream.ready {
+        if let Some(outgoing) = &stream.outgoing
+            && !stream.ready
+        {
             stream.ready = true;
-            line_up(&mut self.ready, id, &self.streams);
+            let is_large = outgoing.is_large() || stream.class == Class::List;
+            let queue = if is_large { &mut self.ready_large } else { &mut self.ready };
+            line_up(queue, id, &self.streams);
         }
     }
 
@@ -45,8 +49,9 @@ impl Connection {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         assert!(stream.outgoing.is_none(), "a stream is answered once");
         let due_bytes = std::mem::take(&mut stream.due_bytes);
-        self.due -= usize::from(due_bytes > 0);
-        self.due_bytes -= due_bytes;
+        let share = &mut self.shares[stream.class as usize];
+        share.due -= usize::from(due_bytes > 0);
+        share.due_bytes -= due_bytes;
         self.keepalive.on_sent();
         let Response { status, headers, forwarded, body, trailers } = response;
         let length = match &body {
@@ -63,7 +68,7 @@ impl Connection {
         if ends {
             return self.finish(id);
         }
-        let outgoing = match body {
+        let mut outgoing = match body {
             Body::Full(bytes) if self.sender.has_room(bytes.len(), stream.window) => {
                 self.sender.whole(id, &bytes, &trailers);
                 return self.finish(id);
@@ -73,8 +78,9 @@ impl Connection {
             Body::Stream | Body::Sized(_) | Body::Untold => Outgoing::stream(),
             Body::Pulled => Outgoing::pulled(),
         };
+        outgoing.class = stream.class;
         self.unsent.add(&outgoing);
-        self.large_answers += usize::from(outgoing.is_large());
+        share.large_answers += usize::from(outgoing.is_large());
         stream.outgoing = Some(Box::new(outgoing));
         self.advance(id);
     }
@@ -119,7 +125,8 @@ impl Connection {
     fn finish(&mut self, id: u32) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.held_bytes -= stream.held_bytes();
-        self.large_answers -= usize::from(stream.outgoing.is_some_and(|it| it.is_large()));
+        self.shares[stream.class as usize].large_answers -=
+            usize::from(stream.outgoing.is_some_and(|it| it.is_large()));
         self.inboxes -= usize::from(stream.inbox.is_some());
         if !matches!(stream.incoming, Incoming::Ended) {
             // The rest of the request is not wanted (RFC 9113, 8.1).

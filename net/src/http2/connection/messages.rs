@@ -3,7 +3,7 @@
 //! They stand in their stream's inbox, and the stream's window is not opened meanwhile: so a client
 //! that sends faster than it is served, or than it reads its answers, fills one window and no more.
 
-use super::Connection;
+use super::{Class, Connection};
 use crate::http::{Event, StreamId};
 use crate::http2::inbox::Waiting;
 
@@ -22,14 +22,15 @@ impl Connection {
     }
 
     /// Keeps a request until it may begin, and what follows it with it.
-    pub(super) fn put_off(&mut self, request: Event) {
+    pub(super) fn put_off(&mut self, class: Class, request: Event) {
         if let Event::Request(StreamId(id), _) = &request {
             self.hold_messages(*id, true);
             if let Some(stream) = self.streams.get_mut(id) {
                 stream.late = true;
             }
         }
-        self.late.push_back(request);
+        self.shares[class as usize].late.push_back(request);
+        self.late += 1;
     }
 
     /// Whether an event joins others of its stream that wait.

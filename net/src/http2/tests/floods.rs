@@ -177,3 +177,36 @@ fn streams_count_while_there_is_something_to_do_on_them() {
     server.receive(NOW, &frame(1, 0, 4 * STREAMS + 1, &[0; 16_000]));
     assert!(server.held_bytes() >= before + 16_000, "the rest of the head may never come");
 }
+
+#[test]
+fn small_calls_pass_large_responses() {
+    let call = |stream, method: &str, message: &[u8]| {
+        let path = format!("/etcdserverpb.{method}");
+        let head = [
+            b"\x83\x86\x04",
+            &[path.len() as u8][..],
+            path.as_bytes(),
+            b"\x0f\x10\x10application/grpc",
+        ];
+        [frame(1, 0x4, stream, &head.concat()), frame(0, 0x1, stream, &framed(message))].concat()
+    };
+    let (mut server, mut begun) = (greeted(), Vec::new());
+    (0..100).for_each(|n| server.receive(NOW, &call(2 * n + 1, "KV/Range", b"\x0a\x01a\x12\x01z")));
+    for (stream, method) in [(201, "KV/Put"), (203, "KV/Range"), (205, "Lease/LeaseRevoke")] {
+        server.receive(NOW, &call(stream, method, b"\x0a\x01a"));
+    }
+    while let Some(event) = server.next_event(NOW) {
+        let Event::Request(id, _) = event else { continue };
+        let body = match id.0 {
+            ..200 => Body::Lazy(Box::new(Counting(1_000_000))),
+            _ => Body::Full(Bytes::from_static(b"small")),
+        };
+        server.respond(NOW, id, grpc::respond(body));
+        begun.push(id.0);
+    }
+    assert_eq!(begun[63..], [127, 201, 203, 205]);
+    server.output().clear();
+    server.receive(NOW, &frame(8, 0, 0, &100_u32.to_be_bytes()));
+    assert_eq!(streams(&mut server, 0), [201, 203, 205, 1]);
+    server.check();
+}
