@@ -55,6 +55,7 @@ pub const BACKUP_LOG_VERSION: u8 = 1;
 /// The safeguards that a cluster lacks below a level. `quorractl doctor` lists those that still wait.
 pub const PROTECTIONS: &[(Level, &str)] = &[
     // One row for each, as a clause that can follow "after finalizing, ".
+    (Level::Three, "clients can be limited with \"quorractl limit\""),
     (Level::Three, "an import has a random ID, and keeps watching its source after the switch"),
     (Level::Three, "a history records its parent and the point where it left it"),
     (Level::Three, "the cluster remembers its backup target and key when all members restart"),

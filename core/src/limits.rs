@@ -95,6 +95,21 @@ pub const TXN_OPS_MAX: usize = 128;
 pub const TXN_OPS_IN_ALL_MAX: usize = 4_096;
 /// States that repairs have set aside in one data directory. Another repair waits for the operator.
 pub const SET_ASIDE_STATES_MAX: usize = 3;
+/// Identities that have a limit.
+pub const CLIENT_LIMITS_MAX: usize = 1_000;
+
+/// A longer identity of a client is cut to this length.
+pub const IDENTITY_BYTES_MAX: usize = 512;
+
+/// Requests of one identity that its limit delays on a member.
+pub const DELAYED_REQUESTS_MAX: usize = 2_048;
+
+/// The size of all requests that limits delay on a member. One identity may use half of it.
+pub const DELAYED_BYTES_MAX: usize = 32 << 20;
+
+/// Audit records that wait to be written. Further ones are dropped and counted.
+pub const AUDIT_QUEUE_BYTES_MAX: usize = 8 << 20;
+
 /// Alarms of one kind: one more changes nothing.
 pub const ALARMS_MAX: usize = 1_000;
 /// Streams of one HTTP/2 connection at once, however many `--max-concurrent-streams` allows.

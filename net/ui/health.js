@@ -87,9 +87,9 @@ function load({ signal, now }) {
     try {
       const { rows = [] } = await call('top', { by, seconds: 2, limit: 10 }, signal);
       result.replaceChildren(!rows.length ? h('p.soft', 'This member received no request for a key in those two seconds.') : h('table.list.load',
-        h('thead', h('tr', h('th', title), ['Writes/s', 'Reads/s', 'Bytes/s'].map((one) => h('th.number', one)))),
+        h('thead', h('tr', h('th', title), ['Writes/s', 'Reads/s', 'Denied/s', 'Bytes/s'].map((one) => h('th.number', one)))),
         h('tbody', rows.map((row) => h('tr', h('td', name(keyOf(row.name))),
-          [count(row.writes ?? 0), count(row.reads ?? 0), bytes(Math.round(row.bytes ?? 0))].map((one) => h('td.number', one)))))));
+          [count(row.writes ?? 0), count(row.reads ?? 0), count(row.denied ?? 0), bytes(Math.round(row.bytes ?? 0))].map((one) => h('td.number', one)))))));
     } catch (error) {
       result.replaceChildren(h('p.soft', error.kind === 'denied' ? 'This needs the root role.' : escaped(error.message)));
     }

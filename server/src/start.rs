@@ -152,6 +152,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let found = data_dir.found()?;
     loading.expect(&found);
+    let audit = config.audit.as_ref().map(logging::AuditWriter::start).transpose()?;
     let first = match first_start(config, &found, data_dir.has_run(), &tls)? {
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
@@ -207,9 +208,14 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
     let host = Host::new(options, replica, clock.now())
         .with_tracer(tracer)
+        .with_slow_log(config.slow_thresholds)
         .with_commit(crate::COMMIT)
         .with_implicit_v2(!config.v2_is_explicit)
         .with_unused_directory(unused_etcd_directory(config));
+    let host = match config.audit.as_ref().zip(audit.as_ref()) {
+        Some((settings, writer)) => host.with_audit(settings.level, writer.queue()),
+        None => host,
+    };
     let host = match peer_key {
         Some(key) => host.with_peer_key(key),
         None => host,

@@ -159,6 +159,13 @@ impl Replica {
         self.machine.administered()
     }
 
+    /// The user to whom a token was issued, if this member remembers it. The token may no longer be
+    /// valid, so this names a client and must not authorize it.
+    #[must_use]
+    pub fn user_of_token(&self, token: &str) -> Option<&str> {
+        self.sessions.user_of(token)
+    }
+
     /// The format levels that this member and its peers support.
     #[must_use]
     pub fn levels(&self) -> &Levels {

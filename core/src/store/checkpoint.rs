@@ -23,6 +23,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 
 pub use self::loading::{Loader, Remains, Summary, Verifier, summary};
+use super::client_limits::ClientLimits;
 use super::live_import::{Progress, SourceWatch};
 use super::state::{Particulars, State};
 use super::v3;
@@ -58,6 +59,8 @@ mod kind {
     pub(super) const V3_AUTH: u8 = 8;
     /// Who has changed something in the v3 store, behind that.
     pub(super) const AUTHORS: u8 = 9;
+    /// The limits of clients, before the leases. Absent if there are none.
+    pub(super) const CLIENT_LIMITS: u8 = 26;
     /// The parent of the state's history, before the leases. Only from level 3 on.
     pub(super) const LINEAGE: u8 = 24;
     /// Where the cluster is backed up, after the lineage. Only from level 3 on.
@@ -78,6 +81,7 @@ pub struct Writer {
     is_v2_closed: bool,
     auth: Rc<v3::auth::Auth>,
     authors: Rc<v3::Authors>,
+    client_limits: ClientLimits,
     live_import: Option<Progress>,
     lineage: Option<Lineage>,
     backup: Option<crate::backup::Record>,
@@ -152,6 +156,7 @@ impl Writer {
             is_v2_closed: particulars.is_v2_closed,
             auth,
             authors,
+            client_limits: particulars.client_limits.clone(),
             live_import: particulars.live_import.clone(),
             lineage: particulars.lineage,
             backup: particulars.backup.as_deref().cloned(),
@@ -211,6 +216,11 @@ impl Writer {
             if let Some(watch) = self.source_watch.take() {
                 watch.write(&mut self.chunk);
             }
+            out.extend_from_slice(&self.close_chunk());
+        }
+        if is_header && !self.client_limits.is_empty() {
+            open_chunk(&mut self.chunk, kind::CLIENT_LIMITS);
+            self.client_limits.write(&mut self.chunk);
             out.extend_from_slice(&self.close_chunk());
         }
         if let Some(lineage) = self.lineage.take() {

@@ -10,6 +10,7 @@ pub mod alarm;
 mod authorship;
 pub mod bolt;
 pub mod checkpoint;
+pub mod client_limits;
 pub mod command;
 pub mod downgrade;
 pub mod export;

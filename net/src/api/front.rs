@@ -263,6 +263,16 @@ impl Call {
         self.exchange.held_bytes()
     }
 
+    /// See [`Exchange::watches`].
+    pub(crate) fn watches(&self) -> Option<u64> {
+        self.exchange.watches()
+    }
+
+    /// See [`Exchange::method`].
+    pub(crate) fn method(&self) -> Option<(&'static str, &'static str)> {
+        self.exchange.method()
+    }
+
     /// See [`Exchange::on_end`].
     pub fn on_end(&mut self, view: View<'_>) -> Outcome {
         with_origin(self.origin.as_ref(), self.exchange.on_end(view))

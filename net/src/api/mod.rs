@@ -113,6 +113,15 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The length of the pieces of a body that it carries.
+    pub(crate) fn body_bytes(&self) -> usize {
+        match self {
+            Self::Data(piece) | Self::Said(piece) | Self::Last(piece) => piece.len(),
+            Self::All(all) => all.iter().map(Self::body_bytes).sum(),
+            _ => 0,
+        }
+    }
+
     /// This, and then that. Takes no list while one of them is nothing.
     #[inline]
     fn then(self, next: Self) -> Self {
@@ -198,6 +207,16 @@ pub trait Exchange: std::fmt::Debug {
     /// What it holds that has come since it began, in bytes: for one whose answer is not over soon.
     fn held_bytes(&self) -> usize {
         0
+    }
+
+    /// The number of watches, if this is a stream of v3 watches.
+    fn watches(&self) -> Option<u64> {
+        None
+    }
+
+    /// The service and the method, if this is a unary v3 call that waits for no other client.
+    fn method(&self) -> Option<(&'static str, &'static str)> {
+        None
     }
 
     /// A gRPC call's client will send no more.

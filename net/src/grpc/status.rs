@@ -64,7 +64,7 @@ impl Code {
     }
 
     /// Reads what [`Code::digits`] has written; what is no code is unknown.
-    fn read(digits: &[u8]) -> Self {
+    pub(crate) fn read(digits: &[u8]) -> Self {
         const ALL: [Code; 17] = [
             Code::Ok,
             Code::Canceled,

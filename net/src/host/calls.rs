@@ -6,9 +6,13 @@ use quorra_core::replica::{self, Reply, RequestId, Response};
 use quorra_core::store::v3::{self, auth};
 use quorra_core::time::{Duration, Now};
 
+use super::accesses::Operation;
+use super::account::{Account, Origin};
+use super::audit::Record;
+use super::cost::Cost;
 use super::crowd::CALL_BYTES;
 use super::waiting::{Questions, Waiting};
-use super::{Action, ConnectionId, Host, Level, Listener, Measured, Owner};
+use super::{Action, ConnectionId, Host, Level, Listener, Measured, Owner, traffic};
 use crate::api::{Errand, Outcome, View};
 use crate::clients::{Clients, Connection, Server};
 use crate::http::{Body, Event, Request, StreamId};
@@ -89,6 +93,11 @@ impl Host {
             Listener::Peer => self.service.begin_peer(request, view),
             Listener::Metrics => self.service.begin_metrics(request, view),
         };
+        let mut audited = self.audit.as_ref().and_then(|_| Record::begin(request, view));
+        let browsed = self.statistics.browsed.as_ref().and_then(|keys| keys.take());
+        if let (Some((record, _)), Some(keys)) = (&mut audited, &browsed) {
+            record.add(Operation::Browse(keys), None);
+        }
         // Not `/raft/probing`: by that a newcomer of ours finds out whom it is about to join.
         let is_etcd =
             connection.listener == Listener::Peer && request.path.starts_with(b"/raft/stream/");
@@ -99,6 +108,7 @@ impl Host {
             let mut waiting = Waiting {
                 call,
                 questions: Questions::default(),
+                account: Account::new(now.monotonic, request, audited),
                 deadline,
                 is_held,
                 bytes: CALL_BYTES + request.path.len(),
@@ -113,6 +123,14 @@ impl Host {
             if let Some(deadline) = deadline {
                 self.call_deadlines.insert((deadline, id, stream));
             }
+        } else if let (Some(_), Outcome::Respond(response)) = (&audited, &outcome) {
+            let origin = Origin(&connection.security, &connection.remote, &self.replica);
+            Account::new(now.monotonic, request, audited).audit(
+                now,
+                Some(response),
+                origin,
+                &mut self.audit,
+            );
         }
         if is_etcd {
             let line = "an etcd member tried to connect, but etcd and Quorra members cannot be in \
@@ -147,6 +165,15 @@ impl Host {
         };
         let was_held = call.is_held;
         let outcome = tell(call, view);
+        if let Some(counted) = &mut call.account.watches {
+            counted.set(call.call.watches().unwrap_or(1));
+        }
+        if call.account.streams_keys {
+            let cost = Cost::of_piece(outcome.body_bytes());
+            call.account.charge.iter_mut().for_each(|charge| charge.add(now.monotonic, cost));
+            let origin = Origin(&connection.security, &connection.remote, &self.replica);
+            traffic::count_piece(&self.statistics.top, call.account.client(origin).identity, cost);
+        }
         if was_held {
             call.is_held = !call.call.takes_messages();
         }
@@ -162,6 +189,12 @@ impl Host {
 
     fn carry_out(&mut self, now: Now, id: ConnectionId, stream: StreamId, outcome: Outcome) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
+        if let (Some(_), Outcome::Respond(response)) = (&self.audit, &outcome)
+            && let Some(call) = connection.calls.get_mut(&stream)
+        {
+            let origin = Origin(&connection.security, &connection.remote, &self.replica);
+            call.account.audit(now, Some(response), origin, &mut self.audit);
+        }
         let Some(protocol) = connection.protocol() else { return };
         match outcome {
             Outcome::Respond(response) => {
@@ -195,19 +228,8 @@ impl Host {
             }
             Outcome::GiveUp => self.give_up_watcher(now, id),
             Outcome::Speak => protocol.wake(stream),
-            Outcome::Ask(request) => {
-                let reads_since = request.is_linearizable().then_some(now.monotonic);
-                let request = self.ask(now, Owner::Call(id, stream), *request);
-                let connection = self.clients.connections.get_mut(&id);
-                if let Some(call) = connection.and_then(|found| found.calls.get_mut(&stream)) {
-                    call.questions.add(request, reads_since);
-                }
-            }
-            Outcome::Add(request) => {
-                let oldest = connection.calls.get(&stream).and_then(|call| call.questions.oldest());
-                let id = oldest.expect("only to what was asked something is added");
-                self.step(now, replica::Input::Request(id, *request));
-            }
+            Outcome::Ask(request) => self.ask_for_call(now, (id, stream), *request, false),
+            Outcome::Add(request) => self.ask_for_call(now, (id, stream), *request, true),
             Outcome::Run(errand) => self.run(now, id, stream, errand),
             Outcome::Wait => {}
             Outcome::All(outcomes) => {
@@ -257,16 +279,13 @@ impl Host {
         let id = RequestId(self.requests);
         self.owners.insert(id, owner);
         self.has_asked = true;
-        if self.statistics.top.is_counting() {
-            self.count_request(id, &request);
-        }
         self.step(now, replica::Input::Request(id, request));
         id
     }
 
     pub(super) fn on_reply(&mut self, now: Now, request: RequestId, reply: Reply) {
         if self.statistics.top.may_wait_for(request) {
-            self.count_reply(request, &reply);
+            traffic::count_reply(&self.statistics.top, request, &reply);
         }
         match self.owners.get(&request).copied() {
             Some(Owner::Publish) => {
@@ -280,6 +299,7 @@ impl Host {
                 self.on_key_reply(now, reply);
             }
             Some(Owner::Call(id, stream)) => self.on_call_reply(now, request, id, stream, reply),
+            Some(Owner::Identify) => self.on_identified(now, request, &reply),
             Some(Owner::Left) => self.on_left_reply(now, request, reply),
             // It was cancelled on its way; what it has opened all the same is closed again.
             None if reply.outcome.as_ref().is_ok_and(Response::is_open) => {
@@ -311,6 +331,9 @@ impl Host {
         if !question.is_watch && self.debut.delays(&reply, &self.replica) {
             return self.put_off(now, request, reply);
         }
+        let origin = Origin(&connection.security, &connection.remote, &self.replica);
+        let observers = (&self.statistics.top, &self.admission.watches, &mut self.audit);
+        call.account.on_reply(now, &reply, origin, observers);
         let number = question.number;
         // What cannot be added to a watch leaves it as it is.
         let stays = reply.outcome.as_ref().map_or(question.is_watch, Response::is_open);
@@ -325,7 +348,9 @@ impl Host {
                 let is_lost = reply.outcome.as_ref().is_err_and(|failure| failure.is_of_cluster());
                 self.statistics.proposals_failed += u64::from(is_lost);
             }
-            (Some(_), true) => self.statistics.reads_failed += 1,
+            (Some(_), true) if !matches!(reply.outcome, Err(replica::Failure::TooManyRequests)) => {
+                self.statistics.reads_failed += 1;
+            }
             (Some(since), false) if now.monotonic.since(since) >= SLOW_READ => {
                 self.statistics.reads_slow += 1;
             }

@@ -24,7 +24,7 @@ struct Tally {
 
 impl Complaints {
     /// Whether one more line about this is told.
-    fn tells(&mut self, now: Instant, about: &'static str) -> bool {
+    pub(super) fn tells(&mut self, now: Instant, about: &'static str) -> bool {
         let told = self.0.entry(about).or_insert(Tally { since: now, lines: 0 });
         told.lines += 1;
         told.lines <= LINES_MAX

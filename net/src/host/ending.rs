@@ -7,6 +7,7 @@
 use quorra_core::replica::{self, StopReason};
 use quorra_core::time::{Duration, Instant, Now};
 
+use super::account::Origin;
 use super::{Action, ConnectionId, Host, Level};
 use crate::clients::Server;
 
@@ -102,7 +103,15 @@ impl Host {
     }
 
     /// The member is at its end. What was answered is written before.
-    pub(super) fn stop(&mut self, reason: StopReason) {
+    pub(super) fn stop(&mut self, now: Now, reason: StopReason) {
+        for connection in self.clients.connections.values_mut() {
+            let origin = Origin(&connection.security, &connection.remote, &self.replica);
+            connection
+                .calls
+                .values_mut()
+                .for_each(|it| it.account.audit(now, None, origin, &mut self.audit));
+        }
+        self.audit.iter_mut().for_each(|log| log.mark(now.wall, "stop"));
         self.stopped = true;
         self.name_writable();
         self.actions.push_back(Action::Stop(reason));

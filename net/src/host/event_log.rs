@@ -9,7 +9,7 @@ use quorra_core::store::alarm::{self, Kind};
 use quorra_core::store::command::Body;
 use quorra_core::store::live_import::Phase;
 use quorra_core::store::membership::Change;
-use quorra_core::store::{v2, v3};
+use quorra_core::store::{client_limits, v2, v3};
 use quorra_core::time::Instant;
 
 use super::installation_log::InstallationLog;
@@ -36,6 +36,7 @@ impl EventLog {
                 Body::V2Auth(change) => events.push(of_v2_auth(change).with("api", "v2")),
                 Body::Membership(change) => events.push(of_membership(change, replica)),
                 Body::Alarm(change) => events.push(of_alarm(*change, replica)),
+                Body::ClientLimit(change) => events.push(of_limit(change)),
                 Body::FormatLevel(level) => {
                     events
                         .push(info("raised the format level").with("format-level", level.number()));
@@ -107,7 +108,7 @@ fn with_name(event: LogEvent, id: MemberId, replica: &Replica) -> LogEvent {
     }
 }
 
-fn of_membership(change: &Change, replica: &Replica) -> LogEvent {
+pub(super) fn of_membership(change: &Change, replica: &Replica) -> LogEvent {
     let (event, id) = match change {
         Change::Add(member) | Change::AddLearner(member, _) => {
             let event = info("added member")
@@ -132,7 +133,7 @@ fn of_membership(change: &Change, replica: &Replica) -> LogEvent {
         .with("local-member-id", replica.id().to_string())
 }
 
-fn of_alarm(change: alarm::Change, replica: &Replica) -> LogEvent {
+pub(super) fn of_alarm(change: alarm::Change, replica: &Replica) -> LogEvent {
     let (message, alarm) = match change {
         alarm::Change::Raise(alarm) => ("alarm raised", alarm),
         alarm::Change::Disarm(alarm) => ("alarm disarmed", alarm),
@@ -140,6 +141,15 @@ fn of_alarm(change: alarm::Change, replica: &Replica) -> LogEvent {
     let kind = if alarm.kind == Kind::Corrupt { "CORRUPT" } else { "NOSPACE" };
     let event = LogEvent::new(Level::Warn, message).with("alarm", kind);
     with_name(event.with("from", alarm.member.to_string()), alarm.member, replica)
+}
+
+pub(super) fn of_limit(change: &client_limits::Change) -> LogEvent {
+    let event = |message| info(message).with("identity", change.identity.as_str());
+    let Some(limit) = change.limit else { return event("deleted the limit of a client") };
+    event("set the limit of a client")
+        .with("requests", limit.requests)
+        .with("bytes", limit.bytes)
+        .with("watches", limit.watches)
 }
 
 fn of_user(message: &str, name: &str) -> LogEvent {
@@ -154,7 +164,7 @@ fn with_range(event: LogEvent, key: &[u8], end: &[u8]) -> LogEvent {
     event.with("key", String::from_utf8_lossy(key)).with("range-end", String::from_utf8_lossy(end))
 }
 
-fn of_v3_auth(change: &v3::auth::Change) -> LogEvent {
+pub(super) fn of_v3_auth(change: &v3::auth::Change) -> LogEvent {
     use v3::auth::{Access, Change};
     match change {
         Change::Enable => info("enabled authentication"),

@@ -7,7 +7,8 @@
 use quorra_core::replica::{self, Asker, Reply, RequestId};
 use quorra_core::time::Now;
 
-use super::{ConnectionId, Host, Owner};
+use super::account::Origin;
+use super::{Action, ConnectionId, Host, Owner};
 use crate::api::{Call, Left, View};
 use crate::http::StreamId;
 
@@ -19,6 +20,23 @@ impl Host {
         let Some(mut over) = connection.calls.remove(&stream) else { return };
         connection.calls_bytes -= over.counted_bytes;
         self.calls_bytes -= over.counted_bytes;
+        let origin = Origin(&connection.security, &connection.remote, &self.replica);
+        over.account.audit(now, None, origin, &mut self.audit);
+        let timing = &over.account.timing;
+        if let Some(thresholds) = self.slow
+            && let times = thresholds.exceeded(now.monotonic, timing)
+            && times != [None; 2]
+            && let Some((service, method)) =
+                over.call.method().or_else(|| timing.is_v2.then_some(("v2", "keys")))
+            && self.complaints.tells(
+                now.monotonic,
+                if times[1].is_some() { "expensive requests" } else { "slow requests" },
+            )
+        {
+            let (method, client) = (format!("/{service}/{method}"), over.account.client(origin));
+            self.actions
+                .extend(thresholds.events(times, timing, &method, client).map(Action::Event));
+        }
         if let Some(deadline) = over.deadline {
             self.call_deadlines.remove(&(deadline, id, stream));
         }

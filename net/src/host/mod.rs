@@ -32,23 +32,33 @@
 //!   a queue, what waits for time in an ordered set.
 //! - A connection holds a bounded number of bytes: what does not fit is not read ([`Action::Pause`]).
 
+mod accesses;
+mod account;
+mod admission;
 mod anteroom;
+mod audit;
 mod calls;
 mod check;
 mod complaints;
+mod cost;
 mod crowd;
 mod debut;
 mod disk_watch;
 mod ending;
 mod event_log;
+mod identity;
 mod installation_log;
 mod key;
 mod leaving;
+mod long_compares;
 mod observing;
 mod publish;
 mod shortage;
+mod slow_log;
+mod throttle;
 mod traffic;
 mod waiting;
+mod watch_counts;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,14 +68,19 @@ use quorra_core::raft::Notice;
 use quorra_core::replica::{self, Effect, Effects, Replica, RequestId, StopReason};
 use quorra_core::time::{Instant, Now};
 
+use self::admission::Admission;
 use self::anteroom::Anteroom;
+use self::audit::AuditLog;
+pub use self::audit::{AuditLevel, AuditQueue};
 use self::complaints::Complaints;
+pub(crate) use self::cost::KEYS_PER_REQUEST;
 use self::debut::Debut;
 use self::ending::Ending;
 use self::event_log::EventLog;
 use self::observing::Observer;
 use self::publish::Publish;
 use self::shortage::Shortage;
+pub use self::slow_log::SlowThresholds;
 use self::waiting::Waiting;
 use crate::api::{Backlog, Call, Service};
 use crate::clients::{Clients, Connection, Server, Sniffed};
@@ -111,6 +126,9 @@ pub struct Host {
     publish: Publish,
     debut: Debut,
     anteroom: Anteroom,
+    admission: Admission,
+    audit: Option<AuditLog>,
+    slow: Option<SlowThresholds>,
     complaints: Complaints,
     observer: Observer,
     event_log: EventLog,
@@ -137,6 +155,8 @@ enum Owner {
     Call(ConnectionId, StreamId),
     /// A call that is over.
     Left,
+    /// A request that waits until the user of its token is known.
+    Identify,
 }
 
 impl Host {
@@ -175,6 +195,9 @@ impl Host {
             publish: Publish::Waiting(now.monotonic),
             debut: Debut::Ahead,
             anteroom: Anteroom::default(),
+            admission: Admission::default(),
+            audit: None,
+            slow: None,
             complaints: Complaints::default(),
             observer: Observer::new(now.monotonic),
             event_log: EventLog::default(),
@@ -196,6 +219,22 @@ impl Host {
     #[must_use]
     pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
         self.statistics.requests.tracer = tracer;
+        self
+    }
+
+    /// Writes an audit log to this queue.
+    #[must_use]
+    pub fn with_audit(mut self, level: AuditLevel, queue: Box<dyn AuditQueue>) -> Self {
+        let log = self.audit.insert(AuditLog::new(level, queue, self.replica.id()));
+        log.mark(self.statistics.started, "start");
+        self.statistics.browsed = Some(None.into());
+        self
+    }
+
+    /// Logs slow requests.
+    #[must_use]
+    pub fn with_slow_log(mut self, thresholds: SlowThresholds) -> Self {
+        self.slow = Some(thresholds);
         self
     }
 
@@ -335,6 +374,7 @@ impl Host {
             call,
             self.publish.deadline(),
             self.debut.deadline(),
+            self.admission.deadline(),
             self.ending.deadline(),
         ])
     }
@@ -413,8 +453,13 @@ impl Host {
         self.step(now, replica::Input::Tick);
         self.links.tick(now.monotonic);
         if self.statistics.top.is_counting() {
-            self.count_watchers();
+            traffic::count_watchers(
+                &self.statistics.top,
+                &self.admission.watches,
+                self.replica.state().v3(),
+            );
         }
+        self.audit.iter_mut().for_each(|log| log.tick(now.wall));
         self.expire_calls(now);
         self.expire_connections(now);
         let has_leader = self.replica.raft().leader().is_some();
@@ -432,6 +477,7 @@ impl Host {
         self.advance_ready(now);
         self.end_if_idle(now);
         self.has_asked = false;
+        self.share_work(now);
         self.step(now, replica::Input::Flush);
         self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
         self.close_v2();
@@ -441,6 +487,7 @@ impl Host {
         self.actions.extend(events.into_iter().map(Action::Event));
         self.drain(now);
         self.end_debut_if_due(now);
+        self.release_requests(now);
         self.pull_answers(now);
         self.drain(now);
         self.make_room(now, self.replica.state().v3().is_starved());
@@ -449,6 +496,10 @@ impl Host {
         if !self.links.has_key() || !self.links.has_history() {
             self.look_for_key(now);
             self.drain(now);
+        }
+        if let Some(log) = &mut self.audit {
+            log.flush(now.wall);
+            self.statistics.audited = log.totals;
         }
         self.name_writable();
         if let Some(spans) = self.statistics.requests.tracer.as_ref().and_then(Tracer::take_ended) {
@@ -503,7 +554,7 @@ impl Host {
                 self.close_v2();
             }
             Effect::Notice(notice) => self.on_notice(now, notice),
-            Effect::Stop(reason) => self.stop(reason),
+            Effect::Stop(reason) => self.stop(now, reason),
         }
     }
 
@@ -567,7 +618,7 @@ impl Host {
                 }
             }
             Order::Removed(by) => self.step(now, replica::Input::Removed(by)),
-            Order::Superseded => self.stop(StopReason::Superseded),
+            Order::Superseded => self.stop(now, StopReason::Superseded),
             Order::Complain(about, line) => self.complain(now, about, line),
             Order::Log(level, line) => self.log(level, line),
             Order::Event(event) => self.actions.push_back(Action::Event(event)),

@@ -11,6 +11,7 @@ use quorra_core::time::{Duration, WallTime};
 use super::*;
 
 mod access;
+mod clients;
 mod cluster;
 mod contests;
 mod findings;

@@ -2,135 +2,133 @@
 //!
 //! Nothing here runs for a request unless somebody measures.
 
-use quorra_core::replica::{Read, Reply, Request, RequestId, Response};
-use quorra_core::store::command::Body;
-use quorra_core::store::v2;
-use quorra_core::store::v3::{self, Answer, Interval, Op};
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
 
-use super::{Host, Owner};
-use crate::statistics::{Access, Phase};
+use quorra_core::replica::{Reply, Request, RequestId};
+use quorra_core::store::v3::Store;
+
+use super::accesses::{self, Operation};
+use super::cost::{self, Cost};
+use super::watch_counts::WatchCounts;
+use crate::statistics::{Access, Measurements, Phase, Traffic};
 
 const WATCHERS_PER_TICK: usize = 1_000;
 /// Operations of one transaction that are counted.
 const OPERATIONS_MAX: usize = 128;
 
-impl Host {
+/// How a call's request was counted, so that a denial can correct that.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    counted: Vec<Sample>,
+    /// It has operations on keys, whether or not it was part of a sample.
+    has_operations: bool,
+}
+
+#[derive(Debug)]
+struct Sample {
+    traffic: Weak<RefCell<Traffic>>,
+    name: Box<[u8]>,
+    written: Option<usize>,
+    weight: u64,
+}
+
+impl Samples {
     #[cold]
-    pub(super) fn count_request(&self, id: RequestId, request: &Request) {
-        for traffic in self.statistics.top.traffic.borrow().iter() {
-            let Some(weight) = traffic.borrow_mut().sample() else { continue };
-            let client = if traffic.borrow().is_by_client() { self.client_of(id) } else { "" };
-            for_each_access(request, |access| {
-                traffic.borrow_mut().count(id, client, access, weight);
-            });
-            self.statistics.top.note_reads();
+    pub(super) fn count(
+        top: &Measurements,
+        (id, request): (RequestId, &Request),
+        client: &str,
+        store: &Store,
+    ) -> Self {
+        let accesses = accesses_of(request);
+        let mut counted = Vec::new();
+        for shared in top.traffic.borrow().iter() {
+            let mut traffic = shared.borrow_mut();
+            let Some(weight) = traffic.sample() else { continue };
+            for access in &accesses {
+                traffic.count(id, client, *access, weight);
+                let name = traffic.name(client, access.key).into();
+                counted.push(Sample {
+                    traffic: Rc::downgrade(shared),
+                    name,
+                    written: access.written,
+                    weight,
+                });
+            }
+            if cost::is_limited(request, store)
+                && let Some(load) = traffic.load_of_client(client)
+            {
+                load.cost += weight * Cost::of_request(request, store).keys;
+            }
         }
+        top.note_reads();
+        Self { counted, has_operations: !accesses.is_empty() }
     }
 
     #[cold]
-    pub(super) fn count_reply(&self, id: RequestId, reply: &Reply) {
-        for traffic in self.statistics.top.traffic.borrow().iter() {
-            traffic.borrow_mut().count_answer(id, || match &reply.outcome {
-                Ok(Response::V3(Ok(answer))) => answer_bytes(answer),
-                Ok(Response::V2(Ok(event))) => node_bytes(&event.node),
-                _ => 0,
-            });
+    pub(super) fn deny(self, top: &Measurements, client: &str) {
+        if !self.has_operations {
+            top.traffic.borrow().iter().for_each(|it| it.borrow_mut().count_denial(client));
         }
-        self.statistics.top.note_reads();
-    }
-
-    /// Counts a slice of the watchers for each measurement whose time is over.
-    pub(super) fn count_watchers(&self) {
-        self.statistics.top.forget_ended();
-        for traffic in self.statistics.top.traffic.borrow().iter() {
-            let mut traffic = traffic.borrow_mut();
-            let Phase::Watchers(last) = traffic.phase else { continue };
-            traffic.phase = Phase::Done;
-            let watchers = self.replica.state().v3().watchers_behind(last);
-            for (watcher, interval) in watchers.take(WATCHERS_PER_TICK) {
-                traffic.count_watcher(self.client_of(RequestId(watcher.stream)), start(interval));
-                traffic.phase = Phase::Watchers(Some(watcher));
+        for Sample { traffic, name, written, weight } in self.counted {
+            if let Some(traffic) = traffic.upgrade() {
+                traffic.borrow_mut().deny(client, Access { key: &name, written }, weight);
             }
         }
     }
+}
 
-    /// The name in the certificate of whoever asks, or his address without the port.
-    fn client_of(&self, request: RequestId) -> &str {
-        let Some(Owner::Call(id, _)) = self.owners.get(&request) else { return "" };
-        let Some(connection) = self.clients.connections.get(id) else { return "" };
-        match connection.security.identity() {
-            Some(identity) if !identity.common_name.is_empty() => &identity.common_name,
-            _ => connection.remote.rsplit_once(':').map_or(&connection.remote, |(host, _)| host),
+#[cold]
+pub(super) fn count_reply(top: &Measurements, id: RequestId, reply: &Reply) {
+    for traffic in top.traffic.borrow().iter() {
+        traffic.borrow_mut().count_answer(id, || Cost::of_reply(reply).bytes as usize);
+    }
+    top.note_reads();
+}
+
+/// Counts a piece of a streamed list for its client.
+#[cold]
+pub(super) fn count_piece(top: &Measurements, client: &str, cost: Cost) {
+    for traffic in top.traffic.borrow().iter() {
+        if let Some(load) = traffic.borrow_mut().load_of_client(client) {
+            load.cost += cost.keys;
+            load.bytes += cost.bytes;
         }
     }
 }
 
-fn for_each_access(request: &Request, mut count: impl FnMut(Access<'_>)) {
-    match request.asked() {
-        Request::Read(Read::V2Get { get, .. }) => {
-            count(Access { key: get.path.as_bytes(), written: None });
+/// Counts a slice of the watchers for each measurement whose time is over.
+pub(super) fn count_watchers(top: &Measurements, by_client: &WatchCounts, store: &Store) {
+    top.forget_ended();
+    for traffic in top.traffic.borrow().iter() {
+        let mut traffic = traffic.borrow_mut();
+        let Phase::Watchers(last) = traffic.phase else { continue };
+        traffic.phase = Phase::Done;
+        if traffic.is_by_client() {
+            by_client.for_each(|client, watches| traffic.count_watchers(client, &[], watches));
+            continue;
         }
-        Request::Read(Read::V3Range { range, .. }) => count(of_range(range)),
-        Request::Write(Body::V2(write)) => count(of_v2_write(write)),
-        Request::Write(Body::V3(v3::Write::Put(put))) => count(of_put(put)),
-        Request::Write(Body::V3(v3::Write::DeleteRange(delete))) => count(of_delete(delete)),
-        Request::Read(Read::V3ReadTxn { txn, .. })
-        | Request::Write(Body::V3(v3::Write::Txn(txn))) => {
-            of_txn(txn).into_iter().for_each(count);
+        for (watcher, interval) in store.watchers_behind(last).take(WATCHERS_PER_TICK) {
+            traffic.count_watchers("", Operation::Watch(interval).bounds().0, 1);
+            traffic.phase = Phase::Watchers(Some(watcher));
         }
-        _ => {}
     }
 }
 
-/// What it hopes to do: which branch is taken is not known yet.
-fn of_txn(txn: &v3::Txn) -> Vec<Access<'_>> {
-    let branch = if txn.success.is_empty() { &txn.failure } else { &txn.success };
-    let accesses = branch.iter().flat_map(|operation| match operation {
-        Op::Range(range) => vec![of_range(range)],
-        Op::Put(put) => vec![of_put(put)],
-        Op::DeleteRange(delete) => vec![of_delete(delete)],
-        Op::Txn(txn) => of_txn(txn),
+/// Which branch a transaction takes is not known yet, so the first that has operations counts. One that
+/// only compares counts as reads.
+fn accesses_of(request: &Request) -> Vec<Access<'_>> {
+    let mut lists: [Vec<_>; 3] = Default::default();
+    accesses::for_each(request, &mut |operation, branch| {
+        let list = match operation {
+            Operation::Watch(_) | Operation::V2Watch(_) | Operation::Browse(_) => return,
+            Operation::Compare(_) => &mut lists[2],
+            _ => &mut lists[usize::from(branch == Some(false))],
+        };
+        if list.len() < OPERATIONS_MAX {
+            list.push(Access { key: operation.bounds().0, written: operation.written() });
+        }
     });
-    accesses.take(OPERATIONS_MAX).collect()
-}
-
-fn of_range(range: &v3::Range) -> Access<'_> {
-    Access { key: start(&range.interval), written: None }
-}
-
-fn of_put(put: &v3::Put) -> Access<'_> {
-    Access { key: &put.key, written: Some(put.value.as_ref().map_or(0, |value| value.len())) }
-}
-
-fn of_delete(delete: &v3::DeleteRange) -> Access<'_> {
-    Access { key: start(&delete.interval), written: Some(0) }
-}
-
-fn of_v2_write(write: &v2::Write) -> Access<'_> {
-    let bytes = match write {
-        v2::Write::Set { value, .. }
-        | v2::Write::Create { value, .. }
-        | v2::Write::Update { value, .. }
-        | v2::Write::CompareAndSwap { value, .. } => value.len(),
-        v2::Write::Delete { .. } | v2::Write::CompareAndDelete { .. } => 0,
-    };
-    Access { key: write.path().as_bytes(), written: Some(bytes) }
-}
-
-fn start(interval: &Interval) -> &[u8] {
-    let (Interval::Key(start) | Interval::From(start) | Interval::Between(start, _)) = interval;
-    start
-}
-
-fn answer_bytes(answer: &Answer) -> usize {
-    match answer {
-        Answer::Range(range) => range.records.message_bytes(range.detail),
-        Answer::Txn { answers, .. } => answers.iter().map(answer_bytes).sum(),
-        _ => 0,
-    }
-}
-
-fn node_bytes(node: &v2::NodeView) -> usize {
-    let below: usize = node.nodes.iter().map(node_bytes).sum();
-    node.path.as_bytes().len() + node.value.as_ref().map_or(0, |value| value.len()) + below
+    lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use quorra_core::replica::RequestId;
 use quorra_core::time::Instant;
 
+use super::account::Account;
 use crate::api::Call;
 
 /// A call that is not over.
@@ -10,6 +11,7 @@ use crate::api::Call;
 pub(crate) struct Waiting {
     pub(super) call: Call,
     pub(super) questions: Questions,
+    pub(super) account: Account,
     pub(super) deadline: Option<Instant>,
     /// Its client's further messages wait.
     pub(super) is_held: bool,

@@ -73,6 +73,41 @@ messages! {
         5 finalize_after: i64,
     }
 
+    /// Replaces the limit of an identity. Each member enforces it separately. Zero is unlimited.
+    LimitSetRequest {
+        /// A user, the common name of a certificate, or an IP address. "*" is each client without a limit.
+        1 identity: String,
+        /// Requests per second. Visiting 100 keys counts as one request.
+        2 requests: u64,
+        /// Bytes of keys and values per second, written and read.
+        3 bytes: u64,
+        /// Open watches.
+        4 watches: u64,
+    }
+
+    /// It succeeds if there is no such limit, too.
+    LimitDeleteRequest {
+        1 identity: String,
+    }
+
+    LimitListRequest {}
+
+    LimitsResponse {
+        1 member: String,
+        2 limits: Vec<ClientLimit>,
+    }
+
+    ClientLimit {
+        1 identity: String,
+        2 requests: u64,
+        3 bytes: u64,
+        4 watches: u64,
+        /// How many requests this member has delayed since the limit was set or the member started.
+        5 delayed: u64,
+        /// How many it has refused.
+        6 refused: u64,
+    }
+
     ImportRequest {
         /// "status" (the default), "finish", "abort" or "end-watch". The response does not wait for the action.
         1 action: String,

@@ -394,5 +394,9 @@ messages! {
         7 watchers: Option<u64>,
         /// The number of keys. Only by size.
         8 keys: Option<u64>,
+        /// Operations per second that authentication or permissions denied. They are not in `writes` and `reads`.
+        9 denied: Option<f64>,
+        /// Requests per second as a limit counts them. Only by client.
+        10 cost: Option<f64>,
     }
 }

@@ -14,12 +14,13 @@ mod sizes;
 mod split;
 mod steps;
 mod story;
+mod throttled;
 mod traffic;
 mod trends;
 mod vitals;
 mod watch_backlog;
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -41,6 +42,7 @@ pub use split::Split;
 pub use steps::{Seen, Step, Steps};
 pub(crate) use story::Cursor;
 pub use story::{Event, Excerpt, Happening, Reign, Story};
+pub(crate) use throttled::Throttled;
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
@@ -105,6 +107,11 @@ pub struct Statistics {
     pub commit_rate: u64,
     /// What `top` is measuring.
     pub top: Measurements,
+    pub(crate) throttled: Throttled,
+    /// Audit records that were queued, and dropped.
+    pub(crate) audited: (u64, u64),
+    /// With an audit log: the keys that a new call of the diagnostics API reads.
+    pub(crate) browsed: Option<RefCell<Option<quorra_core::store::v3::Interval>>>,
     /// What shows only over time.
     pub trends: Trends,
     /// The certificate that ends first, if there is any.

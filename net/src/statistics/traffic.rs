@@ -118,6 +118,9 @@ pub(crate) struct Load {
     pub(crate) reads: u64,
     pub(crate) bytes: u64,
     pub(crate) watchers: u64,
+    pub(crate) denied: u64,
+    /// Visited keys, as a limit counts them.
+    pub(crate) cost: u64,
     /// Operations that it may have had before it got its counter.
     missed: u64,
     /// Of the operations, by sampling.
@@ -126,7 +129,7 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn operations(&self) -> u64 {
-        self.writes + self.reads
+        self.writes + self.reads + self.denied
     }
 }
 
@@ -217,6 +220,33 @@ impl Traffic {
         self.operations += weight;
     }
 
+    /// Counts an operation as denied, in place of what [`Self::count`] took it for.
+    pub(crate) fn deny(&mut self, client: &str, access: Access<'_>, weight: u64) {
+        let name = self.name(client, access.key);
+        let Some(load) = self.loads.get_mut(name) else { return };
+        let counted = if access.written.is_some() { &mut load.writes } else { &mut load.reads };
+        let weight = weight.min(*counted);
+        *counted -= weight;
+        load.denied += weight;
+    }
+
+    /// Counts a denied request that was not an operation on keys, such as a login.
+    pub(crate) fn count_denial(&mut self, client: &str) {
+        if let Some(load) = self.load_of_client(client) {
+            load.denied += 1;
+            self.operations += 1;
+        }
+    }
+
+    /// None unless requests are being counted by client.
+    pub(crate) fn load_of_client(&mut self, client: &str) -> Option<&mut Load> {
+        match client.as_bytes() {
+            _ if !self.is_by_client() || self.phase != Phase::Requests => None,
+            name if self.loads.contains_key(name) => self.loads.get_mut(name),
+            name => Some(self.admit(name)),
+        }
+    }
+
     /// A counter for a name that has none.
     fn admit(&mut self, name: &[u8]) -> &mut Load {
         if self.loads.len() == COUNTERS {
@@ -244,17 +274,17 @@ impl Traffic {
     }
 
     /// What is only watched gets a counter as long as one is free.
-    pub(crate) fn count_watcher(&mut self, client: &str, key: &[u8]) {
+    pub(crate) fn count_watchers(&mut self, client: &str, key: &[u8], watchers: u64) {
         let name = self.name(client, key);
         if let Some(load) = self.loads.get_mut(name) {
-            load.watchers += 1;
+            load.watchers += watchers;
         } else if self.loads.len() < COUNTERS {
-            let load = Load { watchers: 1, missed: self.floor, ..Load::default() };
+            let load = Load { watchers, missed: self.floor, ..Load::default() };
             self.loads.insert(name.to_vec(), load);
         }
     }
 
-    fn name<'a>(&self, client: &'a str, key: &'a [u8]) -> &'a [u8] {
+    pub(crate) fn name<'a>(&self, client: &'a str, key: &'a [u8]) -> &'a [u8] {
         let name = match self.grouping {
             Grouping::Prefix(depth) => prefix(key, depth),
             Grouping::Key => key,

@@ -182,6 +182,10 @@ pub struct Config {
     pub unsynced: bool,
     /// `--log-level`, and where logs go.
     pub logging: crate::logging::Settings,
+    /// `--audit-log` and `--audit-level`.
+    pub audit: Option<crate::logging::AuditSettings>,
+    /// `--warning-unary-request-duration` and `--warning-apply-duration`.
+    pub slow_thresholds: quorra_net::host::SlowThresholds,
     /// `--proxy` and its kind.
     pub proxy: ProxyFlags,
 }
@@ -306,6 +310,8 @@ impl Config {
             v3: v3_options(&values, warnings)?,
             unsynced: values.boolean("unsafe-no-fsync"),
             logging: logging::read(&values, warnings)?,
+            audit: logging::audit(&values, warnings)?,
+            slow_thresholds: logging::slow_thresholds(&values),
             proxy,
             name,
         })

@@ -1,9 +1,12 @@
 //! `--log-level`, `--log-outputs` and the other logging flags.
 
+use std::time::Duration;
+
 use log::LevelFilter;
+use quorra_net::host::{AuditLevel, SlowThresholds};
 
 use super::values::Values;
-use crate::logging::{self, Format, Output, Rotation};
+use crate::logging::{self, AuditSettings, Format, Output, Rotation};
 
 /// Logging. What only etcd 3.4 has is read where its successor says nothing.
 pub(super) fn read(
@@ -21,7 +24,9 @@ pub(super) fn read(
     let outputs = Output::parse_list(&outputs)?;
     let rotates = values.boolean("enable-log-rotation");
     let files = outputs.iter().filter(|output| matches!(output, Output::File(_))).count();
-    if rotates && (files > 1 || (files == 0 && outputs.len() == 1)) {
+    if rotates
+        && (files > 1 || (files == 0 && outputs.len() == 1 && values.text("audit-log").is_empty()))
+    {
         let reason = "--log-outputs requires a single file path when --enable-log-rotation is set";
         return Err(reason.into());
     }
@@ -36,4 +41,42 @@ pub(super) fn read(
         outputs,
         rotation: rotation.transpose()?,
     })
+}
+
+pub(super) fn audit(
+    values: &Values<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<AuditSettings>, String> {
+    let path = values.text("audit-log");
+    if path.is_empty() {
+        if values.0.contains_key("audit-level") {
+            warnings.push("--audit-level has no effect without --audit-log.".into());
+        }
+        return Ok(None);
+    }
+    let (output, log) = (Output::parse(&path), read(values, &mut Vec::new())?);
+    if log.outputs.contains(&output) {
+        return Err(format!(
+            "--audit-log={path} is also in --log-outputs. Give it a file of its own"
+        ));
+    }
+    let level = match values.text("audit-level").as_str() {
+        "admin" => AuditLevel::Admin,
+        "all" => AuditLevel::All,
+        _ => AuditLevel::Writes,
+    };
+    Ok(Some(AuditSettings { output, level, rotation: log.rotation }))
+}
+
+/// Zero means the default.
+pub(super) fn slow_thresholds(values: &Values<'_>) -> SlowThresholds {
+    let threshold = |name: &str, default| {
+        let old = format!("experimental-{name}");
+        let given = values.duration(if values.0.contains_key(name) { name } else { &old });
+        if given.is_zero() { Duration::from_millis(default) } else { given }
+    };
+    SlowThresholds {
+        request: threshold("warning-unary-request-duration", 300),
+        apply: threshold("warning-apply-duration", 100),
+    }
 }

@@ -6,6 +6,7 @@
 //! 2026-01-02T03:04:05.678Z -> info -> src/start.rs:9 -> stopped -> {"by":"us"}
 //! ```
 
+mod audit;
 mod settings;
 mod sink;
 
@@ -15,6 +16,8 @@ use std::time::SystemTime;
 use log::kv::{Error, Key, Value, VisitSource};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
+pub use audit::AuditSettings;
+pub(crate) use audit::AuditWriter;
 pub use settings::{Format, Output, Rotation, Settings};
 use sink::Sink;
 

@@ -58,7 +58,7 @@ impl Output {
         if outputs.is_empty() { Ok(vec![Self::Stderr]) } else { Ok(outputs) }
     }
 
-    fn parse(name: &str) -> Self {
+    pub(crate) fn parse(name: &str) -> Self {
         match name {
             "default" | "stderr" | "systemd/journal" => Self::Stderr,
             "stdout" => Self::Stdout,

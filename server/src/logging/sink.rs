@@ -2,9 +2,9 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::settings::{Output, Rotation};
 
@@ -52,14 +52,39 @@ impl LogFile {
         Ok(Self { path: path.to_path_buf(), file, bytes, rotation: rotation.cloned() })
     }
 
+    /// Opens a file that only its owner may read. A named pipe needs no reader yet, and is not rotated.
+    pub(super) fn open_private(path: &Path, rotation: Option<&Rotation>) -> io::Result<Self> {
+        path.parent().map(fs::create_dir_all).transpose()?;
+        let mut file =
+            OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)?;
+        let (metadata, mut last) = (file.metadata()?, [0]);
+        let bytes = metadata.len();
+        // A crash may have left half a line. A full disk must not prevent the start.
+        if bytes > 0 && file.read_exact_at(&mut last, bytes - 1).is_ok() && last != *b"\n" {
+            let _full = file.write_all(b"\n");
+        }
+        let rotation = rotation.filter(|_| metadata.is_file()).cloned();
+        Ok(Self { path: path.to_path_buf(), file, bytes, rotation })
+    }
+
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
-        let grown = self.bytes + line.len() as u64;
+        self.rotate_for(line.len())?;
+        self.bytes += line.len() as u64;
+        self.file.write_all(line)
+    }
+
+    pub(super) fn write_some(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes).inspect(|written| self.bytes += *written as u64)
+    }
+
+    /// Begins a new file if so many more bytes do not fit.
+    pub(super) fn rotate_for(&mut self, bytes: usize) -> io::Result<()> {
+        let grown = self.bytes + bytes as u64;
         let full = self.rotation.as_ref().is_some_and(|rotation| grown > rotation.bytes_max);
         if full && self.bytes > 0 {
             self.put_aside(SystemTime::now())?;
         }
-        self.bytes += line.len() as u64;
-        self.file.write_all(line)
+        Ok(())
     }
 
     /// Gives the file a name with the time in it, and begins a new one. If the name cannot be
@@ -68,7 +93,11 @@ impl LogFile {
         let (stem, extension) = self.name();
         let time = humantime::format_rfc3339_millis(now).to_string();
         let time = time.trim_end_matches('Z').replace(':', "-");
-        fs::rename(&self.path, self.path.with_file_name(format!("{stem}-{time}{extension}")))?;
+        let rotated = self.path.with_file_name(format!("{stem}-{time}{extension}"));
+        if rotated.exists() {
+            return self.put_aside(now + Duration::from_millis(1));
+        }
+        fs::rename(&self.path, rotated)?;
         self.file = append_to(&self.path, true)?;
         self.bytes = 0;
         self.remove_old(now)

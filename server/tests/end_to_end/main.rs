@@ -6,6 +6,7 @@ mod api;
 mod auth;
 mod background;
 mod binaries;
+mod clients;
 mod cluster;
 mod command_lines;
 mod configuration;

@@ -12,7 +12,7 @@ use crate::etcdctl::etcdctl;
 use crate::snapshots::Etcd;
 
 /// A call of the gateway, with a token if there is one.
-fn call(member: &Member, token: &str, path: &str, body: &Value) -> (u16, Value) {
+pub(crate) fn call(member: &Member, token: &str, path: &str, body: &Value) -> (u16, Value) {
     let mut client = Client::new(REQUEST_TIMEOUT);
     if !token.is_empty() {
         client.authorize(token.to_owned());
@@ -29,14 +29,14 @@ fn call(member: &Member, token: &str, path: &str, body: &Value) -> (u16, Value) 
     (answer.status, serde_json::from_slice(&answer.body).unwrap_or_default())
 }
 
-fn log_in(member: &Member, name: &str, password: &str) -> Result<String, u16> {
+pub(crate) fn log_in(member: &Member, name: &str, password: &str) -> Result<String, u16> {
     let credentials = json!({"name": name, "password": password});
     let (status, answer) = call(member, "", "auth/authenticate", &credentials);
     answer["token"].as_str().map(ToOwned::to_owned).ok_or(status)
 }
 
 /// Users `root`, and `ann` who may read and write `a`; the rules count.
-fn set_up(member: &Member) {
+pub(crate) fn set_up(member: &Member) {
     let steps = [
         ("user/add", json!({"name": "root", "password": "secret"})),
         ("user/grant", json!({"user": "root", "role": "root"})),

@@ -154,6 +154,7 @@ impl Models {
             }
             Body::V2Sync
             | Body::LeaseCheckpoint(_)
+            | Body::ClientLimit(_)
             | Body::ClusterKey(_)
             | Body::Backup(_)
             | Body::Fork { .. }

@@ -45,10 +45,10 @@ impl Replica {
                     self.change_auth(id, change, password, Some(claim), effects);
                 }
             }
-            Request::Write(Body::Membership(change)) => {
+            Request::Write(body @ (Body::Membership(_) | Body::ClientLimit(_))) => {
                 if self.is_administrator(id, &claim, effects) {
                     let user = Claim::encode(Some(&claim));
-                    self.write(Some(id), user, Body::Membership(change), effects);
+                    self.write(Some(id), user, body, effects);
                 }
             }
             Request::V3Auth { change, password } => {

@@ -82,6 +82,12 @@ impl Sessions {
         }
     }
 
+    /// The user to whom a token was issued, even if it has expired since.
+    pub(crate) fn user_of(&self, token: &str) -> Option<&str> {
+        let signed = || self.bearers.get(token).map(|bearer| &*bearer.user);
+        self.tokens.get(token).map(|known| &*known.user).or_else(signed)
+    }
+
     /// Whether tokens are signed.
     pub(crate) fn are_signed(&self) -> bool {
         self.ttl.is_none()

@@ -11,6 +11,7 @@ use crate::format::Level;
 use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::raft::{Index, Position, Term};
+use crate::store::client_limits::ClientLimits;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::state::{Particulars, State};
 use crate::store::{v2, v3};
@@ -196,6 +197,7 @@ impl Loader {
             (kind::V3_AUTH, Some(_), None) if self.chunks <= 3 => self.load_auth(&mut reader),
             (kind::AUTHORS, Some(_), None) if self.chunks <= 4 => self.load_authors(&mut reader),
             (kind::IMPORT, Some(_), None) if self.chunks <= 5 => self.load_import(&mut reader),
+            (kind::CLIENT_LIMITS, Some(_), None) => self.load_client_limits(&mut reader),
             (kind::LINEAGE, Some(_), None) => self.load_lineage(&mut reader),
             (kind::BACKUP, Some(_), None) => self.load_backup(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
@@ -256,6 +258,14 @@ impl Loader {
         let auth = v3::auth::record::read_all(reader)?;
         if let Some(head) = &mut self.head {
             head.particulars.auth = Rc::new(auth);
+        }
+        reader.end()
+    }
+
+    fn load_client_limits(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let limits = ClientLimits::read(reader)?;
+        if let Some(head) = &mut self.head {
+            head.particulars.client_limits = limits;
         }
         reader.end()
     }

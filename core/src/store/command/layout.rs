@@ -14,7 +14,7 @@ use crate::raft::Index;
 use crate::store::alarm::{self, Alarm};
 use crate::store::membership::{Change, Member};
 use crate::store::v3::{LeaseCheckpoint, LeaseId, Write as V3Write};
-use crate::store::{downgrade, live_import};
+use crate::store::{client_limits, downgrade, live_import};
 
 pub(super) mod tag {
     pub(in crate::store::command) const V3_PUT: u8 = 1;
@@ -44,6 +44,7 @@ pub(super) mod tag {
     pub(in crate::store::command) const FORMAT_LEVEL: u8 = 34;
     pub(in crate::store::command) const IMPORT: u8 = 35;
     pub(in crate::store::command) const BACKUP: u8 = 36;
+    pub(in crate::store::command) const CLIENT_LIMIT: u8 = 37;
 }
 
 impl Body {
@@ -100,6 +101,10 @@ impl Body {
                 };
                 out.put_byte(tag);
                 put_alarm(out, alarm);
+            }
+            Self::ClientLimit(change) => {
+                out.put_byte(tag::CLIENT_LIMIT);
+                change.write(out);
             }
             Self::Downgrade(change) => {
                 out.put_byte(tag::DOWNGRADE);
@@ -166,6 +171,7 @@ impl Body {
             tag::CLUSTER_KEY => Self::ClusterKey(read_key(reader)?),
             tag::ALARM_RAISE => Self::Alarm(alarm::Change::Raise(read_alarm(reader)?)),
             tag::ALARM_DISARM => Self::Alarm(alarm::Change::Disarm(read_alarm(reader)?)),
+            tag::CLIENT_LIMIT => Self::ClientLimit(client_limits::Change::read(reader)?),
             tag::DOWNGRADE => Self::Downgrade(match reader.text()? {
                 none if none.is_empty() => downgrade::Change::Cancel,
                 target => downgrade::Change::Begin(target),

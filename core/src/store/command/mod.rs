@@ -106,6 +106,8 @@ pub enum Body {
     Backup(Option<Box<crate::backup::Record>>),
     /// The alarms.
     Alarm(alarm::Change),
+    /// The limit of a client.
+    ClientLimit(super::client_limits::Change),
     /// The way back to the release before.
     Downgrade(downgrade::Change),
     /// Grants a lease.
@@ -322,7 +324,7 @@ impl Body {
             | Self::LeaseRevoke { .. }
             | Self::LeaseCheckpoint(_)
             | Self::Membership(_) => Level::One,
-            Self::Fork { .. } | Self::Backup(_) => Level::Three,
+            Self::Fork { .. } | Self::Backup(_) | Self::ClientLimit(_) => Level::Three,
             Self::FormatLevel(level) => Level::Two.max(*level),
             Self::Import(command) => command.level(),
         }
@@ -342,6 +344,7 @@ impl Body {
                 | Self::V2Auth(_)
                 | Self::V3Auth(_)
                 | Self::Alarm(_)
+                | Self::ClientLimit(_)
                 | Self::Membership(_)
                 | Self::FormatLevel(_)
         )
@@ -352,7 +355,7 @@ impl Body {
             Self::V3(write) => Guard::V3Keys(write),
             Self::V2(write) => Guard::V2Keys(write),
             Self::V2Auth(_) => Guard::V2Users,
-            Self::V3Auth(_) => Guard::V3Users,
+            Self::V3Auth(_) | Self::ClientLimit(_) => Guard::V3Users,
             Self::Membership(_) => Guard::Members,
             Self::Alarm(_) | Self::Downgrade(_) => Guard::Root,
             Self::Import(command) => match **command {
@@ -396,6 +399,7 @@ impl Body {
             | Self::Fork { .. }
             | Self::Backup(_)
             | Self::Alarm(_)
+            | Self::ClientLimit(_)
             | Self::Downgrade(_)
             | Self::FormatLevel(_)
             | Self::Import(_)

@@ -206,6 +206,17 @@ fn the_bytes_of_version_1_stay() {
         (Body::ClusterVersion("3.5.0".into()), "0705332e352e30"),
         (Body::Downgrade(downgrade::Change::Begin("3.6.0".into())), "2005332e362e30"),
         (Body::Downgrade(downgrade::Change::Cancel), "2000"),
+        (
+            Body::ClientLimit(crate::store::client_limits::Change {
+                identity: "a".into(),
+                limit: Some(crate::store::client_limits::Limit {
+                    requests: 1,
+                    bytes: 2,
+                    watches: 3,
+                }),
+            }),
+            "25016101010203",
+        ),
         (Body::FormatLevel(Level::Two), "2202"),
         (Body::Import(live_import::Command::Finish.into()), "2302"),
         (Body::Import(live_import::Command::Begin(9).into()), "23060900000000000000"),

@@ -181,6 +181,10 @@ impl State {
             Body::Alarm(change) => {
                 Outcome::Maintenance(Maintenance::Alarms(self.particulars.alarms.change(change)))
             }
+            Body::ClientLimit(change) => match self.particulars.client_limits.apply(change) {
+                true => Outcome::Done,
+                false => refused(v3::auth::Refusal::TooLarge),
+            },
             Body::Downgrade(change) => {
                 let version = self.particulars.cluster_version.as_deref();
                 let changed = self.particulars.downgrade.change(version, change);

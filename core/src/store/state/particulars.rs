@@ -16,6 +16,7 @@ use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
 use crate::store::alarm::Alarms;
+use crate::store::client_limits::ClientLimits;
 use crate::store::downgrade::Downgrade;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::membership::Membership;
@@ -40,6 +41,8 @@ pub(in crate::store) struct Particulars {
     /// earlier builds lack it.
     pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
     pub(in crate::store) alarms: Alarms,
+    /// Stored in a checkpoint chunk of its own, unless it is empty.
+    pub(in crate::store) client_limits: ClientLimits,
     pub(in crate::store) auth: Rc<Auth>,
     /// No part of the hash.
     pub(in crate::store) authors: Rc<Authors>,
@@ -77,6 +80,12 @@ impl State {
     #[must_use]
     pub fn alarms(&self) -> &Alarms {
         &self.particulars.alarms
+    }
+
+    /// The limits of clients.
+    #[must_use]
+    pub fn client_limits(&self) -> &ClientLimits {
+        &self.particulars.client_limits
     }
 
     /// The way back to the release before, if the cluster is on it.
@@ -151,6 +160,7 @@ impl Particulars {
             hash::of_block(version.as_bytes()),
             self.membership.hash(),
             self.alarms.hash(),
+            self.client_limits.hash(),
             self.auth.hash(),
             self.downgrade.hash(),
             self.live_import.as_ref().map_or(0, Progress::hash)
@@ -225,6 +235,7 @@ impl Particulars {
             backup: None,
             published_in,
             alarms,
+            client_limits: ClientLimits::default(),
             downgrade,
             auth,
             authors,

@@ -32,11 +32,13 @@ impl State {
     /// their alarms and a downgrade.
     pub fn renew_cluster(&mut self, membership: Membership) {
         self.leave_history(Index(0), self.revision());
+        let client_limits = core::mem::take(&mut self.particulars.client_limits);
         let lineage = self.particulars.lineage;
         let backup = self.backup_record().and_then(Record::inherited).map(Into::into);
         let Particulars { stamp, auth, authors, level, is_v2_closed, live_import, .. } =
             core::mem::take(&mut self.particulars);
         let kept = Particulars {
+            client_limits,
             membership,
             lineage,
             backup,

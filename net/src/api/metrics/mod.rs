@@ -6,6 +6,7 @@
 //! (to defragment a file, say) has happened zero times.
 
 mod api;
+mod clients;
 mod families;
 mod operations;
 mod store;
@@ -51,6 +52,7 @@ fn page(view: View<'_>) -> Bytes {
     process(&mut families, view);
     own(&mut families, view);
     operations::put(&mut families, view);
+    clients::put(&mut families, view);
     api::put(&mut families, view);
     Bytes::from(families.into_text())
 }

@@ -309,7 +309,7 @@ fn put_escaped(out: &mut BytesMut, block: &[u8]) {
 }
 
 /// Writes RFC 3339 in UTC, the fraction without trailing zeros.
-pub(in crate::api) fn put_time(out: &mut BytesMut, time: WallTime) {
+pub(crate) fn put_time(out: &mut BytesMut, time: WallTime) {
     let (seconds, nanos) = (time.0.div_euclid(NANOS), time.0.rem_euclid(NANOS));
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
     let (year, month, day) = date(days);

@@ -52,6 +52,9 @@ pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
 /// The most common read needs no call that waits.
 fn at_once(question: &Question, view: View<'_>) -> Option<Response> {
     let Question::Read(Read::V2Get { get, quorum: false }) = question else { return None };
+    if !view.replica.state().client_limits().is_empty() {
+        return None;
+    }
     let event = view.statistics.top.unless_sampled(|| view.replica.v2_file(&get.path))?;
     let fields = success(&view.replica.header(), event.index, view.replica.membership().cluster);
     Some(answer(&event, false, view.replica.time(view.now), fields))

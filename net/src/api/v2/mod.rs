@@ -8,7 +8,7 @@
 mod auth;
 mod errors;
 mod form;
-pub(super) mod json;
+pub(crate) mod json;
 mod keys;
 mod listing;
 mod media;

@@ -5,7 +5,7 @@ use quorra_core::store::command::Body;
 use quorra_core::store::live_import::{Command, Contact, Phase};
 
 use super::call::Unary;
-use super::method::{Method, changes};
+use super::method::{Method, changes, reads};
 use super::unary::{Context, Next, Unread, ask};
 use crate::api::View;
 use crate::grpc::{Code, Status};
@@ -15,6 +15,9 @@ pub(super) const METHODS: &[Method] = &[
     changes("Backup", &Unary(super::backup::backup)).at(&["/quorra/backup"]),
     changes("Import", &Unary(import)).at(&["/quorra/import"]),
     changes("Upgrade", &Unary(super::upgrade::upgrade)).at(&["/quorra/upgrade"]),
+    changes("LimitSet", &Unary(super::limits::set)).at(&["/quorra/limit/set"]),
+    changes("LimitDelete", &Unary(super::limits::delete)).at(&["/quorra/limit/delete"]),
+    reads("LimitList", &Unary(super::limits::list)).at(&["/quorra/limit/list"]).on_learners(),
 ];
 
 fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportResponse> {

@@ -107,6 +107,10 @@ impl Exchange for Call {
         Left::Nothing
     }
 
+    fn method(&self) -> Option<(&'static str, &'static str)> {
+        Some((self.route.service.name, self.route.method.name))
+    }
+
     fn deadline(&self) -> Option<Instant> {
         self.deadline
     }

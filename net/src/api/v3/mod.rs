@@ -20,6 +20,7 @@ mod insight;
 mod keep_alive;
 mod kv;
 mod lease;
+mod limits;
 mod listing;
 mod maintenance;
 mod method;
@@ -52,6 +53,23 @@ pub fn begin(request: &Request, view: View<'_>) -> Begun {
         Ok(route) => route.begin(request, view),
         Err(unknown) => respond(unknown.response()),
     }
+}
+
+/// The service and method that a request calls, whether that changes something, and the client's
+/// credential. `path` is decoded.
+pub(crate) fn describe(
+    request: &Request,
+    path: &[u8],
+    view: View<'_>,
+) -> Option<(&'static str, &'static str, bool, quorra_core::replica::Credential)> {
+    let route = match request.rpc {
+        true => route_of_call(path).ok()?,
+        false => {
+            route_of_path(path.strip_prefix(b"/v3beta").or_else(|| path.strip_prefix(b"/v3"))?)?
+        }
+    };
+    let credential = rights::credential(route.format, &request.headers, view);
+    Some((route.service.name, route.method.name, route.changes(), credential))
 }
 
 /// What keeps a request from being carried out, in etcd's words.

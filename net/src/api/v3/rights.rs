@@ -6,7 +6,7 @@
 //! | asked | nobody's users count | only v2's | v3's, and perhaps v2's |
 //! | --- | --- | --- | --- |
 //! | v3's keys, leases and watches; members, status, alarms | anybody | anybody | v3's rights |
-//! | to change v3's users and roles | anybody | v2's role `root` | v3's role `root` |
+//! | to change v3's users and roles, or the limits of clients | anybody | v2's role `root` | v3's role `root` |
 //! | to add, remove, change or promote a member through v3; to finalize an upgrade | anybody | v2's role `root` | v3's role `root` |
 //! | to change members through v2 | anybody | v2's role `root` | nobody |
 //! | to change v2's users and roles | anybody | v2's role `root` | the same; nobody, if v2's do not count |
@@ -102,7 +102,9 @@ pub(super) fn check(
 ) -> Result<Next, Status> {
     let is_shared = matches!(
         question,
-        Question::Write(Body::Membership(_)) | Question::V3Auth { .. } | Question::FinalizeUpgrade
+        Question::Write(Body::Membership(_) | Body::ClientLimit(_))
+            | Question::V3Auth { .. }
+            | Question::FinalizeUpgrade
     );
     let is_login = matches!(question, Question::V3LogIn { .. });
     let is_open = are_open(view) && (!is_shared || v2::is_open(view));

@@ -22,7 +22,6 @@ const FILES: &str = "old WAL and snapshot files are deleted as soon as they are 
 const LOG_FLAG: &str = "there is one log level for all packages, set by --log-level";
 const OLD: &str = "it is a flag of etcd 0.4 or of etcd's tests, which etcd ignores too";
 const SCHEDULING: &str = "compaction runs in short steps between requests";
-const SLOW: &str = "request latency is reported in /metrics, and this threshold is not used";
 const PEER_SILENCE: &str = "a peer connection always times out after 5 seconds without traffic";
 const DOWNGRADE: &str = "the leader checks the cluster version continuously";
 const MLOCK: &str = "memory is not locked, so it can be swapped out";
@@ -56,8 +55,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-snapshot-catchup-entries", Number, "5000", CATCH_UP),
     ("experimental-stop-grpc-service-on-defrag", Bool, "false", "defragmentation does not block requests"),
     ("experimental-txn-mode-write-with-shared-buffer", Bool, "true", BBOLT),
-    ("experimental-warning-apply-duration", Duration, "100ms", SLOW),
-    ("experimental-warning-unary-request-duration", Duration, "300ms", SLOW),
     ("initial-election-tick-advance", Bool, "true",
         "a member always waits for a full election timeout after it starts"),
     ("log-package-levels", Text, "", LOG_FLAG),
@@ -71,8 +68,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("socket-reuse-address", Bool, "false", "SO_REUSEADDR is always set"),
     ("v2-deprecation", Text, "write-only",
         "v2 data is always kept. To stop serving the v2 API, set --enable-v2=false"),
-    ("warning-apply-duration", Duration, "100ms", SLOW),
-    ("warning-unary-request-duration", Duration, "300ms", SLOW),
     ("cluster-active-size", Ignored, "", OLD),
     ("cluster-remove-delay", Ignored, "", OLD),
     ("cluster-sync-interval", Ignored, "", OLD),

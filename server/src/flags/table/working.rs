@@ -383,9 +383,22 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          'systemd/journal' mean stderr."),
     (LOGGING, "log-output", "OUTPUTS", Text, "default",
         "Deprecated name of --log-outputs."),
+    (LOGGING, "warning-unary-request-duration", "DURATION", Duration, "300ms",
+        "Log a request that takes this long, with its client and its key range."),
+    (LOGGING, "experimental-warning-unary-request-duration", "DURATION", Duration, "300ms",
+        "Deprecated name of --warning-unary-request-duration."),
+    (LOGGING, "warning-apply-duration", "DURATION", Duration, "100ms",
+        "Log a request that spends this long in the v3 store."),
+    (LOGGING, "experimental-warning-apply-duration", "DURATION", Duration, "100ms",
+        "Deprecated name of --warning-apply-duration."),
+    (LOGGING, "audit-log", "PATH", Text, "",
+        "Write one line of JSON for each request to this file, or to 'stdout'."),
+    (LOGGING, "audit-level", "LEVEL", OneOf(&["admin", "writes", "all"]), "writes",
+        "What the audit log records. 'admin' is logins, administration, snapshots and denied \
+         requests. 'writes' adds changes of keys and leases. 'all' adds reads and watches."),
     (LOGGING, "enable-log-rotation", "BOOL", Bool, "false",
-        "Rotate the log file as --log-rotation-config-json specifies. --log-outputs must then \
-         name exactly one file."),
+        "Rotate the log file and the audit log as --log-rotation-config-json specifies. \
+         --log-outputs must then name exactly one file, or with --audit-log at most one."),
     (LOGGING, "log-rotation-config-json", "JSON", Text,
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
         "Log rotation settings as a JSON object. maxsize is the size in MiB at which the file is \

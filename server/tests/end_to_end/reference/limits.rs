@@ -159,6 +159,43 @@ fn load() -> Vec<Row> {
             TOO_MANY_REQUESTS,
         ),
         row(
+            "Pending writes that compare large ranges",
+            format!("{}, half of them for one client", count(LONG_READS_MAX)),
+            TOO_MANY_REQUESTS,
+        ),
+        row(
+            "Unread large responses on one HTTP/2 connection",
+            format!(
+                "{} each for lists, gets, transactions, writes and other calls",
+                count(integer("net/src/http2/connection.rs", "LARGE_ANSWERS_MAX"))
+            ),
+            "Further calls of that kind wait. The other kinds pass.",
+        ),
+        row(
+            "Client limits",
+            format!(
+                "{}, each for an identity of up to {}",
+                count(CLIENT_LIMITS_MAX),
+                size(IDENTITY_BYTES_MAX)
+            ),
+            "`limit set` fails. A client's longer name is cut.",
+        ),
+        row(
+            "Requests that a client limit delays",
+            format!(
+                "{} for an identity, {} in all, {} each",
+                count(DELAYED_REQUESTS_MAX),
+                size(DELAYED_BYTES_MAX),
+                duration("net/src/host/throttle.rs", "DELAY_MAX")
+            ),
+            TOO_MANY_REQUESTS,
+        ),
+        row(
+            "Audit records that wait to be written",
+            size(AUDIT_QUEUE_BYTES_MAX),
+            "Records are dropped and counted, and a record marks the gap.",
+        ),
+        row(
             "Duration of one event-loop step",
             format!(
                 "{} (a target, not enforced)",

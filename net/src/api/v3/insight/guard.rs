@@ -4,6 +4,7 @@
 use quorra_core::replica::{Credential, Need, Reply, Request as Question, Response as Content};
 use quorra_core::store::v2::Path;
 use quorra_core::store::v2::auth::{Access, Caller, Claim};
+use quorra_core::store::v3::Interval;
 
 use crate::api::View;
 use crate::api::v2::{self, Said};
@@ -24,6 +25,17 @@ pub(super) enum Right {
     },
     /// To see keys of both APIs: v3's `root`, or v2's where only its users count.
     BothTrees,
+}
+
+impl Right {
+    /// The keys that it is about.
+    pub(super) fn keys(&self) -> Option<Interval> {
+        match self {
+            Self::V3(Need::Keys(keys)) => Some(keys.clone()),
+            Self::V2Directory { path, .. } => Some(Interval::Key(path.as_bytes().to_vec().into())),
+            _ => None,
+        }
+    }
 }
 
 /// A right, and what a caller has shown to either API.

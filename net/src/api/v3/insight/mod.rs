@@ -124,6 +124,9 @@ fn begin<Q: Query>(stream: Stream, request: &Request, view: View<'_>) -> Begun {
         Ok(read) => read,
         Err(status) => return (stream.end(Err(status), view), None),
     };
+    if let Some(browsed) = &view.statistics.browsed {
+        browsed.replace(right.keys());
+    }
     let state = Q::State::default();
     let mut call = Call {
         guard: Guard::new(right, stream.format, &request.headers, view),

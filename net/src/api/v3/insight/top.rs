@@ -11,6 +11,7 @@ use quorra_core::time::{Duration, Instant};
 use super::{Query, Right, Step, bounded, rows};
 use crate::api::View;
 use crate::grpc::{Code, Status};
+use crate::host::KEYS_PER_REQUEST;
 use crate::proto::insight::{Load, TopRequest, TopResponse};
 use crate::statistics::{Grouping, Phase, Sizes, Traffic};
 
@@ -120,6 +121,8 @@ fn heaviest(traffic: &Traffic, took: Duration, rows: usize, view: View<'_>) -> T
         error: Some(rate(traffic.error(Some(load)))),
         watchers: Some(load.watchers),
         keys: None,
+        denied: Some(rate(load.denied)),
+        cost: traffic.is_by_client().then(|| rate(load.cost) / KEYS_PER_REQUEST as f64),
     });
     TopResponse {
         member: view.replica.id().to_string(),

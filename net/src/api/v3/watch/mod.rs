@@ -180,6 +180,10 @@ impl Exchange for Watches {
         self.answers.len() < ANSWERS_MAX && self.opening.is_none()
     }
 
+    fn watches(&self) -> Option<u64> {
+        Some(self.cursors.len() as u64)
+    }
+
     fn held_bytes(&self) -> usize {
         let answers_bytes = self.answers.len() * size_of::<WatchAnswer>();
         let requests_bytes = match self.requests.len() {

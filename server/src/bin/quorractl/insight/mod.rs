@@ -6,6 +6,7 @@
 mod doctor;
 mod find;
 mod history;
+pub(crate) mod limit;
 mod ls;
 mod rpc;
 mod source;

@@ -9,6 +9,9 @@ use quorra::grpc::{Connection, Dialer};
 use quorra::tls::ClientTls;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::json;
+use quorra_net::proto::admin::{
+    LimitDeleteRequest, LimitListRequest, LimitSetRequest, LimitsResponse,
+};
 use quorra_net::proto::insight::*;
 use quorra_net::proto::{self, Declared};
 use serde_json::Value;
@@ -79,6 +82,13 @@ impl Rpc {
             }
             "quorra/series" => call!("quorra.Insight/Series", SeriesRequest, SeriesResponse),
             "quorra/top" => call!("quorra.Insight/Top", TopRequest, TopResponse),
+            "quorra/limit/set" => call!("quorra.Admin/LimitSet", LimitSetRequest, LimitsResponse),
+            "quorra/limit/delete" => {
+                call!("quorra.Admin/LimitDelete", LimitDeleteRequest, LimitsResponse)
+            }
+            "quorra/limit/list" => {
+                call!("quorra.Admin/LimitList", LimitListRequest, LimitsResponse)
+            }
             "kv/range" => call!("etcdserverpb.KV/Range", proto::RangeRequest, proto::RangeResponse),
             "kv/txn" => call!("etcdserverpb.KV/Txn", proto::TxnRequest, proto::TxnResponse),
             "auth/authenticate" => call!(

@@ -31,13 +31,18 @@ const OF_LOAD: &[Column] = &[
     ("MARGIN/s", "error"),
     ("BYTES/s", "bytes"),
     ("WATCHERS", "watchers"),
+    ("DENIED/s", "denied"),
 ];
+
+/// Only by client.
+const COST: Column = ("COST/s", "cost");
 
 const ABOUT: &str = "\
 Each member counts the requests that it receives, and top adds them up. MARGIN/s is the margin of \
 error of WRITES/s + READS/s. LAG is the replication lag in entries, and FSYNC is the p99 of the WAL \
 fsync latency. --by size scans all v3 keys once, and is exact. If authentication is enabled, top \
-needs the root role.";
+needs the root role. A client is its user, else the common name of its certificate, else its IP \
+address. COST/s is its requests as a limit counts them.";
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -99,7 +104,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             overview["top"] = top;
             writeln!(out, "{overview}")?;
         } else {
-            let rates = source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)?;
+            let rates = rates(&mut source, by != "size")?;
             if !is_once {
                 // From the upper left corner on, over an empty screen.
                 write!(out, "\x1b[H\x1b[2J")?;
@@ -119,6 +124,26 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             false => out.flush()?,
         }
     }
+}
+
+/// The figures of the header. A member counts only its own reads, so they are added up if the
+/// endpoints are those of all members.
+fn rates(source: &mut Source, has_all_members: bool) -> Result<Value, Failure> {
+    fn reads(rates: &mut Value) -> Option<&mut Value> {
+        let series = rates["series"].as_array_mut()?.iter_mut().find(|it| it["name"] == "Reads")?;
+        series.pointer_mut("/lines/0/values")?.as_array_mut()?.last_mut()
+    }
+    let ask = |source: &mut Source| {
+        source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)
+    };
+    let mut rates = ask(source)?;
+    if let Some(total) = reads(&mut rates).filter(|_| has_all_members) {
+        let each =
+            source.endpoints().iter().filter_map(|it| ask(&mut source.at(vec![it.clone()])).ok());
+        *total =
+            each.filter_map(|mut it| reads(&mut it)?.as_f64()).fold(0.0, |sum, it| sum + it).into();
+    }
+    Ok(rates)
 }
 
 /// What can be shown without a token.
@@ -152,23 +177,25 @@ fn sum(answers: &Answers) -> Value {
             let name = text(&row["name"]);
             let sum = sums.entry(name).or_insert_with(|| json!({ "name": name, "error": error }));
             sum["error"] = (figure(&sum["error"]) - figure(&top["error"])).max(0.0).into();
-            for (_, field) in OF_LOAD {
+            for (_, field) in OF_LOAD.iter().chain(row.get(COST.1).map(|_| &COST)) {
                 sum[field] = (figure(&sum[field]) + figure(&row[field])).into();
             }
-            let operations = figure(&sum["writes"]) + figure(&sum["reads"]);
+            let operations =
+                figure(&sum["writes"]) + figure(&sum["reads"]) + figure(&sum["denied"]);
             sum["share"] = if total > 0.0 { operations / total } else { 0.0 }.into();
         }
     }
     let mut rows: Vec<_> = sums.into_values().collect();
     rows.sort_by(|one, other| {
         let by = |field: &str| figure(&other[field]).total_cmp(&figure(&one[field]));
-        by("share").then_with(|| by("watchers"))
+        by("cost").then_with(|| by("share")).then_with(|| by("watchers"))
     });
     json!({ "total": total, "error": error, "rows": rows })
 }
 
 fn table(top: &Value, by: &str) -> String {
     let (columns, named) = if by == "size" { (OF_SIZE, "prefix") } else { (OF_LOAD, by) };
+    let columns = Vec::from_iter(columns.iter().chain((by == "client").then_some(&COST)));
     let mut table = String::new();
     table.extend(columns.iter().map(|(title, _)| format!("{title:>10} ")));
     table += &format!("{:>7}  {}\n", "SHARE", named.to_uppercase());

@@ -49,6 +49,7 @@ pub(crate) use self::client::wait;
 pub(crate) use self::range::prefix_end;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
+use crate::insight::limit;
 
 /// etcdctl's exit codes.
 const ERROR: u8 = 1;
@@ -90,6 +91,7 @@ const VERBS: &[Verb] = &[
     (hashkv::command, hashkv::run),
     (import::command, import::run),
     (lease::command, lease::run),
+    (limit::command, limit::run),
     (lock::command, lock::run),
     (make_mirror::command, make_mirror::run),
     (member::command, member::run),

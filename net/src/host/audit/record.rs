@@ -1,0 +1,369 @@
+//! The audit record of one request, gathered while it is served.
+//!
+//! It is built from keys, names and status codes only. Error messages are left out, because they can
+//! quote values.
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorra_core::replica::{Credential, Failure, Read, Replica, Reply, Request, Response};
+use quorra_core::store::command::Body;
+use quorra_core::store::v2;
+use quorra_core::store::v3::{self, Answer};
+
+use super::{AuditLevel, put};
+use crate::api::View;
+use crate::api::v3::describe;
+use crate::go::http::decoded;
+use crate::grpc::Code;
+use crate::host::accesses::{self, Operation};
+use crate::host::event_log;
+use crate::host::identity::{User, cut, is_denial};
+use crate::http::{self, Method};
+
+/// A longer key is cut, and marked as truncated.
+const KEY_BYTES_MAX: usize = 1 << 10;
+/// Once the ranges of a record are this long, further ones are only counted.
+const RANGES_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Debug)]
+pub(in crate::host) struct Record {
+    method: String,
+    level: AuditLevel,
+    is_v2: bool,
+    /// JSON: the items of `ranges`.
+    ranges: Vec<u8>,
+    ranges_omitted: u64,
+    /// Later requests to the replica add no ranges.
+    has_ranges: bool,
+    /// JSON: the fields that say what an administrative request changes.
+    details: Vec<u8>,
+    outcome: Outcome,
+    has_reply: bool,
+    /// The gRPC code or HTTP status of the response.
+    status: Option<Cow<'static, str>>,
+    revision: Option<i64>,
+    succeeded: Option<bool>,
+    deleted: u64,
+    /// The watch that is being created.
+    watch: Option<i64>,
+    is_written: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// Nothing has been decided. If the call ends now, it was canceled.
+    Open,
+    /// A write may have been proposed.
+    Unknown,
+    Ok,
+    Denied,
+    Throttled,
+    Failed,
+}
+
+impl Record {
+    /// None for what is no request of an API, such as `/health` and `/metrics`.
+    pub(in crate::host) fn begin(
+        request: &http::Request,
+        view: View<'_>,
+    ) -> Option<(Box<Self>, User)> {
+        let path = decoded(&request.path)?;
+        if let Some((service, method, changes, credential)) = describe(request, &path, view) {
+            let level = match (service, method) {
+                ("etcdserverpb.Auth", _) | (_, "Snapshot" | "Defragment" | "Compact") => {
+                    AuditLevel::Admin
+                }
+                _ if !changes || method == "LeaseKeepAlive" => AuditLevel::All,
+                (
+                    "etcdserverpb.KV"
+                    | "etcdserverpb.Lease"
+                    | "v3lockpb.Lock"
+                    | "v3electionpb.Election",
+                    _,
+                ) => AuditLevel::Writes,
+                _ => AuditLevel::Admin,
+            };
+            let mut user = if let Credential::Token(token) = credential {
+                User::Token(token)
+            } else {
+                User::Unknown
+            };
+            user.resolve(view.replica);
+            return Some((Box::new(Self::new(["/", service, "/", method].concat(), level)), user));
+        }
+        let reads = matches!(request.method, Method::Get | Method::Head | Method::Options);
+        let key = path.strip_prefix(b"/v2/keys");
+        let (route, level): (&[u8], _) = match key {
+            Some(_) => (b"/v2/keys", if reads { AuditLevel::All } else { AuditLevel::Writes }),
+            None if path.starts_with(b"/rejoin/") => (b"/rejoin", AuditLevel::Admin),
+            None if !path.starts_with(b"/v2/") && !path.starts_with(b"/config/") => return None,
+            None if reads && !path.starts_with(b"/v2/auth") => (&path, AuditLevel::All),
+            None => (&path, AuditLevel::Admin),
+        };
+        let method = [request.method.token(), b" ", route].concat();
+        let mut record =
+            Self { is_v2: true, ..Self::new(cut(&String::from_utf8_lossy(&method)).into(), level) };
+        // It may be answered or denied before the replica sees it.
+        if let Some(key) = key {
+            let write = if request.method == Method::Delete { "delete" } else { "put" };
+            record.add_range(
+                if reads { "get" } else { write },
+                (v2::Path::clean(key).as_bytes(), &[]),
+                |_| {},
+            );
+        }
+        Some((Box::new(record), User::Unknown))
+    }
+
+    fn new(method: String, level: AuditLevel) -> Self {
+        Self {
+            method,
+            level,
+            is_v2: false,
+            ranges: Vec::new(),
+            ranges_omitted: 0,
+            has_ranges: false,
+            details: Vec::new(),
+            outcome: Outcome::Open,
+            has_reply: false,
+            status: None,
+            revision: None,
+            succeeded: None,
+            deleted: 0,
+            watch: None,
+            is_written: false,
+        }
+    }
+
+    pub(super) fn level(&self) -> AuditLevel {
+        if self.outcome == Outcome::Denied { AuditLevel::Admin } else { self.level }
+    }
+
+    /// The call has a request for the replica. In a watch stream, each new watch begins a new record.
+    pub(in crate::host) fn on_request(
+        &mut self,
+        request: &Request,
+        is_watch_stream: bool,
+        replica: &Replica,
+    ) {
+        match request.asked() {
+            Request::Read(Read::V3Watch { number, .. }) if is_watch_stream => {
+                *self = Self {
+                    watch: Some(*number),
+                    ..Self::new(std::mem::take(&mut self.method), self.level)
+                };
+            }
+            _ if self.is_written => return,
+            Request::Read(Read::V3ReadTxn { .. } | Read::Alarms(_)) if !self.has_reply => {
+                self.level = AuditLevel::All;
+            }
+            other if self.details.is_empty() => put_details(&mut self.details, other, replica),
+            _ => {}
+        }
+        if !self.has_ranges {
+            accesses::for_each(request, &mut |operation, branch| self.add(operation, branch));
+        }
+    }
+
+    pub(in crate::host) fn add(&mut self, operation: Operation<'_>, branch: Option<bool>) {
+        if !std::mem::replace(&mut self.has_ranges, true) {
+            self.ranges.clear();
+        }
+        self.add_range(operation.name(), operation.bounds(), |out| {
+            branch
+                .iter()
+                .for_each(|it| put(out, "branch", if *it { "success" } else { "failure" }));
+            if operation.is_recursive() {
+                put(out, "recursive", true);
+            }
+        });
+    }
+
+    fn add_range(
+        &mut self,
+        operation: &str,
+        (key, end): (&[u8], &[u8]),
+        put_more: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let out = &mut self.ranges;
+        if out.len() >= RANGES_BYTES_MAX {
+            self.ranges_omitted += 1;
+            return;
+        }
+        let start = if out.is_empty() { "{\"op\":\"" } else { ",{\"op\":\"" };
+        out.reserve(128);
+        [start, operation, "\""].iter().for_each(|text| out.extend_from_slice(text.as_bytes()));
+        put_key(out, ["key", "key_base64"], key);
+        if !end.is_empty() {
+            put_key(out, ["range_end", "range_end_base64"], end);
+        }
+        if key.len().max(end.len()) > KEY_BYTES_MAX {
+            put(out, "truncated", true);
+        }
+        put_more(out);
+        out.push(b'}');
+    }
+
+    /// The replica gets the request.
+    pub(in crate::host) fn on_submit(&mut self, request: &Request) {
+        if matches!(
+            request.asked(),
+            Request::Write(_)
+                | Request::V3Auth { .. }
+                | Request::V2Auth { .. }
+                | Request::LeaseGrant { .. }
+                | Request::TransferLeadership(_)
+                | Request::FinalizeUpgrade
+        ) {
+            self.outcome = Outcome::Unknown;
+        }
+    }
+
+    /// Returns whether the record is complete: a new watch has no response of its own.
+    pub(in crate::host) fn on_reply(&mut self, reply: &Reply) -> bool {
+        match &reply.outcome {
+            _ if self.is_written => return false,
+            Ok(Response::V3Hits(_)) => return false,
+            Ok(Response::V3WatchDenied { number, .. })
+                if self.watch.is_some_and(|it| it != *number) =>
+            {
+                return false;
+            }
+            Ok(Response::V3(Ok(answer))) => {
+                (self.revision, self.deleted) = (Some(answer.revision()), deleted(answer));
+                if let Answer::Txn { succeeded, .. } = answer {
+                    self.succeeded.get_or_insert(*succeeded);
+                }
+            }
+            Ok(Response::V2(Ok(event))) => self.revision = Some(event.index.cast_signed()),
+            Ok(Response::Lease(Some(time))) if self.details.is_empty() => {
+                put_lease(&mut self.details, time.lease);
+            }
+            _ => {}
+        }
+        let may_have_happened = match reply.outcome {
+            Err(Failure::Stopped | Failure::LeaderChanged | Failure::SlowTransfer)
+            | Ok(Response::V3(Err(v3::Error::AnswerTooLarge))) => true,
+            Err(failure) => failure.is_of_cluster(),
+            Ok(_) => false,
+        };
+        self.has_reply = true;
+        self.outcome = match reply.outcome {
+            _ if is_denial(reply) => Outcome::Denied,
+            _ if may_have_happened && self.outcome == Outcome::Unknown => Outcome::Unknown,
+            Err(Failure::TooManyRequests) => Outcome::Throttled,
+            Err(_) => Outcome::Failed,
+            Ok(_) if self.watch.is_some() => Outcome::Ok,
+            Ok(_) => Outcome::Open,
+        };
+        self.watch.is_some()
+    }
+
+    /// Completes the record, with the response if there is one. False if it is written already.
+    pub(in crate::host) fn end(
+        &mut self,
+        response: Option<&http::Response>,
+        replica: &Replica,
+    ) -> bool {
+        // Other watches of the stream may respond while a new one waits.
+        if self.is_written || self.watch.is_some() && response.is_some() {
+            return false;
+        }
+        self.is_written = true;
+        if let Some(response) = response {
+            let mut fields = response.headers.iter();
+            let code =
+                fields.find(|(name, _)| *name == "grpc-status").map(|(_, it)| Code::read(it));
+            // The v2 store also answers 403 to a write over a directory.
+            let is_of_store = self.is_v2 && self.has_ranges;
+            self.outcome = match (self.outcome, code, response.status) {
+                (Outcome::Open, Some(Code::PermissionDenied | Code::Unauthenticated), _)
+                | (Outcome::Open, _, 401) => Outcome::Denied,
+                (Outcome::Open, _, 403) if !is_of_store => Outcome::Denied,
+                (Outcome::Open, None, ..300) => Outcome::Ok,
+                (Outcome::Open, ..) => Outcome::Failed,
+                (decided, ..) => decided,
+            };
+            let http = || (response.status >= 300).then(|| response.status.to_string().into());
+            self.status = code.map(|code| Code::NAMES[code as usize].into()).or_else(http);
+        }
+        let state = replica.state();
+        self.revision.get_or_insert_with(|| {
+            if self.is_v2 { state.v2().index().cast_signed() } else { state.revision() }
+        });
+        true
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put(out, "method", &self.method);
+        [b",\"ranges\":[", &self.ranges[..], b"]", &self.details]
+            .iter()
+            .for_each(|it| out.extend_from_slice(it));
+        let outcome = match self.outcome {
+            Outcome::Open => "canceled",
+            Outcome::Unknown => "unknown",
+            Outcome::Ok => "ok",
+            Outcome::Denied => "denied",
+            Outcome::Throttled => "throttled",
+            Outcome::Failed => "failed",
+        };
+        put(out, "outcome", outcome);
+        self.status.iter().for_each(|status| put(out, "status", status));
+        self.succeeded.iter().for_each(|succeeded| put(out, "succeeded", succeeded));
+        for (name, count) in [("deleted", self.deleted), ("ranges_omitted", self.ranges_omitted)] {
+            if count > 0 {
+                put(out, name, count);
+            }
+        }
+        put(out, "revision", self.revision);
+    }
+}
+
+/// Appends a key as text, or in base64 under the second name if it is not UTF-8.
+fn put_key(out: &mut Vec<u8>, [name, binary_name]: [&str; 2], key: &[u8]) {
+    let shown = &key[..key.len().min(KEY_BYTES_MAX)];
+    match std::str::from_utf8(shown) {
+        Ok(text) => put(out, name, text),
+        Err(error) if shown.len() < key.len() && error.error_len().is_none() => {
+            put(out, name, String::from_utf8_lossy(&shown[..error.valid_up_to()]));
+        }
+        Err(_) => put(out, binary_name, STANDARD.encode(shown)),
+    }
+}
+
+fn put_lease(out: &mut Vec<u8>, lease: v3::LeaseId) {
+    put(out, "lease", format!("{:016x}", lease.0));
+}
+
+/// Names what is changed, with the fields that the member's log has for it.
+fn put_details(out: &mut Vec<u8>, request: &Request, replica: &Replica) {
+    let fields = match request {
+        Request::V3Auth { change, .. } => event_log::of_v3_auth(change).fields,
+        Request::Write(Body::Membership(change)) => {
+            event_log::of_membership(change, replica).fields
+        }
+        Request::Write(Body::Alarm(change)) => event_log::of_alarm(*change, replica).fields,
+        Request::Write(Body::ClientLimit(change)) => event_log::of_limit(change).fields,
+        Request::Write(Body::V3(v3::Write::Compact { revision, .. })) => {
+            vec![("compact-revision", (*revision).into())]
+        }
+        Request::Write(Body::LeaseRevoke { lease, .. }) | Request::LeaseTime { lease, .. } => {
+            return put_lease(out, *lease);
+        }
+        _ => return,
+    };
+    let fields = fields.into_iter().map(|(name, value)| {
+        (name.to_owned(), value.as_str().map(|text| cut(text).into()).unwrap_or(value))
+    });
+    put(out, "target", serde_json::Map::from_iter(fields));
+}
+
+fn deleted(answer: &Answer) -> u64 {
+    match answer {
+        Answer::DeleteRange { deleted, .. } => *deleted,
+        Answer::Txn { answers, .. } => answers.iter().map(deleted).sum(),
+        _ => 0,
+    }
+}

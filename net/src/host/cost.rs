@@ -1,0 +1,103 @@
+//! What a request and its response count against a limit.
+
+use quorra_core::replica::{Read, Reply, Request, Response};
+use quorra_core::store::command::Body;
+use quorra_core::store::v2;
+use quorra_core::store::v3::{self, Answer, Detail, Interval};
+
+use super::accesses::{self, Operation};
+
+/// Visiting this many keys counts as one request.
+pub(crate) const KEYS_PER_REQUEST: u64 = 100;
+/// In a response that is streamed, this many bytes count as one visited key.
+const STREAMED_KEY_BYTES: u64 = 100;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Cost {
+    /// Visited keys. A request counts at least [`KEYS_PER_REQUEST`].
+    pub(super) keys: u64,
+    /// Of keys and values.
+    pub(super) bytes: u64,
+}
+
+impl Cost {
+    /// Both branches of a transaction count.
+    pub(super) fn of_request(request: &Request, store: &v3::Store) -> Self {
+        let (mut estimator, mut cost) = (store.estimator(), Self::default());
+        accesses::for_each(request, &mut |operation, _| {
+            cost.bytes +=
+                operation.written().map_or(0, |it| it + operation.bounds().0.len()) as u64;
+            cost.keys += match operation {
+                Operation::Range(range) => estimator.range(range) as u64,
+                Operation::Delete(keys) | Operation::Compare(keys) => {
+                    estimator.interval(keys) as u64
+                }
+                _ => 1,
+            };
+        });
+        Self { keys: cost.keys.max(KEYS_PER_REQUEST), ..cost }
+    }
+
+    /// What was not known from the request.
+    pub(super) fn of_reply(reply: &Reply) -> Self {
+        match &reply.outcome {
+            Ok(Response::V3(Ok(answer))) => Self { keys: 0, bytes: answer_bytes(answer) as u64 },
+            Ok(Response::V2(Ok(event))) if event.action == v2::Action::Get => of_node(&event.node),
+            Ok(Response::Leases(leases)) => Self { keys: leases.len() as u64, bytes: 0 },
+            _ => Self::default(),
+        }
+    }
+
+    /// A piece of a `RangeStream` or of a large v2 listing.
+    pub(super) fn of_piece(bytes: usize) -> Self {
+        Self { keys: bytes as u64 / STREAMED_KEY_BYTES, bytes: bytes as u64 }
+    }
+}
+
+/// Whether limits apply to a request. Keep-alives, revocations, logins, compaction, health checks and
+/// administration are exempt.
+pub(super) fn is_limited(request: &Request, store: &v3::Store) -> bool {
+    use v2::Write::{CompareAndSwap, Set, Update};
+    match request.asked() {
+        // etcdctl and Kubernetes check health by reading such a key, which does not exist.
+        Request::Read(Read::V3Range {
+            range: v3::Range { interval: Interval::Key(key), revision: 0, .. },
+            ..
+        }) => !(key == "health" || key.ends_with(b"/health")) || store.value_bytes(key) > 0,
+        Request::Read(read) => matches!(
+            read,
+            Read::V3Range { .. }
+                | Read::V3ReadTxn { .. }
+                | Read::V3Watch { .. }
+                | Read::V2Get { .. }
+                | Read::V2Watch(_)
+                | Read::Leases
+                | Read::LeaseKeys(_)
+        ),
+        Request::Write(Body::V3(write)) => !matches!(write, v3::Write::Compact { .. }),
+        Request::Write(Body::V2(
+            Set { refresh, .. } | Update { refresh, .. } | CompareAndSwap { refresh, .. },
+        )) => !refresh,
+        Request::Write(Body::V2(_)) | Request::LeaseGrant { .. } => true,
+        Request::LeaseTime { renews, .. } => !renews,
+        Request::Permission(need) => matches!(need, quorra_core::replica::Need::Keys(_)),
+        _ => false,
+    }
+}
+
+fn answer_bytes(answer: &Answer) -> usize {
+    match answer {
+        Answer::Range(range) => range.records.message_bytes(range.detail),
+        Answer::Put { previous: Some(record), .. } => record.value().len(),
+        Answer::DeleteRange { previous, .. } => previous.message_bytes(Detail::Whole),
+        Answer::Txn { answers, .. } => answers.iter().map(answer_bytes).sum(),
+        _ => 0,
+    }
+}
+
+fn of_node(node: &v2::NodeView) -> Cost {
+    let bytes = node.path.as_bytes().len() + node.value.as_ref().map_or(0, |value| value.len());
+    let own = Cost { keys: node.nodes.len() as u64, bytes: bytes as u64 };
+    let add = |sum: Cost, it: Cost| Cost { keys: sum.keys + it.keys, bytes: sum.bytes + it.bytes };
+    node.nodes.iter().map(of_node).fold(own, add)
+}

@@ -1,0 +1,224 @@
+//! Limits, the audit log and the slow-request log.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::access::{ask, basic};
+use super::watches::post;
+use super::*;
+
+const PUT: &str = r#"{"key":"YQ==","value":"c2VjcmV0"}"#;
+const LIST: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
+const WATCH: &str = r#"{"create_request":{"key":"YQ=="}}"#;
+
+#[derive(Clone, Default)]
+struct Queue {
+    text: Rc<RefCell<String>>,
+    is_full: Rc<Cell<bool>>,
+}
+
+impl AuditQueue for Queue {
+    fn offer(&mut self, lines: &[u8]) -> bool {
+        if !self.is_full.get() {
+            self.text.borrow_mut().push_str(std::str::from_utf8(lines).expect("JSON is text"));
+        }
+        !self.is_full.get()
+    }
+}
+
+impl Queue {
+    /// These fields of each new record.
+    fn take(&self, fields: &[&str]) -> Value {
+        let text = self.text.take();
+        assert!(!text.contains("secret") && !text.contains("c2VjcmV0"), "{text}");
+        let records = text.lines().map(|line| serde_json::from_str::<Value>(line).expect(line));
+        records.map(|it| Value::from_iter(fields.iter().map(|field| it[field].clone()))).collect()
+    }
+}
+
+fn audited(level: AuditLevel) -> (Driver, Queue) {
+    let (mut driver, queue) = (Driver::new(), Queue::default());
+    driver.host = driver.host.with_audit(level, Box::new(queue.clone()));
+    assert_eq!(queue.take(&["event"]), json!([["start"]]));
+    (driver, queue)
+}
+
+#[track_caller]
+fn call(driver: &mut Driver, path: &str, body: &str) -> String {
+    let text = ask(driver, &format!("POST /v3/{path}"), "", body);
+    assert!(text.starts_with("HTTP/1.1 200"), "{path}: {text}");
+    text
+}
+
+fn limit(driver: &mut Driver, fields: &str) {
+    call(driver, "quorra/limit/set", &format!(r#"{{"identity":"test",{fields}}}"#));
+}
+
+fn fill(driver: &mut Driver, hundreds: usize) {
+    for batch in 0..hundreds {
+        let put = |n| json!({ "request_put": { "key": STANDARD.encode(format!("{batch}/{n}")) } });
+        call(
+            driver,
+            "kv/txn",
+            &json!({ "success": Vec::from_iter((0..100).map(put)) }).to_string(),
+        );
+    }
+}
+
+/// How many requests of the connection succeed in so many tenths of a second.
+fn served(driver: &mut Driver, tenths: usize) -> usize {
+    driver.settle();
+    (0..tenths).for_each(|_| driver.run(Duration::from_millis(100)));
+    driver.text(C).matches("HTTP/1.1 20").count()
+}
+
+#[test]
+fn a_limit_delays_requests_of_both_apis_until_it_is_deleted() {
+    for request in [post("kv/put", PUT), put("a", "1"), get("/v2/keys/a")] {
+        let mut driver = Driver::new();
+        ask(&mut driver, "PUT /v2/keys/a?value=1", "", "");
+        limit(&mut driver, r#""requests":10"#);
+        driver.open(C);
+        driver.send(C, request.repeat(50).as_bytes());
+        assert_eq!([0, 10, 10].map(|tenths| served(&mut driver, tenths)), [2, 10, 10], "{request}");
+        call(&mut driver, "quorra/limit/delete", r#"{"identity":"test"}"#);
+        assert_eq!(served(&mut driver, 0), 28);
+    }
+}
+
+#[test]
+fn a_list_is_charged_for_its_keys_and_bytes_and_exempt_calls_pass() {
+    for fields in [r#""requests":1"#, r#""bytes":1000"#] {
+        let mut driver = Driver::new();
+        fill(&mut driver, 10);
+        call(&mut driver, "lease/grant", r#"{"ID":7,"TTL":60}"#);
+        limit(&mut driver, fields);
+        driver.open(C);
+        driver.send(C, (post("kv/range", LIST) + &post("kv/put", PUT)).as_bytes());
+        assert_eq!(served(&mut driver, 49), 1, "{fields}");
+        assert!(call(&mut driver, "lease/keepalive", r#"{"ID":7}"#).contains(r#""TTL":"60""#));
+        call(&mut driver, "lease/revoke", r#"{"ID":7}"#);
+        call(&mut driver, "kv/compaction", r#"{"revision":2}"#);
+        call(&mut driver, "kv/range", r#"{"key":"aGVhbHRo"}"#);
+        driver.run(Duration::from_millis(100));
+        assert!(driver.text(C).contains("too many requests"));
+        assert_eq!(driver.host.replica.state().revision(), 11, "the put was not proposed");
+        assert_eq!(driver.host.statistics.throttled.of("test"), (1, 1));
+    }
+}
+
+#[test]
+fn watches_of_both_apis_count_even_if_they_are_older_than_the_limit() {
+    let mut driver = Driver::new();
+    driver.open(C);
+    driver.send(C, get("/v2/keys/a?wait=true").as_bytes());
+    call(&mut driver, "quorra/limit/set", r#"{"identity":"*","watches":2}"#);
+    let refused =
+        |driver: &mut Driver| call(driver, "watch", &WATCH.repeat(3)).matches("too many").count();
+    assert_eq!(refused(&mut driver), 2);
+    driver.input(Input::Closed(C));
+    assert_eq!(refused(&mut driver), 1);
+    assert_eq!(driver.host.admission.watches.of("test"), 0);
+}
+
+#[test]
+fn a_put_passes_queued_range_compares() {
+    let mut driver = Driver::new();
+    driver.host.options.connections_max = 100;
+    fill(&mut driver, 10);
+    let all = json!({ "key": "AA==", "range_end": "AA==", "target": "VERSION", "result": "GREATER", "version": 0 });
+    let txn =
+        json!({ "compare": vec![all; 50], "success": [{ "request_put": { "key": "Yg==" } }] });
+    for id in [2, 4, 6, 8].map(ConnectionId) {
+        driver.open(id);
+        driver.send(id, post("kv/txn", &txn.to_string()).as_bytes());
+    }
+    driver.turn();
+    driver.open(C);
+    driver.send(C, post("kv/put", PUT).as_bytes());
+    while driver.turn() {}
+    assert!(driver.text(C).contains(r#""revision":"13""#));
+    assert_eq!(driver.host.replica.state().revision(), 16);
+}
+
+#[test]
+fn the_audit_log_has_ranges_outcomes_and_revisions() {
+    let (mut driver, queue) = audited(AuditLevel::All);
+    call(&mut driver, "kv/put", PUT);
+    call(
+        &mut driver,
+        "kv/txn",
+        r#"{"failure":[{"request_delete_range":{"key":"Igo=","range_end":"/w=="}}]}"#,
+    );
+    call(&mut driver, "watch", &WATCH.repeat(2));
+    for line in ["POST /v3/kv/put", "PUT /v2/keys/a?value=secret&prevValue=secret", "GET /health"] {
+        ask(&mut driver, line, "", "");
+    }
+    driver.open(C);
+    driver.send(C, post("kv/put", PUT).as_bytes());
+    driver.input(Input::Closed(C));
+    driver.settle();
+    let watch = json!(["/etcdserverpb.Watch/Watch", [{ "op": "watch", "key": "a" }], "ok", 2]);
+    let delete =
+        json!({ "op": "delete", "key": "\"\n", "range_end_base64": "/w==", "branch": "failure" });
+    let expected = json!([
+        ["/etcdserverpb.KV/Put", [{ "op": "put", "key": "a" }], "ok", 2],
+        ["/etcdserverpb.KV/Txn", [delete], "ok", 2],
+        watch,
+        watch,
+        ["/etcdserverpb.KV/Put", [], "failed", 2],
+        ["PUT /v2/keys", [{ "op": "put", "key": "/a" }], "failed", driver.host.replica.header().v2_index],
+        ["/etcdserverpb.KV/Put", [{ "op": "put", "key": "a" }], "unknown", 2],
+    ]);
+    assert_eq!(queue.take(&["method", "ranges", "outcome", "revision"]), expected);
+}
+
+#[test]
+fn v2_authentication_guards_limits_and_its_denials_are_audited() {
+    let (mut driver, queue) = audited(AuditLevel::Admin);
+    ask(&mut driver, "PUT /v2/auth/users/root", "", r#"{"user":"root","password":"secret"}"#);
+    ask(&mut driver, "PUT /v2/auth/enable", "", "");
+    for password in ["secret", "no secret"] {
+        ask(&mut driver, "PUT /v2/keys/a", &basic("root", password), "");
+    }
+    for login in [String::new(), basic("root", "secret")] {
+        assert!(driver.host.replica.state().client_limits().is_empty());
+        ask(&mut driver, "POST /v3/quorra/limit/set", &login, r#"{"identity":"a"}"#);
+    }
+    let expected = json!([
+        ["PUT /v2/auth/users/root", "test", null, "ok"],
+        ["PUT /v2/auth/enable", "test", null, "ok"],
+        ["PUT /v2/keys", "test", "root", "denied"],
+        ["/quorra.Admin/LimitSet", "test", null, "failed"],
+        ["/quorra.Admin/LimitSet", "root", null, "ok"],
+    ]);
+    assert_eq!(queue.take(&["method", "identity", "claimed_user", "outcome"]), expected);
+}
+
+#[test]
+fn a_full_audit_queue_leaves_a_counted_gap() {
+    let (mut driver, queue) = audited(AuditLevel::Writes);
+    queue.is_full.set(true);
+    for path in ["kv/put", "kv/range", "kv/deleterange"] {
+        call(&mut driver, path, r#"{"key":"YQ=="}"#);
+    }
+    queue.is_full.set(false);
+    driver.run(Duration::from_secs(1));
+    assert_eq!(queue.take(&["event", "dropped"]), json!([["gap", 2]]));
+    assert_eq!(driver.host.statistics.audited, (1, 2));
+}
+
+#[test]
+fn slow_requests_are_logged_at_a_bounded_rate() {
+    let mut driver = Driver::new();
+    driver.host.slow =
+        Some(SlowThresholds { request: Duration::from_micros(1), apply: Duration::MAX });
+    driver.log.clear();
+    (0..20).for_each(|_| _ = call(&mut driver, "kv/put", PUT));
+    let line = r#"request stats identity="test" remote="test" response type="/etcdserverpb.KV/Put" time spent="1µs" request content="put key:\"a\"""#;
+    assert_eq!(driver.log, [line; 5]);
+}

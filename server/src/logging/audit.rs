@@ -1,0 +1,162 @@
+//! Writes the audit log on a thread of its own, so that a full or blocked file delays no request.
+//!
+//! What the queue has accepted is retried until it is written. Meanwhile the queue fills up, and the
+//! host drops and counts further records.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use quorra_core::limits::AUDIT_QUEUE_BYTES_MAX;
+use quorra_net::host::{AuditLevel, AuditQueue};
+
+use super::sink::{LogFile, Sink};
+use super::{Output, Rotation};
+
+/// The pause between two batches. Under load, it saves the event loop from waking this thread.
+const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a member that exits waits for the queue to be written.
+const EXIT_TIME: Duration = Duration::from_secs(2);
+/// Lines are written in pieces of about this size. The file is rotated only between them.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// `--audit-log`, `--audit-level` and the rotation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuditSettings {
+    pub(crate) output: Output,
+    pub(crate) level: AuditLevel,
+    pub(crate) rotation: Option<Rotation>,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    lines: Vec<u8>,
+    /// The size of the batch that is being written.
+    writing: usize,
+    is_idle: bool,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The running thread. Dropping this waits briefly until the queue is written.
+pub(crate) struct AuditWriter(Arc<Shared>);
+
+struct Queue(Arc<Shared>);
+
+impl AuditWriter {
+    pub(crate) fn start(settings: &AuditSettings) -> Result<Self, String> {
+        let sink = match &settings.output {
+            Output::File(path) => Sink::File(
+                LogFile::open_private(path, settings.rotation.as_ref()).map_err(|error| {
+                    format!(
+                        "cannot open --audit-log {}: {error}. Give a writable file",
+                        path.display()
+                    )
+                })?,
+            ),
+            stream => Sink::open(stream, None)?,
+        };
+        let shared = Arc::<Shared>::default();
+        let own = Arc::clone(&shared);
+        let started = thread::Builder::new().name("audit".into()).spawn(move || run(&own, sink));
+        started
+            .map(|_| Self(shared))
+            .map_err(|error| format!("cannot start the audit log: {error}"))
+    }
+
+    pub(crate) fn queue(&self) -> Box<dyn AuditQueue> {
+        Box::new(Queue(Arc::clone(&self.0)))
+    }
+}
+
+impl Drop for AuditWriter {
+    fn drop(&mut self) {
+        let is_busy = |state: &mut State| state.writing + state.lines.len() > 0;
+        let waited = self.0.changed.wait_timeout_while(self.0.lock(), EXIT_TIME, is_busy);
+        if waited.is_ok_and(|(_, wait)| wait.timed_out()) {
+            log::error!("the last audit records are lost, because --audit-log is full or blocked");
+        }
+    }
+}
+
+impl AuditQueue for Queue {
+    fn offer(&mut self, lines: &[u8]) -> bool {
+        let mut state = self.0.lock();
+        if state.writing + state.lines.len() + lines.len() > AUDIT_QUEUE_BYTES_MAX {
+            return false;
+        }
+        state.lines.extend_from_slice(lines);
+        if std::mem::take(&mut state.is_idle) {
+            self.0.changed.notify_all();
+        }
+        true
+    }
+}
+
+fn run(shared: &Shared, mut sink: Sink) {
+    let mut batch = Vec::new();
+    loop {
+        let mut state = shared.lock();
+        (state.writing, state.is_idle) = (0, state.lines.is_empty());
+        shared.changed.notify_all();
+        state = shared
+            .changed
+            .wait_while(state, |it| it.is_idle)
+            .unwrap_or_else(PoisonError::into_inner);
+        std::mem::swap(&mut batch, &mut state.lines);
+        state.writing = batch.len();
+        drop(state);
+        let mut rest = &batch[..];
+        while !rest.is_empty() {
+            let end = (PIECE_BYTES..rest.len()).find(|end| rest[end - 1] == b'\n');
+            let (piece, behind) = rest.split_at(end.unwrap_or(rest.len()));
+            write(&mut sink, piece);
+            rest = behind;
+        }
+        batch.clear();
+        thread::sleep(PAUSE);
+    }
+}
+
+/// Returns once all of the lines are written. After a partial write it continues within the line.
+fn write(sink: &mut Sink, mut lines: &[u8]) {
+    if let Sink::File(file) = sink {
+        // If the rotation fails, the file grows on.
+        let _failed = file.rotate_for(lines.len());
+    }
+    let mut has_failed = false;
+    while !lines.is_empty() {
+        let written = match sink {
+            Sink::File(file) => file.write_some(lines),
+            Sink::Stdout => io::stdout().write(lines),
+            Sink::Stderr => io::stderr().write(lines),
+        };
+        match written {
+            Ok(bytes) => lines = &lines[bytes..],
+            Err(error) => {
+                if !std::mem::replace(&mut has_failed, true) {
+                    log::error!(
+                        "cannot write --audit-log: {error}. Records are dropped once its queue is full"
+                    );
+                }
+                thread::sleep(RETRY_INTERVAL);
+            }
+        }
+    }
+    if has_failed {
+        log::info!("the audit log is written again");
+    }
+}
