@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use quorra_sim::coverage::Coverage;
 use quorra_sim::options::Options;
@@ -33,7 +34,7 @@ fn simulate(mut options: Options) -> Result<bool, String> {
     if options.shrink {
         std::panic::set_hook(Box::new(|_| {}));
         let seed = options.seeds.start;
-        let smallest = shrink::shrink(seed, &options);
+        let smallest = shrink_in_time(seed, &options);
         options.case =
             smallest.ok_or_else(|| format!("seed {seed} breaks no rule: nothing to shrink"))?.case;
         options.brief = !options.trace;
@@ -76,6 +77,24 @@ fn simulate(mut options: Options) -> Result<bool, String> {
     }
     println!("{passed} passed, {failed} failed");
     written.map(|()| failed == 0 && gaps == 0)
+}
+
+/// Shrinks until `--shrink-seconds` are over, and reports the progress on stderr.
+fn shrink_in_time(seed: u64, options: &Options) -> Option<Options> {
+    const INTERVAL: Duration = Duration::from_secs(2);
+    let (start, mut next) = (Instant::now(), Duration::ZERO);
+    shrink::shrink_while(seed, options, &mut |runs, lines| {
+        let time = start.elapsed();
+        if time >= next {
+            next = time + INTERVAL;
+            eprintln!("shrinking: {runs} runs in {} s, the best has {lines} lines", time.as_secs());
+        }
+        let has_time = time.as_secs() < options.shrink_seconds;
+        if !has_time {
+            eprintln!("the best case so far follows. For a smaller one, raise --shrink-seconds");
+        }
+        has_time
+    })
 }
 
 fn print_run(report: &Report, options: &Options) {

@@ -106,6 +106,8 @@ pub struct Options {
     pub case: Case,
     /// Look for a smaller case that breaks the same rule.
     pub shrink: bool,
+    /// When that search ends with the best case so far.
+    pub shrink_seconds: u64,
     /// List what was reached, and fail if there is a gap.
     pub coverage: bool,
 }
@@ -134,6 +136,7 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
   --shrink           find a smaller case that breaks the same rule
+  --shrink-seconds N print the best case so far after N seconds (default: 60)
   --case CASE        replay a case that --shrink has printed
   --brief            print the calls, faults, restarts and elections
   --trace            print every step
@@ -154,6 +157,7 @@ impl Options {
             plant: None,
             case: Case::default(),
             shrink: false,
+            shrink_seconds: 60,
             coverage: false,
         }
     }
@@ -182,6 +186,10 @@ impl Options {
                 "--brief" => options.brief = true,
                 "--twice" => options.twice = true,
                 "--shrink" => options.shrink = true,
+                "--shrink-seconds" => {
+                    let wrong = |_| Misuse("--shrink-seconds needs a whole number".into());
+                    options.shrink_seconds = value()?.parse().map_err(wrong)?;
+                }
                 "--coverage" => options.coverage = true,
                 _ => return Err(Misuse(format!("{argument} is not known"))),
             }

@@ -17,7 +17,9 @@ const PASSES: [u64; 3] = [2, 12, 60];
 /// The search ends after so many runs.
 const RUNS_MAX: u64 = 4_000;
 
-struct Search {
+struct Search<'a> {
+    goes_on: &'a mut dyn FnMut(u64, usize) -> bool,
+    is_stopped: bool,
     seed: u64,
     /// With the smallest case so far.
     options: Options,
@@ -28,18 +30,28 @@ struct Search {
 /// The options that replay the smallest case that was found; none if the seed breaks no rule.
 #[must_use]
 pub fn shrink(seed: u64, options: &Options) -> Option<Options> {
+    shrink_while(seed, options, &mut |_, _| true)
+}
+
+/// Like [`shrink`], and ends early once `goes_on` returns false. After each run, it gets the number of
+/// runs and the length of the shortest trace.
+pub fn shrink_while(
+    seed: u64,
+    options: &Options,
+    goes_on: &mut dyn FnMut(u64, usize) -> bool,
+) -> Option<Options> {
     let options =
         Options { brief: true, trace: false, twice: false, timeline: None, ..options.clone() };
     let report = run_seed(seed, &options);
     report.verdict.as_ref().err()?;
-    let mut search = Search { seed, options, report, runs: 0 };
+    let mut search = Search { goes_on, is_stopped: false, seed, options, report, runs: 0 };
     for variants in PASSES {
         while search.pass(variants) {}
     }
     Some(search.options)
 }
 
-impl Search {
+impl Search<'_> {
     /// Tries every step once. Returns whether the trace got shorter.
     fn pass(&mut self, variants: u64) -> bool {
         let before = self.report.brief().len();
@@ -55,7 +67,7 @@ impl Search {
     }
 
     fn attempt(&mut self, case: Case) -> bool {
-        if self.runs >= RUNS_MAX || case == self.options.case {
+        if self.is_stopped || self.runs >= RUNS_MAX || case == self.options.case {
             return false;
         }
         self.runs += 1;
@@ -67,6 +79,7 @@ impl Search {
         if is_taken {
             (self.options, self.report) = (options, report);
         }
+        self.is_stopped = !(self.goes_on)(self.runs, self.report.brief().len());
         is_taken
     }
 }

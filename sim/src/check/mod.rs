@@ -8,6 +8,7 @@
 //! elections and snapshots against the log. `durability` compares what members say and commit with
 //! what their disks have synced, and `derived` compares their state with its source.
 
+pub(crate) mod audit;
 pub mod compaction;
 pub mod consensus;
 pub(crate) mod derived;

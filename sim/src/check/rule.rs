@@ -50,6 +50,8 @@ pub enum Rule {
     Refusal,
     Answered,
     Quiet,
+    Fair,
+    Audited,
     Prompt,
     Idle,
     LeaseEnds,
@@ -142,6 +144,8 @@ impl Rule {
             Self::Refusal => "A request is rejected only for a reason that holds.",
             Self::Answered => "Without faults, every call is answered and every stream advances.",
             Self::Quiet => "Without faults, no election follows the first one, and nobody warns.",
+            Self::Fair => "Every call advances while other clients flood the member.",
+            Self::Audited => "Every response has an audit record, or is counted in a gap.",
             Self::Prompt => "An idle cluster answers within a few round trips.",
             Self::Idle => "An idle cluster closes its WALs, and then neither writes nor spins.",
             Self::LeaseEnds => {

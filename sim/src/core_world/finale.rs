@@ -123,7 +123,8 @@ impl CoreWorld {
         self.shrink()?;
         self.compact_all()?;
         self.force_copy()?;
-        self.apply_slowly()
+        self.apply_slowly()?;
+        self.flood()
     }
 
     /// The membership as the member knows it that is furthest ahead.

@@ -22,6 +22,7 @@ mod effects;
 mod event;
 mod figure_8;
 mod finale;
+mod flood;
 mod limits;
 pub(crate) mod member;
 mod membership;

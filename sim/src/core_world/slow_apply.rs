@@ -22,7 +22,7 @@ use crate::world::{Step, World};
 const HELD: LeaseId = LeaseId(1_001);
 const REVOKED: LeaseId = LeaseId(1_002);
 const TTL: Duration = Duration::from_secs(2);
-const KEYS: usize = 60;
+pub(super) const KEYS: usize = 60;
 /// The transaction takes about this many turns, and each takes the leader this long.
 const TURNS: usize = 600;
 const SLOW_TURN: Duration = Duration::from_millis(12);
@@ -85,11 +85,11 @@ impl CoreWorld {
         Some(matches!(**response, Response::Lease(Some(_))))
     }
 
-    fn witness(&mut self, seat: usize, request: Request) -> usize {
+    pub(super) fn witness(&mut self, seat: usize, request: Request) -> usize {
         self.operate(seat, request, |operation| Waiting::Witness { operation })
     }
 
-    fn outcome(&self, operation: usize) -> &Outcome {
+    pub(super) fn outcome(&self, operation: usize) -> &Outcome {
         &self.history.operations()[operation].outcome
     }
 
@@ -108,18 +108,22 @@ fn put(key: String) -> Op {
     Op::Put(Put { key: key.into(), value: Some("v".into()), lease: Some(None), previous: false })
 }
 
-fn fill() -> Request {
+pub(super) fn fill() -> Request {
     let success = (0..KEYS).map(|number| put(format!("slow/{number:02}"))).collect();
     Request::Write(Body::V3(Write::Txn(Txn { success, ..Txn::default() })))
 }
 
-/// A transaction whose conditions each visit all keys.
-fn compare_all(conditions: usize) -> Request {
-    let exists = Compare {
+/// A condition that visits all keys.
+pub(super) fn all_exist() -> Compare {
+    Compare {
         interval: Interval::Between("slow/".into(), "slow0".into()),
         target: CompareTarget::Version(0),
         result: CompareResult::Greater,
-    };
-    let (compares, success) = (vec![exists; conditions], vec![put("slow".into())]);
+    }
+}
+
+/// A transaction with so many of them.
+pub(super) fn compare_all(conditions: usize) -> Request {
+    let (compares, success) = (vec![all_exist(); conditions], vec![put("slow".into())]);
     Request::Write(Body::V3(Write::Txn(Txn { compares, success, failure: Vec::new() })))
 }

@@ -40,6 +40,7 @@ impl HostWorld {
         }
         let causes = Causes { raised, led_from: self.consensus.led_from() };
         refusals::check(&self.history, &self.swarm, causes)?;
+        self.audit.check(&self.history)?;
         self.troubled = false;
         nemesis::end(self);
         if self.swarm.is_calm() {

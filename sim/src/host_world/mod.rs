@@ -54,6 +54,7 @@ use quorra_net::host::{Input, Listener};
 use crate::callers::Callers;
 use crate::case::Case;
 use crate::chance::{Chance, nanos};
+use crate::check::audit::Audit;
 use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
 use crate::check::services::Observation;
@@ -161,6 +162,7 @@ pub struct HostWorld {
     tenants: Option<Tenants>,
     observations: Vec<Observation>,
     history: History,
+    audit: Audit,
     watched: Vec<watcher::Record>,
     v3_watched: Vec<Watch>,
     consensus: Consensus,
@@ -254,6 +256,7 @@ impl HostWorld {
             tenants,
             observations: Vec::new(),
             history: History::behind_gates(),
+            audit: Audit::default(),
             watched: Vec::new(),
             v3_watched: Vec::new(),
             consensus: Consensus::default(),

@@ -3,7 +3,7 @@
 
 use quorra_core::identity::Incarnation;
 use quorra_core::peer_key::PeerKey;
-use quorra_net::host::{Host, Machine, Options, Ui, V3Options};
+use quorra_net::host::{AuditLevel, Host, Machine, Options, Ui, V3Options};
 
 use super::driver::{Process, Turn};
 use super::event::Event;
@@ -39,6 +39,9 @@ impl HostWorld {
         let mut host = Host::new(options, *replica, member.clock.read(self.now));
         if self.swarm.knobs.has_peer_secret {
             host = host.with_peer_key(PeerKey::of_text(b"shared by all members"));
+        }
+        if let Some(queue) = self.audit.queue(seat) {
+            host = host.with_audit(AuditLevel::All, queue);
         }
         member.process = Some(Process::new(host));
         processes::observe(self, seat)?;
