@@ -10,7 +10,7 @@ import ssl
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -39,8 +39,8 @@ def create_certificates(home: Path) -> ssl.SSLContext:
 class Cluster:
     """Members with default settings, except for a quota that no load reaches."""
 
-    def __init__(self, binary: Path, home: Path, members: int, tls: bool) -> None:
-        self.binary, self.home = binary, home
+    def __init__(self, binary: Path, home: Path, members: int, tls: bool, extra_flags: Sequence[str]) -> None:
+        self.binary, self.home, self.extra_flags = binary, home, extra_flags
         self.tls = create_certificates(home) if tls else None
         # The client ports. Each member's peer port is the next one.
         self.ports = [FIRST_PORT + 2 * number for number in range(members)]
@@ -59,6 +59,7 @@ class Cluster:
             f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
             f"--quota-backend-bytes={64 << 30}",
             *(f"--{side}{flag}" for side in ("", "peer-") for flag in tls if self.tls),
+            *self.extra_flags,
         ]
 
     def start(self) -> None:
@@ -125,10 +126,10 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def running(binary: Path, members: int = 1, tls: bool = False) -> Iterator[Cluster]:
+def running(binary: Path, members: int = 1, tls: bool = False, flags: Sequence[str] = ()) -> Iterator[Cluster]:
     """A new cluster in a temporary directory."""
     with tempfile.TemporaryDirectory(prefix="quorra-bench-") as home:
-        cluster = Cluster(binary, Path(home), members, tls)
+        cluster = Cluster(binary, Path(home), members, tls, flags)
         try:
             cluster.start()
             yield cluster

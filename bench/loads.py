@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import BenchmarkError, Cluster, running
+from cluster import FIRST_PORT, BenchmarkError, Cluster, running
 
 Figures = dict[str, float]
 Rows = Iterator[tuple[str, Figures]]
@@ -144,7 +144,47 @@ def members(bench: Bench) -> Rows:
         yield str(count), bench.on_new_cluster("put", members=count, connections=15)
 
 
+def beside_floods(bench: Bench, limit: int | None) -> Rows:
+    """The quiet client connects by a Unix socket, so that it does not share the flood's identity."""
+    count = bench.scaled(50_000)
+    flags = [f"--listen-client-urls=http://127.0.0.1:{FIRST_PORT},unix://quiet:0"]
+    with ThreadPoolExecutor() as pool, running(bench.server, flags=flags) as cluster:
+        def quiet() -> Figures:
+            socket = f"unix://{cluster.home}/quiet:0"
+            return bench.load(cluster, "put", endpoints=[socket], keys=count, connections=1, clients=1, rate=200)
+
+        bench.fill(cluster, keys=count)
+        if limit:
+            cluster.request("quorra/limit/set", identity="127.0.0.1", requests=limit)
+        yield "None", quiet()
+        for label, operation, clients in ("Puts", "put", 1024), ("Lists", "list", 8), ("Compares", "compare", 8):
+            flood = pool.submit(bench.load, cluster, operation, keys=count, connections=4, clients=clients,
+                                seconds=2 * SECONDS * bench.scale)
+            wait([flood], timeout=SECONDS * bench.scale / 2)
+            yield label, quiet()
+            flood.result()
+
+
+def floods(bench: Bench) -> Rows:
+    return beside_floods(bench, None)
+
+
+def limited(bench: Bench) -> Rows:
+    return beside_floods(bench, 1_000)
+
+
+def audit(bench: Bench) -> Rows:
+    for level, flags in ("off", []), ("all", ["--audit-log=audit", "--audit-level=all"]):
+        with running(bench.server, flags=flags) as cluster:
+            bench.fill(cluster)
+            for operation in "put", "get":
+                yield f"{operation.title()}, {level}", bench.load(cluster, operation)
+
+
+# These do not run on etcd.
+OWN_SECTIONS = {"machine": "no server", "limited": "Quorra", "audit": "Quorra"}
 SECTIONS: dict[str, Callable[[Bench], Rows]] = {
     section.__name__: section
-    for section in (machine, requests, kubernetes, large, keys, values, connections, watchers, members)
+    for section in (
+        machine, requests, kubernetes, large, keys, values, connections, watchers, members, floods, limited, audit)
 }

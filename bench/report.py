@@ -38,6 +38,9 @@ LAYOUTS = {
     "connections": Layout("Connections", ("rate", "cpu", "p99", "memory"), has_plot=True),
     "watchers": Layout("Watchers", has_plot=True),
     "members": Layout("Members", has_plot=True),
+    "floods": Layout("Flood", ("p99", "worst")),
+    "limited": Layout("Limited flood", ("p99", "worst")),
+    "audit": Layout("Request, audit level"),
 }
 # The README's table: label, section, row and figure.
 HEADLINES = [

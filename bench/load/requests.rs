@@ -27,6 +27,8 @@ const STRIDE: usize = 2_654_435_761;
 const KEYS_PER_FILL: usize = 100;
 /// `Compare.CompareTarget.MOD`
 const MOD_REVISION: i32 = 2;
+/// `Compare.CompareResult.GREATER`
+const GREATER: i32 = 1;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Deserialize, PartialEq)]
@@ -37,6 +39,10 @@ enum Operation {
     Get,
     /// Kubernetes' write: put if `mod_revision` is unchanged, or else read. The store must start empty.
     Update,
+    /// Reads all keys.
+    List,
+    /// Compares the `mod_revision` of all keys, and puts one.
+    Compare,
     /// Creates all keys in ascending order, in transactions.
     Fill,
 }
@@ -179,6 +185,22 @@ impl Run {
                     // Each key belongs to one client, so updates never conflict.
                     let own = scattered % (keys / clients) * clients + client;
                     self.update(&connection, own).await?;
+                }
+                Operation::List => {
+                    let list = RangeRequest { range_end: key(keys), ..range(0) };
+                    call::<()>(&connection, "etcdserverpb.KV/Range", &list).await?;
+                }
+                Operation::Compare => {
+                    let all = Compare {
+                        key: key(0),
+                        range_end: key(keys),
+                        target: MOD_REVISION,
+                        result: GREATER,
+                        target_union: Some(CompareTarget::ModRevision(0)),
+                    };
+                    let success = vec![operation(RequestOpKind::Put(self.put(0)))];
+                    let txn = TxnRequest { compare: vec![all], success, failure: Vec::new() };
+                    call::<TxnResponse>(&connection, "etcdserverpb.KV/Txn", &txn).await?;
                 }
                 Operation::Fill => {
                     let numbers = (request * KEYS_PER_FILL..keys).take(KEYS_PER_FILL);
