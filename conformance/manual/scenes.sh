@@ -119,6 +119,7 @@ scene__add_member() { hosts; single_member quorra; }
 
 scene__lost_quorum() { running_cluster; wipe infra2; wipe infra3; }
 
+scene__overload() { running_cluster; }
 scene__nospace() { running_cluster ETCD_QUOTA_BACKEND_BYTES=2000000; fill /jobs/done/{1..5}; }
 scene__memory_limit() { running_cluster ETCD_MEMORY_LIMIT=100MB; fill /jobs/done/{1..1000}; }
 
