@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use crate::binaries;
-use crate::cluster::{Cluster, free_urls, wait_for};
+use crate::cluster::{Cluster, free_urls};
 use crate::insight::{quorractl, said};
 use crate::snapshots::read;
 
@@ -155,16 +155,17 @@ fn no_output_of_a_member_has_a_secret() {
 
     let mut importer = Cluster::new("secrets-import", 1);
     let flags = [
-        format!("--import-from=http://u:import-url-5ecret@{}", free_urls(1)[0].address),
+        format!("--import-from=http://{}", free_urls(1)[0].address),
         format!("--import-password-file={}", secret_file(&importer, "import", "import-5ecret")),
     ];
     start(&mut importer, &flags);
-    wait_for("the import to fail", || importer.members[0].log().contains("refused").then_some(()));
+    importer.members[0].wait_for_line(&["the import has failed"]);
     importer.members[0].kill();
     outputs.add_files(importer.path());
 
     for flag in [
         "--import-password=typo-5ecret",
+        "--import-from=http://u:import-url-5ecret@localhost:1",
         "--listen-client-urls=http://u:no-port-5ecret@localhost",
         "--backup-to=ftp://id:a/5ecret@localhost",
     ] {

@@ -7,7 +7,9 @@ use crate::flags::Flags;
 /// The entries of a list. Empty ones, such as after a trailing comma, are skipped. A list of only
 /// commas stays as it is and is refused later: the default endpoint may be another cluster's.
 fn entries(list: &str) -> Vec<&str> {
-    let entries: Vec<_> = list.split(',').filter(|entry| !entry.trim().is_empty()).collect();
+    // etcdctl reads the list as CSV, so it accepts the quotes that an environment file leaves.
+    let entries = list.split(',').map(|entry| entry.trim_matches('"'));
+    let entries: Vec<_> = entries.filter(|entry| !entry.trim().is_empty()).collect();
     if entries.is_empty() { vec![""] } else { entries }
 }
 
@@ -31,7 +33,7 @@ mod tests {
 
     #[test]
     fn empty_entries_of_a_list_are_skipped() {
-        assert_eq!(entries(",a:1,, ,b:2,"), ["a:1", "b:2"]);
+        assert_eq!(entries(",a:1,, ,\"b:2\","), ["a:1", "b:2"]);
         assert_eq!(entries(","), [""]);
     }
 }
