@@ -127,7 +127,7 @@ impl Timeline {
             let mut logs = self.logs_after(start.index).filter(|(after, _)| *after <= start.index);
             match logs.find_map(|(_, piece)| read(piece)).zip(next) {
                 Some(((_, entries), next)) => {
-                    cuts.extend(cuts_in(&entries, start, next.index, time))
+                    cuts.extend(cuts_in(&entries, start, next.index, time));
                 }
                 None if passes => {
                     cuts.push(Cut {

@@ -93,7 +93,7 @@ impl CoreWorld {
             match change {
                 Change::Created(name, _) => check_piece(target, &name, self.consensus.ledger())?,
                 Change::Deleted(name) if Piece::parse(&name).is_some() => {
-                    self.trace.sometimes(Rare::BackupPruned)
+                    self.trace.sometimes(Rare::BackupPruned);
                 }
                 Change::Deleted(_) => {}
             }

@@ -185,7 +185,7 @@ impl Checker {
     pub(super) fn on_response(&mut self, response: Response) -> Verdict {
         match response {
             Response::Written { by: ORIGINAL, revision, key } => {
-                drop(self.written.insert(revision, key))
+                drop(self.written.insert(revision, key));
             }
             Response::Written { by, .. } => {
                 let phase = self.views.get(&by).and_then(|view| view.phase);

@@ -244,19 +244,19 @@ impl ImportWorld {
                 }
             }
             Act::SwitchAuth => {
-                drop(self.spawn(async move |it| switch_auth(&it.open(source), !is_enabled).await))
+                drop(self.spawn(async move |it| switch_auth(&it.open(source), !is_enabled).await));
             }
             Act::Compact => drop(self.spawn(async move |it| compact(&it.open(source)).await)),
             Act::Redeploy => self.deploy_import(self.copy.clone(), self.flags())?,
             Act::Rival if self.servers.deployment(RIVAL).is_none() => {
-                self.deploy_import(RIVAL..MACHINES, self.flags())?
+                self.deploy_import(RIVAL..MACHINES, self.flags())?;
             }
             Act::Rival => drop(self.spawn(async |it| command(&it, RIVAL, "finish").await)),
             Act::RestartCopy => {
-                self.copy.clone().for_each(|at| self.servers.kill(at, Crash::Process))
+                self.copy.clone().for_each(|at| self.servers.kill(at, Crash::Process));
             }
             Act::RestartSource => {
-                self.source.clone().for_each(|at| self.servers.kill(at, Crash::Process))
+                self.source.clone().for_each(|at| self.servers.kill(at, Crash::Process));
             }
             Act::Separate => {
                 let time = self.chance.between(SECOND, 10 * SECOND);

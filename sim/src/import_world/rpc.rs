@@ -171,7 +171,7 @@ impl Channel {
         let request = AuthenticateRequest { name: ROOT.into(), password: ROOT.into() };
         match self.once("etcdserverpb.Auth/Authenticate", &request.encode_to_vec()).await {
             Ok(message) => {
-                *self.token.borrow_mut() = Some(decode::<AuthenticateResponse>(message).token)
+                *self.token.borrow_mut() = Some(decode::<AuthenticateResponse>(message).token);
             }
             Err(error) if error.text.contains("authentication is not enabled") => {}
             Err(error) => return Err(error),
@@ -282,7 +282,7 @@ impl Connection {
                 call.stream.push(call.end());
             }
             Heard::Cancelled(token) => {
-                self.calls.remove(&token)?.stream.push(Err(no_answer("canceled")))
+                self.calls.remove(&token)?.stream.push(Err(no_answer("canceled")));
             }
             Heard::Last => {}
         }

@@ -400,7 +400,7 @@ impl Servers {
             Action::Job(id, job) => self.tell(at, incarnation, Input::Job(id, job.simulated())),
             Action::Measure => self.tell(at, incarnation, Input::Measured(Box::default())),
             Action::Notice(notice) => {
-                self.trace.record(self.now, &Step::Notice { seat: at, notice })
+                self.trace.record(self.now, &Step::Notice { seat: at, notice });
             }
             Action::Event(event) => {
                 self.trace

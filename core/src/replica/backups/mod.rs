@@ -252,7 +252,7 @@ impl Replica {
 
     pub(super) fn on_backup_done(&mut self, id: JobId, done: Done, effects: &mut Effects) {
         self.with_backups(effects, |schedule, context| {
-            schedule.on_done(id, done.outcome(), context)
+            schedule.on_done(id, done.outcome(), context);
         });
     }
 

@@ -170,7 +170,7 @@ fn a_new_crl_closes_the_connections_that_it_revokes() {
             let is_active =
                 |line: &&str| line.starts_with("etcd_network_active_peers") && line.ends_with(" 1");
             (page.text().lines().filter(is_active).count() == count).then_some(())
-        })
+        });
     };
     wait_for_peers(2);
     replace(&fortress.revoked, &fortress.authority.revoke(&[0x1234]));

@@ -108,14 +108,14 @@ impl Watches {
             let call = self.call.as_mut().expect("it was begun above");
             match call.next::<WatchResponse>().await {
                 Ok(Some(told)) if self.client.login_may_help(&told.cancel_reason) => {
-                    self.needs_login = true
+                    self.needs_login = true;
                 }
                 Ok(Some(told)) => match self.follow(told) {
                     Some(told) => return Ok(told),
                     None => continue,
                 },
                 Err(status) if self.client.login_may_help(&status.message) => {
-                    self.needs_login = true
+                    self.needs_login = true;
                 }
                 Err(status) if !self.may_retry(&status) => return Err(CallError::Refused(status)),
                 // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
