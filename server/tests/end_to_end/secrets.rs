@@ -159,7 +159,7 @@ fn no_output_of_a_member_has_a_secret() {
         format!("--import-password-file={}", secret_file(&importer, "import", "import-5ecret")),
     ];
     start(&mut importer, &flags);
-    importer.members[0].wait_for_line(&["the import has failed"]);
+    importer.members[0].wait_for_line(&["--import-from has failed"]);
     importer.members[0].kill();
     outputs.add_files(importer.path());
 
