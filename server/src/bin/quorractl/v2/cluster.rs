@@ -338,6 +338,8 @@ impl Cluster {
             let url = format!("{}{path}", endpoint.url);
             let body = match call.body.as_slice() {
                 b"" => String::new(),
+                // The body may hold a password.
+                _ if path.contains("/v2/auth/users/") => " -d xxxxx".to_string(),
                 body => format!(" -d {}", go::quote(body)),
             };
             note(&format!("cURL Command: curl -X {} {url}{body}", call.method));
