@@ -54,6 +54,11 @@ impl ImportWorld {
             let pause = self.chance.pick(&[0, SECOND, BOUND + SECOND]);
             self.wait(pause).await?;
         }
+        if self.chance.per_mille(400) {
+            self.act(Act::Finish)?;
+            self.await_any_step().await?;
+            self.act(Act::Abort)?;
+        }
         if self.finish().await? == Phase::Aborted {
             self.servers.trace.count("imports aborted");
             self.wait(BOUND + SECOND).await?;

@@ -207,8 +207,6 @@ impl ImportWorld {
             self.act(act)?;
             if matches!(act, Finish) {
                 self.await_any_step().await?;
-                let pause = self.chance.pick(&[0, 1, SECOND / 25]);
-                self.wait(pause).await?;
                 let act =
                     if self.chance.per_mille(aborts) { Abort } else { self.chance.pick(&acts) };
                 self.act(act)?;
@@ -219,10 +217,14 @@ impl ImportWorld {
         Ok(())
     }
 
-    /// Waits until `finish` has sent some of its requests, before the fence or behind it.
+    /// Waits until `finish` has taken some turns or sent some requests, before the fence or behind it.
     pub(super) async fn await_any_step(&mut self) -> Verdict {
         if self.chance.per_mille(700) {
             self.wait_until(SECOND, |it| !it.checker.source().alarms.is_empty()).await?;
+        }
+        if self.chance.per_mille(600) {
+            let turns = self.servers.driver_turns + self.chance.pick(&[1, 1, 2]);
+            return self.wait_until(SECOND, |it| it.servers.driver_turns >= turns).await.map(drop);
         }
         let count = self.servers.calls.importer_requests + self.chance.between(0, 10);
         self.wait_until(SECOND, |it| it.servers.calls.importer_requests >= count).await.map(drop)

@@ -73,6 +73,8 @@ pub(crate) struct Servers {
     pub(super) now: u64,
     pub(super) scheduler: Scheduler,
     pub(super) calls: Calls,
+    /// How many answers of import drivers have reached their members.
+    pub(super) driver_turns: u64,
     machines: BTreeMap<usize, Machine>,
     knobs: Knobs,
     disks: Condition,
@@ -106,6 +108,7 @@ impl Servers {
             deployments: 0,
             incarnation: 0,
             troubled_until: 0,
+            driver_turns: 0,
             job_delay_max: chance.pick(&[4, 20, 50]) * MILLISECOND,
             chance,
         }
@@ -238,6 +241,7 @@ impl Servers {
             }
             Event::LaneDone(at, incarnation, lane) => self.on_lane_done(at, incarnation, lane),
             Event::Job(at, incarnation, job, next) => {
+                self.driver_turns += 1;
                 self.tell(at, incarnation, Input::Job(job, JobResult::Import(next)));
             }
             Event::Wire(happening) => self.wires.happen(happening),
