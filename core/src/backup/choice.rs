@@ -272,7 +272,8 @@ pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal)
         Goal::Time(time) => {
             let has_child =
                 groups.iter().any(|it| it.born(catalog) <= time && it.succeeds(group, groups));
-            group.born(catalog) <= time && !(has_child && timeline(group).until() < Some(time))
+            let has_ended = |it: Timeline| it.until() < Some(time) && !it.jumps_around(time);
+            group.born(catalog) <= time && !(has_child && has_ended(timeline(group)))
         }
         Goal::Revision(revision) => {
             // An entry adds at most one revision, so any lower ones came with a restore.

@@ -43,8 +43,7 @@ impl Group {
     pub(super) fn succeeds(&self, other: &Self, all: &[Self]) -> bool {
         let Some(parent) = self.label.and_then(|label| label.parent) else { return false };
         let is_parent = |it: &&Self| it.branch().is_some_and(|it| it.history == parent.history);
-        all.iter().filter(is_parent).eq([other])
-            && parent.extent.join(other.extent) == parent.extent
+        all.iter().filter(is_parent).eq([other]) && parent.extent.includes(other.extent)
     }
 
     pub(super) fn is_succeeded(&self, all: &[Self]) -> bool {

@@ -68,6 +68,10 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self.join(other) == self
+    }
+
     pub(super) fn join(self, other: Self) -> Self {
         let (term, uptime) = (self.term, self.uptime).max((other.term, other.uptime));
         Self { index: self.index.max(other.index), term, uptime }

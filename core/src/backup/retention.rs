@@ -81,9 +81,10 @@ impl Ages {
         Self(all)
     }
 
-    /// The place of the first heartbeat that includes an entry.
+    /// The place from which on all heartbeats include an entry.
     fn first_with(&self, index: Index) -> Option<usize> {
-        self.0.iter().position(|(beat, ..)| beat.applied >= index)
+        let without = self.0.iter().rposition(|(beat, ..)| beat.applied < index);
+        Some(without.map_or(0, |place| place + 1)).filter(|place| *place < self.0.len())
     }
 
     /// The entry was committed at least so long ago.

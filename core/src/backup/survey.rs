@@ -11,7 +11,6 @@ use super::work::{check, list_once, touch};
 use super::{Catalog, Fault, KeyId, KeyRing, Piece, Point, Series, Store};
 use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
-use crate::raft::Index;
 use crate::time::{Duration, WallTime};
 
 /// A new leader compares at most so many groups of series with its log.
@@ -139,15 +138,15 @@ fn candidate(
 pub(super) fn probe(
     store: &mut dyn Store,
     member: MemberId,
-    expected: Option<(Branch, Index)>,
+    expected: Option<(Branch, Extent)>,
 ) -> Result<(), String> {
     // The first leader creates the directory.
     if expected.is_none() && store.files() == Err(Fault::Missing) {
         return Ok(());
     }
     let groups = Catalog::of_listing(&list_once(store)?).groups();
-    if let Some((branch, index)) = expected
-        && !groups.iter().any(|it| it.branch() == Some(branch) && it.extent.index >= index)
+    if let Some((branch, extent)) = expected
+        && !groups.iter().any(|it| it.branch() == Some(branch) && it.extent.includes(extent))
     {
         return Err("its target lacks what the leader has stored. Give all members the same \
                     --backup-to, and check that a shared directory is mounted on each host"

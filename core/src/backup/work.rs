@@ -8,14 +8,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::audit::{Audit, Audited};
-use super::note::{Branch, Fact, Label, Note};
+use super::note::{Branch, Extent, Fact, Label, Note};
 use super::reading::{self, FullCheck};
 use super::survey::{self, Survey};
 use super::{Done, Fault, KeyId, KeyRing, Listing, Parts, Piece, Point, Series, Store, Task};
 use crate::disk::File;
 use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
-use crate::raft::Index;
 use crate::time::WallTime;
 
 /// A task for [`perform`].
@@ -36,7 +35,7 @@ pub(crate) enum Step {
     },
     Probe {
         member: MemberId,
-        expected: Option<(Branch, Index)>,
+        expected: Option<(Branch, Extent)>,
     },
     StoreLog {
         key: Option<KeyId>,

@@ -85,7 +85,7 @@ impl BackupWorld {
         let is_plain = self.model.histories.windows(2).enumerate().all(|(parent, pair)| {
             [Origin::Restored(parent), Origin::Forced(parent)].contains(&pair[1].origin)
                 && pair[0].last_stored < pair[1].begun
-                && !self.hazards.old_format
+                && pair[1].knows_origin
         });
         is_plain && self.model.harmed.is_empty()
     }

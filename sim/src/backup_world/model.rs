@@ -44,6 +44,8 @@ pub(super) enum Origin {
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) origin: Origin,
+    /// Below format level 3, a state cannot record where it comes from.
+    pub(super) knows_origin: bool,
     pub(super) begun: u64,
     pub(super) ended: Option<u64>,
     /// The writes of its ancestors that it has begun with.

@@ -48,6 +48,7 @@ impl BackupWorld {
             _ => (applied, revision),
         };
         let mut history = History::new(origin, self.now, applied, revision);
+        history.knows_origin = cluster.replicas().all(|it| it.state().level() >= Level::Three);
         let writes =
             history.parent().into_iter().flat_map(|it| self.model.histories[it].all_writes());
         history.inherited.extend(writes.filter(|it| it.revision <= kept).cloned());
@@ -111,7 +112,7 @@ impl BackupWorld {
                 member.is_forced = true;
                 self.launch(vec![member], Origin::Forced(number), kept)
             }
-            6 => self.launch(copies, Origin::Copied(number), kept),
+            6 | 7 => self.launch(copies, Origin::Copied(number), kept),
             _ => self.create_cluster(),
         }
     }

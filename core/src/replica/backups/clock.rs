@@ -1,7 +1,19 @@
 //! Notices the times that a restore cannot rely on.
 
+use crate::backup::Point;
 use crate::backup::note::{CLOCK_TOLERANCE, Jump};
+use crate::raft::Entry;
 use crate::time::{Duration, Now, WallTime};
+
+/// The times over which the stamps go back in the entries after `start`.
+pub(super) fn repeated_times(start: Point, entries: &[Entry]) -> Option<Jump> {
+    let steps = entries.iter().scan(start, |point, entry| {
+        let to = point.time;
+        *point = point.after(entry);
+        Some(Jump { from: point.time, to })
+    });
+    steps.filter(|step| step.from < step.to).reduce(Jump::join)
+}
 
 /// Compares the leader's wall clock with the monotonic one, and with the stamps of commands. Those
 /// follow a corrected clock only slowly while v2 keys have a TTL.

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::clock::ClockWatch;
+use super::clock::{ClockWatch, repeated_times};
 use super::context::{Context, Moment};
-use crate::backup::note::{Fact, Heartbeat, Note};
+use crate::backup::note::{Extent, Fact, Heartbeat, Jump, Note};
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{KeyId, Point, Series, log_piece};
 use crate::disk::{DiskFailure, DiskRead};
@@ -25,6 +25,16 @@ const READ_BYTES: u64 = 512 << 10;
 pub(super) struct Leadership {
     pub(super) term: Term,
     pub(super) since: Instant,
+}
+
+impl Leadership {
+    /// The most that this cluster can have stored, if this member still leads.
+    pub(super) fn extent(self, context: &Context<'_>) -> Extent {
+        // A member that stops may upload in a term in which another one has led.
+        let led = context.now.monotonic.since(self.since).as_millis() as u64;
+        let uptime = if context.is_stopping { u64::MAX } else { led };
+        Extent { index: context.applied, term: self.term, uptime }
+    }
 }
 
 /// What the rest of the schedule must know.
@@ -63,6 +73,8 @@ pub(super) struct LogUpload {
     entries: Vec<Entry>,
     /// Notes that must not arrive later than the next entries.
     pub(super) facts: Vec<Fact>,
+    /// The last step back of their stamps that was noted.
+    noted: Option<Jump>,
 }
 
 impl LogUpload {
@@ -86,6 +98,7 @@ impl LogUpload {
             moment,
             entries,
             facts: Vec::new(),
+            noted: None,
         }
     }
 
@@ -174,6 +187,13 @@ impl LogUpload {
         }
         // A piece ends with a command, whose stamp lets the next leader recognize it.
         while self.entries.pop_if(|entry| entry.kind == EntryKind::Empty).is_some() {}
+        // The leader that stamped them may have ended before it noted the jump of its clock.
+        if let Some(jump) = repeated_times(self.tip, &self.entries)
+            && self.noted.replace(jump) != Some(jump)
+        {
+            self.store_note(Fact::Clock(self.last, jump), context);
+            return None;
+        }
         let (key, entries) = (self.key, core::mem::take(&mut self.entries));
         if !entries.is_empty() {
             let (piece, bytes) = log_piece::encode(self.series, self.tip, &entries);

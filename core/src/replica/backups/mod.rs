@@ -222,6 +222,9 @@ impl Replica {
             report.progress.as_ref().filter(|_| self.raft.leader() == Some(from))
         {
             self.backup_reports.note_progress(self.now.monotonic, progress);
+            if progress.complete.is_some() {
+                self.backup_reports.stored_in = self.raft.term();
+            }
             let reading = Now { wall: report.now, ..self.now };
             self.backups.iter_mut().for_each(|backups| backups.schedule.clock.follow(reading));
         }

@@ -7,7 +7,7 @@ use super::context::Context;
 use crate::backup::{Fitness, KeyId, KeyRing, Progress, Record, Report, Retention};
 use crate::identity::MemberId;
 use crate::plant::Bug;
-use crate::raft::Index;
+use crate::raft::{Index, Term};
 use crate::time::{Duration, Instant, WallTime};
 
 /// See the module. A member without a backup target keeps them too.
@@ -19,6 +19,8 @@ pub(in crate::replica) struct PeerReports {
     pub(super) retentions: BTreeMap<MemberId, Retention>,
     /// What the last leader has stored, which may have been this member.
     pub(super) stored: Option<(Record, Index)>,
+    /// The last term whose leader has reported a heartbeat in the target.
+    pub(super) stored_in: Term,
     /// The last restorable point, its age when it was reported, and when that was.
     complete: Option<(WallTime, Duration, Instant)>,
 }

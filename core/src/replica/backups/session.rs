@@ -177,7 +177,7 @@ impl Session {
         else {
             return;
         };
-        if let Some(read) = takeover.read_next(self.leadership.term, context) {
+        if let Some(read) = takeover.read_next(self.leadership.extent(context), context) {
             self.stage = Stage::Comparing(read, takeover);
             return;
         }
@@ -311,7 +311,7 @@ impl Session {
         if found.is_contested {
             self.mixed = Some(uploads.label.branch);
             self.stage = Stage::Waiting(Instant(0));
-        } else if found.extent.index > context.applied || found.extent.term > self.leadership.term {
+        } else if !self.leadership.extent(context).includes(found.extent) {
             // A successor has written that, or a copy of this cluster. A takeover tells which.
             self.stage = Stage::Waiting(Instant(0));
         } else if !found.reaches && uploads.log.is_some() {

@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 use super::context::{Context, check_interval, patience};
-use crate::backup::note::Branch;
+use crate::backup::note::{Branch, Extent};
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{Fitness, KeyRing};
 use crate::replica::JobId;
@@ -25,7 +25,9 @@ pub(super) struct Standby {
 
 impl Standby {
     pub(super) fn advance(&mut self, context: &mut Context<'_>) {
-        let expected = context.peers.stored.as_ref().map(|(record, index)| (record.branch, *index));
+        let expected = context.peers.stored.as_ref().map(|(record, index)| {
+            (record.branch, Extent { index: *index, term: context.peers.stored_in, uptime: 0 })
+        });
         let (now, branch) = (context.now.monotonic, expected.map(|(branch, _)| branch));
         if self.job.is_none() && (now >= self.due || branch != self.branch) {
             let job = context.begin(Step::Probe { member: context.member, expected });

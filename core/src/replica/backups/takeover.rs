@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::context::Context;
-use crate::backup::note::{Branch, Fact, Label, Parent};
+use crate::backup::note::{Branch, Extent, Fact, Label, Parent};
 use crate::backup::survey::{Candidate, Survey};
 use crate::backup::{KeyId, Piece, Point};
 use crate::disk::DiskRead;
@@ -49,11 +49,11 @@ impl Takeover {
         }
     }
 
-    /// Asks for the next entry to compare. None if the search is over. The member must have led in
-    /// `term` after the survey, so that any later entry in it is another cluster's.
+    /// Asks for the next entry to compare. None if the search is over. The member must have led after
+    /// the survey, so that anything beyond `own` is another cluster's.
     pub(super) fn read_next(
         &mut self,
-        term: Term,
+        own: Extent,
         context: &mut Context<'_>,
     ) -> Option<(ReadId, DiskRead, Index)> {
         while self.confirmed.is_none() {
@@ -61,8 +61,7 @@ impl Takeover {
             let candidate = self.survey.candidates[self.left];
             // The log of a forced cluster also contains the end of its parent's series.
             let may_be_parent = candidate.label.is_none() && context.history().parent.is_some();
-            if candidate.extent.index > context.applied
-                || candidate.extent.term > term
+            if !own.includes(candidate.extent)
                 || may_be_parent
                 || candidate.label.is_some_and(|label| Some(label.branch) == self.mixed)
             {
