@@ -208,8 +208,12 @@ impl Planner<'_> {
         plan: &mut Plan,
     ) {
         let (catalog, end) = (self.catalog, self.catalog.extent(series).index);
+        // After a gap in its log, the leader may have begun a series with the very state of `base`.
+        let is_replaced_by = |base: &Piece| {
+            end < base.end.index || end == base.end.index && end <= self.stored_until
+        };
         let has_expired = series != self.current
-            && base.is_some_and(|base| base.series != series && end <= base.end.index);
+            && base.is_some_and(|base| base.series != series && is_replaced_by(base));
         let first = base
             .and_then(|base| self.intact.fulls(series).rfind(|it| it.end.index <= base.end.index));
         let floor = if has_expired { Some(EXPIRED) } else { first.map(|full| full.end.index) };

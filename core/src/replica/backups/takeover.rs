@@ -31,6 +31,8 @@ pub(super) struct Takeover {
     survey: Survey,
     /// The candidates before this place have yet to be compared.
     left: usize,
+    /// The next entry to look for a stamp in, because the one at the candidate's end has none.
+    earlier: Option<Index>,
     /// Those that the log neither confirms nor contradicts, because it no longer has their entries.
     undecided: Vec<Candidate>,
     confirmed: Option<Candidate>,
@@ -45,6 +47,7 @@ impl Takeover {
             survey,
             undecided: Vec::new(),
             confirmed: None,
+            earlier: None,
             mixed,
         }
     }
@@ -56,6 +59,12 @@ impl Takeover {
         own: Extent,
         context: &mut Context<'_>,
     ) -> Option<(ReadId, DiskRead, Index)> {
+        if let Some(index) = self.earlier.take() {
+            match context.storage.read_entries(index, 1, context.effects) {
+                Some((id, read)) => return Some((id, read, index)),
+                None => self.undecided.push(self.survey.candidates[self.left]),
+            }
+        }
         while self.confirmed.is_none() {
             self.left = self.left.checked_sub(1)?;
             let candidate = self.survey.candidates[self.left];
@@ -82,11 +91,16 @@ impl Takeover {
         let Some((entry, end)) = entry.zip(candidate.end) else {
             return self.undecided.push(candidate);
         };
-        // An entry without a stamp could be any history's.
-        let fits =
-            stamp_of(&entry.payload).filter(|stamp| stamp.0 > 0).map(|stamp| stamp == end.time);
-        if entry.term == end.term && fits.unwrap_or_else(|| candidate.label.is_some()) {
-            self.confirmed = Some(candidate);
+        if entry.index == end.index && entry.term != end.term {
+            return;
+        }
+        // Another history, or a copy of this one, can have the same index and term.
+        match stamp_of(&entry.payload).filter(|stamp| stamp.0 > 0) {
+            Some(stamp) => self.confirmed = (stamp == end.time).then_some(candidate),
+            None if candidate.label.is_some() && entry.index > Index(1) => {
+                self.earlier = Some(entry.index.previous());
+            }
+            None => self.undecided.push(candidate),
         }
     }
 
