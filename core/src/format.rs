@@ -58,6 +58,7 @@ pub const PROTECTIONS: &[(Level, &str)] = &[
     (Level::Three, "clients can be limited with \"quorractl limit\""),
     (Level::Three, "an import has a random ID, and keeps watching its source after the switch"),
     (Level::Three, "a history records its parent and the point where it left it"),
+    (Level::Three, "members of version 0.2.0, which do not compare histories, are refused"),
     (Level::Three, "the cluster remembers its backup target and key when all members restart"),
 ];
 
