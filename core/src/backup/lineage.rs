@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::note::{Branch, CLOCK_TOLERANCE, Extent, Fact, Label};
+use super::note::{Branch, Extent, Fact, Label};
 use super::{Catalog, Series};
 use crate::plant::Bug;
 use crate::raft::Index;
@@ -74,16 +74,16 @@ impl Catalog {
     }
 
     /// The last entry that is beyond doubt, if a leader has gone on after a later one took the series
-    /// over. Then one of the two leads a copy of the cluster. An upload that was merely late, or a
-    /// wrong clock alone, does not count.
+    /// over. Then one of the two leads a copy of the cluster. One heartbeat may just arrive late,
+    /// but a deposed leader cannot confirm its leadership for a second one.
     pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
         self.notes_of(series).iter().find_map(|note| {
-            let Fact::Takeover(term, time, found) = note.fact else { return None };
+            let Fact::Takeover(term, found) = note.fact else { return None };
             let unseen = self
                 .heartbeats(series)
                 .filter(|it| (it.term, it.uptime) > (found.term, found.uptime));
-            let mut former = unseen.filter(|heartbeat| heartbeat.term < term);
-            former.any(|heartbeat| heartbeat.time > time + CLOCK_TOLERANCE).then_some(found.index)
+            let former = Vec::from_iter(unseen.map(|it| it.term).filter(|former| *former < term));
+            former.windows(2).any(|pair| pair[0] == pair[1]).then_some(found.index)
         })
     }
 

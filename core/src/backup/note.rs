@@ -4,7 +4,7 @@
 //! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
 //! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY-APPLIED.meta
 //! SERIES-floor-INDEX.meta
-//! SERIES-takeover-TERM-TIME-INDEX-TERM-UPTIME.meta
+//! SERIES-takeover-TERM-INDEX-TERM-UPTIME.meta
 //! SERIES-loss-TERM-UPTIME.meta
 //! SERIES-clock-INDEX-FROM-TO.meta
 //! ```
@@ -122,8 +122,8 @@ pub(crate) enum Fact {
     Heartbeat(Heartbeat),
     /// Retention keeps every point from this entry on. So anything missing there was lost.
     Floor(Index),
-    /// The leader of this term began to continue the series at this time, and had found that much.
-    Takeover(Term, WallTime, Extent),
+    /// The leader of this term continues the series, and has found that much in it.
+    Takeover(Term, Extent),
     /// The leader found that files had disappeared, after the heartbeat with this term and uptime.
     Loss(Term, u64),
     /// It happened before the entry after this one.
@@ -160,9 +160,9 @@ impl Note {
                 applied: Index(at(6)),
             }),
             ("floor", 1) => Fact::Floor(Index(at(0))),
-            ("takeover", 5) => {
-                let found = Extent { index: Index(at(2)), term: Term(at(3)), uptime: at(4) };
-                Fact::Takeover(Term(at(0)), time(1), found)
+            ("takeover", 4) => {
+                let found = Extent { index: Index(at(1)), term: Term(at(2)), uptime: at(3) };
+                Fact::Takeover(Term(at(0)), found)
             }
             ("loss", 2) => Fact::Loss(Term(at(0)), at(1)),
             ("clock", 3) => Fact::Clock(Index(at(0)), Jump { from: time(1), to: time(2) }),
@@ -195,12 +195,8 @@ impl fmt::Display for Note {
                 write!(f, "-{:x}-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key), applied.0)?;
             }
             Fact::Floor(index) => write!(f, "floor-{:x}", index.0)?,
-            Fact::Takeover(own, time, Extent { index, term, uptime }) => {
-                write!(
-                    f,
-                    "takeover-{:x}-{:x}-{:x}-{:x}-{uptime:x}",
-                    own.0, time.0, index.0, term.0
-                )?;
+            Fact::Takeover(own, Extent { index, term, uptime }) => {
+                write!(f, "takeover-{:x}-{:x}-{:x}-{uptime:x}", own.0, index.0, term.0)?;
             }
             Fact::Loss(term, uptime) => write!(f, "loss-{:x}-{uptime:x}", term.0)?,
             Fact::Clock(index, Jump { from, to }) => {

@@ -486,7 +486,7 @@ fn a_leader_that_goes_on_after_a_takeover_shows_that_one_of_the_two_is_a_copy() 
     let mut target = Target::labelled(1, 1);
     let original = target.point;
     let found = target.catalog().extent(target.series);
-    target.note(Fact::Takeover(Term(2), hours(1) + Duration::from_secs(15), found));
+    target.note(Fact::Takeover(Term(2), found));
     target.heartbeat(10);
     target.term = Term(2);
     target.log(1);

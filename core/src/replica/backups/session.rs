@@ -13,7 +13,7 @@ use super::full::FullUpload;
 use super::log::{Event, Leadership, LogUpload};
 use super::takeover::{Start, Takeover};
 use super::upkeep::Upkeep;
-use crate::backup::note::{Branch, CLOCK_TOLERANCE, Fact, Label};
+use crate::backup::note::{Branch, Fact, Label};
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{KeyId, Policy, Progress, Record};
 use crate::disk::{DiskFailure, DiskRead};
@@ -200,9 +200,8 @@ impl Session {
         (self.failures, self.upkeep) = (0, Upkeep::default());
         (self.status.log_failure, self.status.full_failure) = (None, None);
         if tip.is_some() {
-            // If this cluster is a copy, the original's next heartbeat shows that.
-            self.upkeep.prunes_from =
-                context.now.monotonic + context.policy.log_interval * 2 + CLOCK_TOLERANCE;
+            // If this cluster is a copy, the original's next two heartbeats show that.
+            self.upkeep.prunes_from = context.now.monotonic + context.policy.log_interval * 3;
         }
         if has_vanished {
             let what = "the target has none of this cluster's earlier backups, as if its share were not mounted";

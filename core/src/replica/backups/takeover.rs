@@ -146,7 +146,7 @@ impl Takeover {
             own.and_then(|own| own.jump_to(now)).map(|jump| Fact::Clock(context.applied, jump));
         Ok(Start {
             facts: takeover
-                .map(|own| Fact::Takeover(term, now, own.extent))
+                .map(|own| Fact::Takeover(term, own.extent))
                 .into_iter()
                 .chain(jump)
                 .collect(),
