@@ -112,11 +112,11 @@ impl Timeline {
     pub(super) fn cuts(&self, time: WallTime, read: ReadLog<'_>) -> Vec<Cut> {
         let pieces = self.around(time);
         let next = pieces.iter().skip(1).map(|piece| Some(piece.end)).chain([None]);
-        let pairs = pieces.iter().zip(next).filter(|(piece, _)| piece.start_time() <= time);
         let (mut cuts, mut searched) = (Vec::new(), 0);
-        for (start, next) in pairs.map(|(piece, next)| (piece.end, next)) {
-            let passes = next.is_none_or(|next| next.time > time);
-            // A clock that has gone back may have been past the time before.
+        for (piece, next) in pieces.iter().zip(next) {
+            let start = piece.end;
+            let passes = piece.start_time() <= time && next.is_none_or(|next| next.time > time);
+            // A clock that has gone back may have passed the time within this piece.
             let goes_back = next.is_some_and(|next| next.time < start.time);
             let is_searched =
                 passes && cuts.len() < SEARCHED_MAX || goes_back && searched < SEARCHED_MAX;
