@@ -202,6 +202,11 @@ fn a_newcomer_catches_up_by_a_snapshot() {
     add(&cluster, 0, &urls[1]);
     let mut late = newcomer(&cluster, "late", &urls[0], &urls[1]);
     late.start();
+    // On a busy machine, 267 MB take longer than one wait allows.
+    for reports in [4, 8, 12, 16] {
+        let has_advanced = || late.log().matches("installing a snapshot").count() >= reports;
+        wait_for("the snapshot to advance", || (late.is_healthy() || has_advanced()).then_some(()));
+    }
     late.wait_until_healthy();
     wait_for_key(&late, "big/3-3");
     let pairs = Api::V3.local_pairs(&late, "big/").expect("it is healthy");

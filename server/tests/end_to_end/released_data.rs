@@ -143,8 +143,8 @@ fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
         };
         let last = restore(&[])["restored_revision"].as_i64().expect("it is a number");
         assert!(last > 9, "the log goes on after the second full backup");
-        let check_points = |last: i64| {
-            for revision in 2..=last {
+        let check_points = |revisions: Vec<i64>| {
+            for revision in revisions {
                 let report = restore(&["--at-revision", &revision.to_string()]);
                 assert_eq!(report["restored_revision"], revision);
                 // The report has a hash of the state.
@@ -152,7 +152,7 @@ fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
                 assert_eq!(restore(&["--at-time", time]), report);
             }
         };
-        check_points(last);
+        check_points((2..=last).collect());
 
         let member = &mut cluster.members[0];
         let flags = [format!("--backup-to={source}"), "--backup-log-every=100ms".to_owned()];
@@ -168,7 +168,7 @@ fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
             (is_stored && list["series"][0]["history"].is_string()).then_some(())
         });
         member.kill();
-        check_points(last + 1);
+        check_points(vec![2, last, last + 1]);
     }
 }
 

@@ -273,7 +273,7 @@ mod tests {
         let told = vec![("one".into(), one), ("other".into(), other)];
         let table = table(&sum(&Answers { told, ..Answers::default() }), "key");
         let rows: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).collect();
-        assert_eq!(rows.join(" "), r#"20 30 0 0 0 50.0 % "a" 40 0 3 0 0 40.0 % "\x1b""#);
+        assert_eq!(rows.join(" "), r#"20 30 0 0 0 0 50.0 % "a" 40 0 3 0 0 0 40.0 % "\x1b""#);
     }
 
     #[test]
