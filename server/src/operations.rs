@@ -68,8 +68,9 @@ impl<'a> Operations<'a> {
         let courier = workers.courier();
         let backup = self.config.backup.as_ref();
         workers.backups = backup.map(|it| Worker::start(it, paths, &courier)).transpose()?;
-        let importer =
-            self.source.map(|it| Importer::start(it, paths.member.join(DOWNLOAD), courier));
+        let importer = self
+            .source
+            .map(|it| Importer::start(it, paths.member.join(DOWNLOAD), paths.clone(), courier));
         workers.importer = importer.transpose().map_err(|error| error.to_string())?;
         Ok(())
     }

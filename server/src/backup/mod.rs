@@ -25,6 +25,9 @@ pub use self::storage::Access;
 pub use self::target::Target;
 pub(crate) use self::worker::Worker;
 
+/// Begins the name of a checkpoint that a live import has kept.
+pub(crate) const IMPORT_COPY_PREFIX: &str = "import-copy-";
+
 /// The `--backup-*` flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {

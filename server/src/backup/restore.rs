@@ -10,12 +10,13 @@ use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
+use quorra_core::store::live_import::Phase;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
 use super::explanation::{describe, warnings};
 use super::snapshot_file::SnapshotFile;
-use super::{Access, Location, Target};
+use super::{Access, IMPORT_COPY_PREFIX, Location, Target};
 use crate::data_dir::{Contents, DataDir, Paths, install};
 use crate::flags::{Config, InitialState};
 use crate::{bootstrap, etcd};
@@ -126,7 +127,13 @@ impl Wanted {
     fn read_file(&self, access: &Access) -> Result<Option<Point>, String> {
         let Some((parent, name)) = self.source.split_file() else { return Ok(None) };
         let file = SnapshotFile::read(&self.source, &mut self.target(&parent, access)?, &name)?;
-        let Some(file) = file else { return Ok(None) };
+        let Some(mut file) = file else { return Ok(None) };
+        let was_loading = file.state.live_import().is_some_and(|it| it.phase == Phase::Loading);
+        if name.starts_with(IMPORT_COPY_PREFIX) {
+            file.state.detach_import();
+        }
+        let partial =
+            was_loading.then(|| "the import may not have loaded all keys of this copy".into());
         let (revision, newest) = (file.revision_at(self.goal)?, file.state.revision());
         let warning = "only the v3 keys go back. Users, leases and v2 keys are as in the file, and keys \
                        whose lease has ended since are left out";
@@ -134,7 +141,11 @@ impl Wanted {
             time: file.time_of(revision),
             revision,
             is_exact: true,
-            warnings: Vec::from_iter((revision < newest).then(|| warning.into())),
+            warnings: (revision < newest)
+                .then(|| warning.into())
+                .into_iter()
+                .chain(partial)
+                .collect(),
             revision_bound: newest,
             index: Index(0),
             state: file.state,

@@ -1,6 +1,7 @@
 //! Runs [the driver of a live import](quorra_net::procedures::import) on a thread, with real sockets.
 
 mod events;
+mod kept_copies;
 mod preflight;
 mod source;
 
@@ -14,6 +15,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 pub(crate) use self::preflight::{Room, preflight};
 pub(crate) use self::source::Client;
 use crate::courier::Courier;
+use crate::disk::Paths;
 use crate::grpc::{Endpoint, wait};
 use crate::tls::ClientTlsOptions;
 
@@ -35,11 +37,16 @@ pub(crate) struct Importer(UnboundedSender<(JobId, Box<ImportReport>)>);
 
 impl Importer {
     /// `download` is where the source's snapshot is stored while it is loaded.
-    pub(crate) fn start(client: Client, download: PathBuf, courier: Courier) -> io::Result<Self> {
+    pub(crate) fn start(
+        client: Client,
+        download: PathBuf,
+        paths: Paths,
+        courier: Courier,
+    ) -> io::Result<Self> {
         let _absent = std::fs::remove_file(&download);
         let (sender, reports) = unbounded_channel();
         let work = move || {
-            wait(import::run(&client.downloading_to(download), Member { reports, courier }));
+            wait(import::run(&client.with_files(download, paths), Member { reports, courier }));
         };
         std::thread::Builder::new().name("import".into()).spawn(work).map(|_| Self(sender))
     }

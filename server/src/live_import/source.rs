@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prost::Message;
+use quorra_core::disk;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::live_import::Users;
 use quorra_core::time::Instant;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 use super::Settings;
 use super::events::{Events, Task};
 use crate::client::{self, Request};
+use crate::disk::Paths;
 use crate::etcd::Snapshot;
 use crate::grpc::{self, Call, Dialer, Endpoint, Failover, Kind};
 use crate::password_file;
@@ -32,6 +34,8 @@ pub(crate) struct Client {
     failover: Failover,
     /// Where a snapshot is stored while it is downloaded.
     download: PathBuf,
+    /// None during the preflight check.
+    paths: Option<Paths>,
     started: std::time::Instant,
 }
 
@@ -55,11 +59,16 @@ impl Client {
         let (command_timeout, request_bytes_max, debug) = (TIMEOUT, 1 << 20, false);
         let client = grpc::Settings { dialer, command_timeout, request_bytes_max, user, debug };
         let failover = Failover::new(settings.endpoints.clone(), client, None);
-        Ok(Self { failover, download: PathBuf::new(), started: std::time::Instant::now() })
+        Ok(Self {
+            failover,
+            download: PathBuf::new(),
+            paths: None,
+            started: std::time::Instant::now(),
+        })
     }
 
-    pub(super) fn downloading_to(self, download: PathBuf) -> Self {
-        Self { download, ..self }
+    pub(super) fn with_files(self, download: PathBuf, paths: Paths) -> Self {
+        Self { download, paths: Some(paths), ..self }
     }
 
     fn member(&self, endpoint: &Endpoint) -> SourceMember {
@@ -90,6 +99,12 @@ impl Environment for Client {
         let member = self.member(&self.failover.endpoints[index]);
         Box::pin(member.failover.connect()).await.map_err(|error| member.failed(&error))?;
         Ok(member)
+    }
+
+    fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
+        let paths = self.paths.as_ref().ok_or("the member has no data directory yet")?;
+        let kept = super::kept_copies::keep(&paths.of(checkpoint), &paths.member, revision);
+        kept.map(|path| path.display().to_string()).map_err(|error| error.to_string())
     }
 
     async fn watchers(&self, limit: Duration) -> Option<u64> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use quorra_core::disk;
 use quorra_core::replica::{ImportNext, ImportReport, JobId};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::export::CHECKSUM_BYTES;
@@ -84,6 +85,11 @@ impl Environment for Client {
         let mut channel = self.dialer.open(SOURCE + index);
         channel.has_password = self.flags.has_password;
         Ok(SourceMember { channel, at: SOURCE + index, is_old: self.flags.is_source_old })
+    }
+
+    /// No simulated operator restores it.
+    fn keep_copy(&self, checkpoint: disk::File, _: i64) -> Result<String, String> {
+        Ok(checkpoint.to_string())
     }
 
     async fn watchers(&self, _: Duration) -> Option<u64> {

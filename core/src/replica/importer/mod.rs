@@ -16,6 +16,7 @@ use sha1::{Digest, Sha1};
 use self::leases::SourceLeases;
 pub(super) use self::reads::SourceReads;
 use super::{Effect, Effects, Failure, Job, JobId, Read, Replica, RequestId, Response};
+use crate::disk::File;
 use crate::format::Level;
 use crate::identity::ClusterId;
 use crate::raft::{Index, Term};
@@ -79,6 +80,10 @@ pub struct ImportInspection {
     pub sample: Vec<Witness>,
     /// The users and roles.
     pub users: Users,
+    /// The last applied entry.
+    pub applied: Index,
+    /// After [`ImportNext::Checkpoint`], that checkpoint, once it is written and verified.
+    pub checkpoint: Option<File>,
 }
 
 /// What the driver wants next.
@@ -94,6 +99,8 @@ pub enum ImportNext {
     Report,
     /// A report with an inspection.
     Inspect,
+    /// The same, and a checkpoint that includes this entry.
+    Checkpoint(Index),
     /// To have the reads answered that wait for this number: see [`SourceWatch::reads_wanted`].
     ServeReads(u64),
     /// To have the result of a check of the source recorded.
@@ -125,7 +132,7 @@ enum Stage {
     Pausing(Instant),
     /// With the number of steps that the driver was told.
     Reported(JobId, u64),
-    Inspecting,
+    Inspecting(Option<File>),
     Hashing,
     Hashed(Hashed),
     Proposed(Index),
@@ -308,12 +315,13 @@ impl Replica {
         }
         let (hash, inspects) = match importer.stage {
             Stage::Ready => (None, false),
-            Stage::Inspecting => (None, true),
+            Stage::Inspecting(_) => (None, true),
             Stage::Hashed(hashed) => (Some(hashed), false),
             Stage::Pausing(until) if until <= self.now.monotonic => (None, false),
             Stage::Proposed(index) if index <= self.machine.applied().index => (None, false),
             _ => return,
         };
+        let checkpoint = if let Stage::Inspecting(file) = importer.stage { file } else { None };
         let is_finished = !state.is_importing();
         let leases = if is_finished { importer.leases.questions(state) } else { Vec::new() };
         let (progress, watch) = (state.live_import().cloned(), state.source_watch().cloned());
@@ -332,6 +340,8 @@ impl Replica {
         let inspect = || ImportInspection {
             sample: state.import_sample(),
             users: Users::of(state.v3_auth()),
+            applied: self.machine.applied().index,
+            checkpoint,
         };
         let report = ImportReport {
             term,
@@ -417,7 +427,11 @@ impl Replica {
             ImportNext::Step(step) => self.propose_import(Command::Step(steps, step), effects),
             ImportNext::Problem(text) => self.propose_import(Command::Problem(text), effects),
             ImportNext::Report => self.set_import_stage(Stage::Ready),
-            ImportNext::Inspect => self.set_import_stage(Stage::Inspecting),
+            ImportNext::Inspect => self.set_import_stage(Stage::Inspecting(None)),
+            ImportNext::Checkpoint(index) => {
+                let reached = self.storage.checkpoint_reaching(index);
+                self.set_import_stage(Stage::Inspecting(reached.map(|it| File::Checkpoint(it.0))));
+            }
             ImportNext::ServeReads(number) => {
                 self.propose_import(Command::ServeReads(number), effects);
             }

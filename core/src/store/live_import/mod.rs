@@ -228,6 +228,12 @@ impl State {
         self.live_import().is_some_and(|import| import.phase != Phase::Finished)
     }
 
+    /// Makes the copy of an unfinished import an ordinary state, so that it can be restored.
+    pub fn detach_import(&mut self) {
+        let particulars = self.particulars_mut();
+        (particulars.live_import, particulars.source_watch) = (None, None);
+    }
+
     /// Whether an import may begin: the cluster has no data of either API.
     #[must_use]
     pub fn is_unused(&self) -> bool {

@@ -32,6 +32,7 @@ mod watch;
 use std::fmt::Display;
 
 use prost::Message;
+use quorra_core::disk;
 use quorra_core::replica::{ImportNext, ImportReport, JobId};
 use quorra_core::store::bolt::File;
 use quorra_core::store::live_import::{Phase, Users};
@@ -60,6 +61,9 @@ pub trait Environment {
     fn endpoints(&self) -> Vec<String>;
     /// Logs in at the endpoint with this index, within [`TIMEOUT`].
     fn connect(&self, index: usize) -> impl Future<Output = Result<Self::Connection, CallError>>;
+    /// Keeps this checkpoint of the member, which holds the copy at a revision, until an operator
+    /// deletes it. Returns where it is.
+    fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String>;
     /// The number of watchers on all endpoints. None unless they all report it within `limit`.
     fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
 }

@@ -81,7 +81,9 @@ async fn attempt<E: Environment, M: Member>(
         && report.progress.phase != Phase::Finishing;
     let session = async {
         let access = Access::new(&source, link.inspect().await?.users, passwords_due);
-        Session { env, source: &source, link, access, leases: BTreeMap::new() }.run().await
+        Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
+            .run()
+            .await
     };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
@@ -108,6 +110,8 @@ struct Session<'a, 'l, E: Environment, M> {
     access: Access<'a, E>,
     /// The leases that were copied, with their TTLs.
     leases: BTreeMap<LeaseId, u64>,
+    /// Whether this connection's source was compared with the copy at its very revision, or has given it.
+    is_proven: bool,
 }
 
 fn damaged(error: impl Display) -> Stop {
@@ -160,6 +164,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let is_replaced =
             seen.is_replaced || seen.rules_out(revision, self.source.status().await?.raft_index);
         let (lineage, is_exact) = self.source.lineage(copied, &sample).await?;
+        self.is_proven |= is_exact || sample.is_empty();
         // An older backup also has the old keys. Only the newest changes show that it lacks nothing.
         let has_all = is_exact && !sample.is_empty() && self.link.phase() != Phase::Loading;
         let is_replaced = lineage == Lineage::Different || is_replaced && !has_all;
@@ -173,6 +178,29 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {COPY_IS_KEPT}")))
     }
 
+    /// A source that was compacted beyond the copy unseen cannot prove that it has all of its writes.
+    /// It may have been restored from an older backup, and have grown since.
+    async fn keep_copy(&mut self) -> Result<(), Stop> {
+        let applied = self.link.inspect().await?.applied;
+        let checkpoint = loop {
+            self.link.exchange(ImportNext::Checkpoint(applied)).await?;
+            match self.link.report().inspection.as_ref().and_then(|it| it.checkpoint) {
+                Some(checkpoint) => break checkpoint,
+                None => self.env.sleep(5 * POLL).await,
+            }
+        };
+        let revision = self.link.report().revision;
+        let place = self.env.keep_copy(checkpoint, revision).map_err(|reason| {
+            Stop::Failed(format!("cannot keep the outdated copy before it is replaced: {reason}"))
+        })?;
+        let warning = format!(
+            "the source is compacted beyond revision {revision}, so it cannot be compared with the \
+             copy. In case it was restored from an older backup, the copy is kept in {place}"
+        );
+        self.env.log(true, &warning);
+        Ok(())
+    }
+
     /// Records how long the source's log is, by which a restored source is recognized.
     async fn record_position(&mut self) -> Result<(), Stop> {
         let position =
@@ -184,6 +212,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
+        if !self.is_proven {
+            self.keep_copy().await?;
+        }
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
         let origin = Origin {
@@ -210,6 +241,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             return Err(Stop::Interrupted);
         }
         self.link.step(Step::Reset { origin, revision: feed.base_revision }).await?;
+        self.is_proven = true;
         self.link.step(users.step()).await?;
         self.access.loaded(users);
         self.link.step(self.all_leases()).await?;

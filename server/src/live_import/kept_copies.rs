@@ -1,0 +1,31 @@
+//! The copies that an import has replaced without proof that the source still had all their writes.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::backup::IMPORT_COPY_PREFIX;
+
+/// With so many, the import waits for the operator.
+const COPIES_MAX: usize = 3;
+
+/// Gives a checkpoint a second name in `directory`, under which it outlives the member's use of it.
+pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Result<PathBuf> {
+    let path = directory.join(format!("{IMPORT_COPY_PREFIX}{revision}.snap"));
+    if !path.try_exists()? {
+        let mut kept = 0;
+        for entry in fs::read_dir(directory)? {
+            kept +=
+                usize::from(entry?.file_name().to_string_lossy().starts_with(IMPORT_COPY_PREFIX));
+        }
+        if kept >= COPIES_MAX {
+            return Err(io::Error::other(format!(
+                "the leader has {kept} files {}/{IMPORT_COPY_PREFIX}*. Delete them, unless the source \
+                 was restored from a backup",
+                directory.display()
+            )));
+        }
+        fs::hard_link(checkpoint, &path)?;
+    }
+    File::open(directory)?.sync_all().map(|()| path)
+}
