@@ -144,9 +144,16 @@ pub(super) fn probe(
     if expected.is_none() && store.files() == Err(Fault::Missing) {
         return Ok(());
     }
-    let groups = Catalog::of_listing(&list_once(store)?).groups();
+    let catalog = Catalog::of_listing(&list_once(store)?);
+    // Only a heartbeat shows that the leader of a term has written here. A member that stops may store
+    // entries of its successor's term.
+    let reach = |group: &Group| {
+        let last = group.series.iter().flat_map(|series| catalog.heartbeats(*series)).max();
+        Extent { term: last.map(|heartbeat| heartbeat.term).unwrap_or_default(), ..group.extent }
+    };
+    let groups = catalog.groups();
     if let Some((branch, extent)) = expected
-        && !groups.iter().any(|it| it.branch() == Some(branch) && it.extent.includes(extent))
+        && !groups.iter().any(|it| it.branch() == Some(branch) && reach(it).includes(extent))
     {
         return Err("its target lacks what the leader has stored. Give all members the same \
                     --backup-to, and check that a shared directory is mounted on each host"

@@ -64,8 +64,8 @@ pub(super) struct Session {
     /// Of the takeover, in a row.
     failures: u32,
     wants_full: bool,
-    /// A branch that a copy of this cluster has also written to.
-    mixed: Option<Branch>,
+    /// The branches that a copy of this cluster has also written to.
+    mixed: Vec<Branch>,
 }
 
 impl Session {
@@ -79,7 +79,7 @@ impl Session {
             complete: None,
             failures: 0,
             wants_full: false,
-            mixed: None,
+            mixed: Vec::new(),
         }
     }
 
@@ -265,7 +265,7 @@ impl Session {
             (Stage::Surveying(own), Outcome::Surveyed(survey)) if *own == id => {
                 self.stage = Stage::Confirming(
                     context.barrier.ask(),
-                    Takeover::new(survey, self.mixed).into(),
+                    Takeover::new(survey, self.mixed.clone()).into(),
                 );
             }
             (Stage::Surveying(own), Outcome::Failed(reason, _)) if *own == id => {
@@ -273,7 +273,7 @@ impl Session {
             }
             (Stage::Writing(_), Outcome::KeyChanged) => self.stage = Stage::Waiting(Instant(0)),
             (Stage::Writing(uploads), Outcome::Mixed(_)) if self.upkeep.is_verifying(id) => {
-                self.mixed = Some(uploads.label.branch);
+                self.mixed.push(uploads.label.branch);
                 self.stage = Stage::Waiting(Instant(0));
             }
             (Stage::Writing(uploads), outcome) => match &mut uploads.log {
@@ -308,7 +308,7 @@ impl Session {
         let Some(found) = self.upkeep.on_done(id, outcome, context) else { return };
         uploads.is_labelled = true;
         if found.is_contested {
-            self.mixed = Some(uploads.label.branch);
+            self.mixed.push(uploads.label.branch);
             self.stage = Stage::Waiting(Instant(0));
         } else if !self.leadership.extent(context).includes(found.extent) {
             // A successor has written that, or a copy of this cluster. A takeover tells which.

@@ -36,12 +36,12 @@ pub(super) struct Takeover {
     /// Those that the log neither confirms nor contradicts, because it no longer has their entries.
     undecided: Vec<Candidate>,
     confirmed: Option<Candidate>,
-    /// It is not continued, even if its end fits.
-    mixed: Option<Branch>,
+    /// These are not continued, even if their ends fit.
+    mixed: Vec<Branch>,
 }
 
 impl Takeover {
-    pub(super) fn new(survey: Survey, mixed: Option<Branch>) -> Self {
+    pub(super) fn new(survey: Survey, mixed: Vec<Branch>) -> Self {
         Self {
             left: survey.candidates.len(),
             survey,
@@ -72,7 +72,7 @@ impl Takeover {
             let may_be_parent = candidate.label.is_none() && context.history().parent.is_some();
             if !own.includes(candidate.extent)
                 || may_be_parent
-                || candidate.label.is_some_and(|label| Some(label.branch) == self.mixed)
+                || candidate.label.is_some_and(|label| self.mixed.contains(&label.branch))
             {
                 continue;
             }
