@@ -57,6 +57,8 @@ fn begin_lane(world: &mut impl World, seat: usize, lane: Lane) {
         _ => None,
     };
     let (done, incarnation) = (stage.now + duration, member.incarnation);
+    let activity = &mut stage.shared.seen.entry(seat).or_default().activity;
+    activity.busy_until = activity.busy_until.max(done);
     world.schedule(done, Planned::LaneDone(seat, incarnation, lane));
     if let Some(moment) = moment {
         // Half of these crashes come right after the batch.

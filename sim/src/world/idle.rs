@@ -11,6 +11,8 @@ use crate::check::{Rule, Verdict};
 pub(crate) const SETTLING: u64 = 2_300_000_000;
 /// How long it is watched after that.
 pub(crate) const WATCHED: u64 = 1_000_000_000;
+/// A write with more time to go was begun while its disk was slow, and holds up those after it.
+const SLOW_WRITE: u64 = 200_000_000;
 /// Turns in that time, beside those for heartbeats.
 const TURNS_MAX: u64 = 400;
 
@@ -21,6 +23,8 @@ pub(crate) struct Activity {
     pub(super) disk_batches: u64,
     /// The index of the last checkpoint that it published.
     pub(super) checkpoint: u64,
+    /// When the writes that its disk has begun are done.
+    pub(super) busy_until: u64,
 }
 
 /// A running member at one moment.
@@ -42,6 +46,7 @@ pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
         if replica.state().v2().next_deadline().is_some()
             || stage.swarm.knobs.auto_compaction != AutoCompaction::Off
             || member.disk.is_damaged()
+            || stage.shared.activity(seat).busy_until > stage.now + SLOW_WRITE
             || stage.versions.is_counting_down()
         {
             return Vec::new();
