@@ -75,6 +75,11 @@ impl Versions {
         replica.finalize_upgrade_after(self.finalize_after);
     }
 
+    /// The next start on this machine is of the current version.
+    pub(crate) fn install_current(&mut self, seat: usize) {
+        self.installed[seat] = Level::CURRENT;
+    }
+
     /// Chooses the operator's next step among these machines, and installs the version for it.
     pub(crate) fn operate(&mut self, seats: &[usize]) -> Operation {
         let is_current = |seat: &usize| self.installed[*seat] == Level::CURRENT;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorra_core::format::Level;
 use quorra_core::raft::Index;
 use quorra_core::replica::Response;
 use quorra_core::store::v2::ErrorKind;
@@ -157,6 +158,20 @@ impl HostWorld {
         }
     }
 
+    /// A cluster that this version has bootstrapped with a peer secret refuses a new voter of an older
+    /// version, and tells the operator to upgrade it.
+    fn refused_old_voter(&self) -> Option<usize> {
+        let leader = self.members[self.leader()?].replica()?;
+        leader.standing().foundation().filter(|_| self.swarm.knobs.has_peer_secret)?;
+        self.members.iter().position(|member| {
+            member.replica().is_some_and(|replica| {
+                let listed = leader.membership().members.get(&replica.id());
+                replica.levels().supported() < Level::CURRENT
+                    && listed.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
+            })
+        })
+    }
+
     /// Everyone who may runs, agrees on a leader, has what was committed, and serves a write of
     /// each API.
     fn settle(&mut self, phase: &'static str) -> Verdict {
@@ -169,6 +184,11 @@ impl HostWorld {
         }
         self.settle_wires()?;
         self.run_until(|world| world.now >= deadline || world.unsettled().is_empty())?;
+        if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
+            self.versions.install_current(seat);
+            self.crash(seat, Crash::Process);
+            return self.settle(phase);
+        }
         require(self.unsettled().is_empty(), || {
             format!("{phase}, and still: {}", self.unsettled())
         })?;
