@@ -478,7 +478,10 @@ impl Wires {
             .filter_map(|(id, wire)| {
                 let gone = |side: &usize| match wire.ends[*side].standing {
                     Standing::Open => false,
-                    Standing::Closed => !wire.directions[*side].finished && wire.open,
+                    // An end that has timed out behind a cut link never delivers its FIN.
+                    Standing::Closed => {
+                        (!wire.directions[*side].finished || wire.ends[*side].broken) && wire.open
+                    }
                     Standing::Dark => true,
                 };
                 [0, 1].iter().find(|side| gone(side)).map(|side| (*id, 1 - side))

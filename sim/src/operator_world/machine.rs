@@ -318,9 +318,7 @@ impl OperatorWorld {
         self.trace
             .record(self.now, &Step::Started { seat: at, incarnation, applied, last, repairs });
         Rule::Starts.require(!repairs, || format!("m{at} sets intact files aside"))?;
-        if is_forced {
-            self.ledger.branched(at, self.now);
-        }
+        self.ledger.started(at, self.now, replica.raft().last().term, is_forced);
         let cluster = replica.status().cluster;
         let may_be_learner = !replica.membership().removed.contains(&replica.id())
             && replica.member().is_none_or(|own| own.is_learner);
