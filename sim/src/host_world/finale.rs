@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use quorra_core::format::Level;
+use quorra_core::history::Stage;
 use quorra_core::raft::Index;
 use quorra_core::replica::Response;
 use quorra_core::store::v2::ErrorKind;
 
 use super::client::{Client, Dialect};
+use super::operator::Operator;
 use super::wires::WireId;
 use super::{Guest, HostWorld, Member, watcher};
 use crate::chance::nanos;
@@ -20,7 +22,7 @@ use crate::core_world::member::Standing;
 use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::history::Outcome;
-use crate::world::{Step, World, idle, nemesis, processes, slow_disks};
+use crate::world::{Step, World, disks, idle, nemesis, processes, slow_disks};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -158,6 +160,18 @@ impl HostWorld {
         }
     }
 
+    /// An initial member that took writes under an older version, and was upgraded before it had the
+    /// cluster key, cannot prove that its data is of this history. The operator has to replace it.
+    fn refused_upgraded_member(&self) -> Option<usize> {
+        let all = || self.members.iter().map(|member| member.replica().map(|it| it.standing()));
+        all().position(|own| {
+            let own = own.filter(|own| matches!(own.stage, Stage::Upgraded { proposed: None }));
+            own.is_some_and(|own| {
+                all().flatten().any(|it| it.is_final() && it.conflict(&own).is_some())
+            })
+        })
+    }
+
     /// A cluster that this version has bootstrapped with a peer secret refuses a new voter of an older
     /// version, and tells the operator to upgrade it.
     fn refused_old_voter(&self) -> Option<usize> {
@@ -187,6 +201,19 @@ impl HostWorld {
         if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
             self.versions.install_current(seat);
             self.crash(seat, Crash::Process);
+            return self.settle(phase);
+        }
+        if let Some(seat) = self.refused_upgraded_member().filter(|_| !self.unsettled().is_empty())
+        {
+            self.crash(seat, Crash::Power);
+            disks::empty(self, seat);
+            self.members[seat].standing = Standing::Wiped;
+            self.members.iter_mut().for_each(|member| member.held_down = false);
+            if !self.guests.iter().any(|guest| matches!(guest, Guest::Operator(_))) {
+                self.guests.push(Guest::Operator(Operator::default()));
+                self.epochs.push(0);
+                self.on_operator(self.guests.len() - 1);
+            }
             return self.settle(phase);
         }
         require(self.unsettled().is_empty(), || {
