@@ -87,3 +87,21 @@ fn a_holder_that_loses_its_key_says_so_and_fails() {
         }
     }
 }
+
+#[test]
+fn a_job_and_its_children_are_killed_if_they_ignore_the_loss_of_the_lock() {
+    let mut cluster = Cluster::start("locks-killed", 1);
+    let script = "sh -c \"trap '' TERM; echo \\$\\$; $0\" & wait";
+    let line = ["lock", "--ttl=6", "job", "--", "sh", "-c", script, JOB];
+    let mut holder = Background::start(&cluster, "holder", &line);
+    holder.wait_for_text("started");
+    cluster.members[0].kill();
+    assert_eq!(holder.exit_code(), Some(1));
+    let output = holder.output();
+    assert!(output.contains("was killed"), "{output}");
+    let child: u32 = output.lines().next().and_then(|it| it.parse().ok()).expect("a PID");
+    wait_for("the end of the child", || {
+        let stat = fs::read_to_string(format!("/proc/{child}/stat")).ok();
+        stat.is_none_or(|it| it.contains(") Z ")).then_some(())
+    });
+}

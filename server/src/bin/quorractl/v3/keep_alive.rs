@@ -30,6 +30,8 @@ pub(super) struct KeepAlive {
     due: Instant,
     /// When the lease is over unless it is renewed.
     end: Instant,
+    /// It counts as gone this long before its end.
+    pub(super) margin: Duration,
 }
 
 impl KeepAlive {
@@ -46,6 +48,7 @@ impl KeepAlive {
             refusal: None,
             due,
             end: due + FIRST,
+            margin: Duration::ZERO,
         }
     }
 
@@ -58,7 +61,7 @@ impl KeepAlive {
     pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
         // The member counts the TTL from some time after the request was sent.
-        let (asked, answer) = timeout_at(self.end, self.renew()).await.ok()?;
+        let (asked, answer) = timeout_at(self.end - self.margin, self.renew()).await.ok()?;
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
         self.due = asked + time / 3;
         self.end = asked + time;

@@ -5,19 +5,21 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Command;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use tokio::process::Command as Process;
 
 use super::client::{Client, wait};
 use super::print::Style;
 use super::session::{Interrupts, KEY_GONE, Place};
-use super::{BAD_ARGUMENTS, ERROR, failed};
+use super::{BAD_ARGUMENTS, ERROR, failed, job};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, verb};
 use crate::go;
 
 /// How long the lock outlives a holder that vanishes, in seconds.
 const TTL: i64 = 10;
+/// The longest time between SIGTERM and SIGKILL.
+const GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -36,7 +38,8 @@ pub(super) fn command() -> Command {
     )
     .after_help(
         "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV. If \
-         the lock is lost, quorractl sends SIGTERM to COMMAND, waits for it, and exits with 1.",
+         the lock is lost or about to expire, quorractl sends SIGTERM to COMMAND and its children, \
+         SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1.",
     )
 }
 
@@ -66,7 +69,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
             }
         };
         if let Some((program, arguments)) = command.split_first() {
-            let ended = execute(program, arguments, &mut place).await;
+            let ended = execute(program, arguments, &mut place, (time / 10).min(GRACE_MAX)).await;
             let left = place.leave().await;
             ended?;
             return if left? { Ok(()) } else { Err(lost(KEY_GONE)) };
@@ -84,7 +87,8 @@ fn lost(cause: &str) -> Failure {
 }
 
 /// Runs a command. Its exit code is ours, unless the lock is lost.
-async fn execute(program: &str, arguments: &[&str], place: &mut Place) -> Outcome {
+async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
+    place.give_up_before_expiry(grace);
     let child = Process::new(program)
         .args(arguments)
         .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
@@ -96,9 +100,9 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place) -> Outcom
         status = child.wait() => status?,
         cause = place.lost() => {
             if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-                match kill_process(pid, Signal::TERM) {
-                    Ok(()) => eprintln!("The lock is lost. Sent SIGTERM to {program}."),
-                    Err(error) => eprintln!("The lock is lost. Cannot stop {program}: {error}"),
+                eprintln!("The lock is lost. Sent SIGTERM to {program}.");
+                if job::stop(pid, grace).await {
+                    eprintln!("{program} did not stop within {grace:?}, and was killed.");
                 }
             }
             child.wait().await?;

@@ -18,6 +18,7 @@ mod endpoint;
 mod get;
 mod hashkv;
 mod import;
+mod job;
 mod keep_alive;
 mod lease;
 mod lock;

@@ -119,6 +119,11 @@ impl Place {
         if own.kvs.is_empty() { Err(expired()) } else { Ok(own) }
     }
 
+    /// Makes the place count as lost this long before its lease can expire.
+    pub(super) fn give_up_before_expiry(&mut self, margin: Duration) {
+        self.lease.margin = margin;
+    }
+
     /// Waits until the place is lost, and returns the cause.
     pub(super) async fn lost(&mut self) -> String {
         tokio::select! {
