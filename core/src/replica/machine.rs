@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::clients::writes::Writes;
 use super::life::reports::Hashes;
+use super::long_reads::LongReads;
 use super::{Failure, LeaseTime, RequestId, Response};
 use crate::limits;
 use crate::raft::{Index, Position, Raft};
@@ -28,6 +29,7 @@ struct Works {
     works: BTreeMap<RequestId, WorkId>,
     /// The work from this ID on has no client yet.
     unassigned: u64,
+    reads: LongReads,
 }
 
 impl Works {
@@ -40,6 +42,7 @@ impl Works {
     fn finish(&mut self, work: WorkId) -> Option<RequestId> {
         let request = self.requests.remove(&work)?;
         self.works.remove(&request);
+        self.reads.remove(request);
         Some(request)
     }
 
@@ -47,6 +50,7 @@ impl Works {
     fn cancel(&mut self, request: RequestId) -> Option<WorkId> {
         let work = self.works.remove(&request)?;
         self.requests.remove(&work);
+        self.reads.remove(request);
         Some(work)
     }
 }
@@ -139,6 +143,7 @@ impl Machine {
     pub(super) fn assign_work(&mut self, request: RequestId, client: u64) {
         if let Some(work) = self.works.works.get(&request) {
             self.state.v3_mut().assign(*work, client);
+            self.works.reads.assign(request, client);
         }
     }
 
@@ -292,6 +297,13 @@ impl Machine {
         if !self.state.has_work() && !self.state.has_lent() {
             return;
         }
+        while (self.works.requests.len() > limits::LONG_READS_MAX
+            || self.state.v3().reads_waiting() >= limits::LONG_READS_WITHIN_MAX)
+            && let Some(read) = self.works.reads.next_to_refuse()
+        {
+            self.cancel(read);
+            settled.push((read, Err(Failure::TooManyRequests)));
+        }
         for (work, outcome) in self.state.work() {
             if let Some((name, since)) = self.begun.remove(&work) {
                 let (succeeded, took) = (outcome.has_succeeded(), now.since(since));
@@ -309,16 +321,20 @@ impl Machine {
         id: RequestId,
         outcome: Outcome,
     ) -> Option<Result<Response, Failure>> {
+        // The next slice refuses the excess, when it is known whose reads these are.
+        let factor = if self.works.reads.has_clients() { 2 } else { 1 };
         match outcome {
             Outcome::Later(work)
-                if self.works.requests.len() >= limits::LONG_READS_MAX
-                    || self.state.v3().reads_waiting() >= limits::LONG_READS_WITHIN_MAX =>
+                if self.works.requests.len() >= factor * limits::LONG_READS_MAX
+                    || self.state.v3().reads_waiting()
+                        >= factor * limits::LONG_READS_WITHIN_MAX =>
             {
                 self.state.cancel(work);
                 Some(Err(Failure::TooManyRequests))
             }
             Outcome::Later(work) => {
                 self.works.add(work, id);
+                self.works.reads.add(id);
                 None
             }
             outcome => Some(response(outcome)),

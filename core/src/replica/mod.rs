@@ -36,6 +36,7 @@ mod clients;
 mod door;
 mod importer;
 mod life;
+mod long_reads;
 mod machine;
 mod outcome;
 mod snapshots;

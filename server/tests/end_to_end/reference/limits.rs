@@ -152,7 +152,7 @@ fn load() -> Vec<Row> {
         row(
             "Pending reads of large ranges",
             format!(
-                "{} requests, or {} ranges in transactions",
+                "{} requests, or {} ranges in transactions. The client with the most gives way",
                 count(LONG_READS_MAX),
                 count(LONG_READS_WITHIN_MAX)
             ),
