@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 
 use super::note::{Branch, Extent, Fact, Label};
 use super::{Catalog, Series};
-use crate::plant::Bug;
 use crate::raft::Index;
 use crate::time::WallTime;
 
@@ -104,10 +103,8 @@ impl Catalog {
     pub fn related(&self, series: Series) -> Vec<Series> {
         let branch = |series| self.label(series).map(|label| label.branch);
         let own = branch(series);
-        let is_related = |other: &Series| match Bug::BackupByClusterId.is_planted() {
-            true => other.cluster == series.cluster,
-            false => *other == series || own.is_some() && branch(*other) == own,
-        };
+        let is_related =
+            |other: &Series| *other == series || own.is_some() && branch(*other) == own;
         self.all_series().into_iter().filter(is_related).collect()
     }
 }

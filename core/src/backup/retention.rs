@@ -164,7 +164,11 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     pub(super) fn plan(&self) -> Plan {
-        let own = self.catalog.related(self.current);
+        let mut own = self.catalog.related(self.current);
+        if Bug::BackupByClusterId.is_planted() {
+            own = Vec::from_iter(self.catalog.all_series());
+            own.retain(|series| series.cluster == self.current.cluster);
+        }
         let ages = Ages::of(self.catalog, &own);
         let [fulls, intact] = [self.catalog, self.intact].map(|catalog| {
             let mut fulls = Vec::from_iter(own.iter().flat_map(|it| catalog.fulls(*it)).copied());
