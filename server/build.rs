@@ -2,11 +2,12 @@
 //!
 //! A build from a source archive has no git history. It can set `QUORRA_COMMIT` instead.
 
-use std::path::Path;
 use std::process::Command;
 
 /// The version that peers are sent has a limited length.
 const COMMIT_CHARACTERS: usize = 7;
+/// The commit is read again only when these change. Otherwise every commit would cost a build of this crate.
+const SOURCES: [&str; 5] = ["src", "../core/src", "../net/src", "../net/ui", "../Cargo.lock"];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=QUORRA_COMMIT");
@@ -20,9 +21,7 @@ fn main() {
 fn head() -> Option<String> {
     // An archive may have been unpacked inside another project's repository.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
-    // Every commit and checkout appends to the reflog.
-    let watched = ["HEAD", "logs/HEAD"].map(|name| git(&["rev-parse", "--git-path", name]));
-    for path in watched.into_iter().flatten().filter(|path| Path::new(path).exists()) {
+    for path in SOURCES {
         println!("cargo::rerun-if-changed={path}");
     }
     git(&["rev-parse", "HEAD"])
