@@ -154,6 +154,8 @@ bugs! {
     MissedAuthEnable,
     /// An import goes on with a source that has another history.
     UncheckedSource,
+    /// An import replaces its complete copy without keeping it.
+    UnkeptCopy,
     /// The switch of an import is applied after its abort.
     SwitchAfterAbort,
     /// The driver of an import goes on finishing after an abort, and never removes its fence.

@@ -10,7 +10,6 @@ use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
-use quorra_core::store::live_import::Phase;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
@@ -128,7 +127,7 @@ impl Wanted {
         let Some((parent, name)) = self.source.split_file() else { return Ok(None) };
         let file = SnapshotFile::read(&self.source, &mut self.target(&parent, access)?, &name)?;
         let Some(mut file) = file else { return Ok(None) };
-        let was_loading = file.state.live_import().is_some_and(|it| it.phase == Phase::Loading);
+        let was_loading = file.state.has_partial_import();
         if name.starts_with(IMPORT_COPY_PREFIX) {
             file.state.detach_import();
         }

@@ -1,4 +1,4 @@
-//! The copies that an import has replaced without proof that the source still had all their writes.
+//! The files in which an import keeps the copies that it replaces.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,9 +9,13 @@ use crate::backup::IMPORT_COPY_PREFIX;
 /// With so many, the import waits for the operator.
 const COPIES_MAX: usize = 3;
 
+pub(super) fn path_of(directory: &Path, revision: i64) -> PathBuf {
+    directory.join(format!("{IMPORT_COPY_PREFIX}{revision}.snap"))
+}
+
 /// Gives a checkpoint a second name in `directory`, under which it outlives the member's use of it.
 pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Result<PathBuf> {
-    let path = directory.join(format!("{IMPORT_COPY_PREFIX}{revision}.snap"));
+    let path = path_of(directory, revision);
     if !path.try_exists()? {
         let mut kept = 0;
         for entry in fs::read_dir(directory)? {

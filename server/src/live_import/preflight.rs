@@ -15,6 +15,12 @@ pub(crate) struct Room {
 /// Runs before a new member writes anything.
 pub(crate) fn preflight(client: &Client, room: &Room) -> Result<(), String> {
     let refused = |reason| format!("the preflight check of --import-from has failed: {reason}");
+    if let Some(proxy) = client.find_proxy() {
+        return Err(refused(format!(
+            "{proxy} is a gRPC proxy, which would hide it if the source were replaced. Give the \
+             client URLs of the source's members"
+        )));
+    }
     let source = wait(Source::connect(client, None)).map_err(refused)?;
     let status = wait(source.status()).map_err(refused)?;
     if Release::parse(status.version.as_bytes()) < Release::parse(b"3.4") {

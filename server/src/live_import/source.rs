@@ -27,6 +27,7 @@ use crate::tls::ClientTls;
 
 /// The limit for each message of a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCHERS_METRIC: &str = "etcd_debugging_mvcc_watcher_total ";
 
 /// The source's endpoints, and how to log in there.
@@ -71,6 +72,20 @@ impl Client {
         Self { download, paths: Some(paths), ..self }
     }
 
+    /// An endpoint that is etcd's gRPC proxy. Unlike a member, that serves `/health` without `/version`.
+    pub(super) fn find_proxy(&self) -> Option<String> {
+        let is_proxy = |member: &SourceMember| {
+            let status = |path| member.get(path, PROBE_TIMEOUT).map(|(status, _)| status);
+            status("/version") == Some(404) && matches!(status("/health"), Some(200 | 503))
+        };
+        self.failover
+            .endpoints
+            .iter()
+            .map(|it| self.member(it))
+            .find(is_proxy)
+            .map(|it| it.endpoint())
+    }
+
     fn member(&self, endpoint: &Endpoint) -> SourceMember {
         SourceMember { failover: self.failover.at(endpoint), download: self.download.clone() }
     }
@@ -105,6 +120,14 @@ impl Environment for Client {
         let paths = self.paths.as_ref().ok_or("the member has no data directory yet")?;
         let kept = super::kept_copies::keep(&paths.of(checkpoint), &paths.member, revision);
         kept.map(|path| path.display().to_string()).map_err(|error| error.to_string())
+    }
+
+    fn discard_copy(&self, revision: i64) {
+        let Some(paths) = &self.paths else { return };
+        let path = super::kept_copies::path_of(&paths.member, revision);
+        if let Err(error) = std::fs::remove_file(&path) {
+            log::warn!("cannot delete {}, which is no longer needed: {error}", path.display());
+        }
     }
 
     async fn watchers(&self, limit: Duration) -> Option<u64> {

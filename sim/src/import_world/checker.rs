@@ -55,6 +55,8 @@ pub(super) struct View {
     pub(super) switch_revision: i64,
     /// The revision of the newest complete copy.
     pub(super) copied: i64,
+    /// The revisions of the copies that are kept as files.
+    kept: BTreeSet<i64>,
     is_aborted: bool,
 }
 
@@ -135,8 +137,32 @@ impl Checker {
         match import.phase {
             Phase::Following | Phase::Finishing => self.check_copy(cluster),
             Phase::Finished if is_new => self.check_switch(cluster),
+            Phase::Loading | Phase::Aborted => self.check_partial_copy(cluster, replica),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn on_copy(&mut self, cluster: Deployment, revision: i64, is_kept: bool) {
+        let kept = &mut self.views.entry(cluster).or_default().kept;
+        if is_kept {
+            kept.insert(revision);
+        } else {
+            kept.remove(&revision);
+        }
+    }
+
+    fn check_partial_copy(&self, cluster: Deployment, replica: &Replica) -> Verdict {
+        let View { revision, keys, copied, kept, .. } = &self.views[&cluster];
+        let has_all_keys = self.history.get(revision).is_none_or(|(_, wanted)| keys == wanted);
+        if revision >= copied && has_all_keys {
+            return Ok(());
+        }
+        Rule::KeptCopy.require(kept.last().unwrap_or(&0) >= copied, || {
+            format!("cluster {cluster} has discarded its copy at revision {copied} before it has a new one")
+        })?;
+        Rule::TruthfulImport.require(replica.import_forbids_snapshot(), || {
+            format!("cluster {cluster} offers a snapshot of a partial copy")
+        })
     }
 
     fn check_copy(&mut self, cluster: Deployment) -> Verdict {

@@ -87,9 +87,13 @@ impl Environment for Client {
         Ok(SourceMember { channel, at: SOURCE + index, is_old: self.flags.is_source_old })
     }
 
-    /// No simulated operator restores it.
-    fn keep_copy(&self, checkpoint: disk::File, _: i64) -> Result<String, String> {
+    fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
+        self.dialer.report(Report::Copy(self.dialer.place, revision, true));
         Ok(checkpoint.to_string())
+    }
+
+    fn discard_copy(&self, revision: i64) {
+        self.dialer.report(Report::Copy(self.dialer.place, revision, false));
     }
 
     async fn watchers(&self, _: Duration) -> Option<u64> {

@@ -136,6 +136,9 @@ impl ImportWorld {
                         }
                     }
                     News::Client(response) => self.checker.on_response(response)?,
+                    News::Copy(cluster, revision, is_kept) => {
+                        self.checker.on_copy(cluster, revision, is_kept);
+                    }
                     News::Tick => {
                         self.strike();
                         self.checker.check(now, self.servers.calm_from())?;

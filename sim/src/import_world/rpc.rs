@@ -45,6 +45,8 @@ pub(super) enum Report {
     /// The result of a job, for a machine in an incarnation.
     Job(usize, u64, JobId, ImportNext),
     Logged(usize, String),
+    /// Whether a machine now has a file with the copy at this revision.
+    Copy(usize, i64, bool),
     Client(Response),
 }
 

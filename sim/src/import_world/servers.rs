@@ -55,6 +55,8 @@ pub(super) enum News {
     Tick,
     Turn(usize),
     Client(Response),
+    /// See [`Report::Copy`].
+    Copy(Deployment, i64, bool),
 }
 
 struct Machine {
@@ -275,6 +277,9 @@ impl Servers {
                 self.queue.push(due, Event::Job(at, incarnation, job, next));
             }
             Report::Logged(at, line) => self.note(Kind::Member(at), &format!("m{at} logs: {line}")),
+            Report::Copy(at, revision, is_kept) => {
+                return Some(News::Copy(self.deployment(at)?, revision, is_kept));
+            }
             Report::Client(response) => {
                 self.trace.record(self.now, &format!("{response:?}").as_str());
                 return Some(News::Client(response));

@@ -202,19 +202,23 @@ impl Replica {
     #[must_use]
     pub fn import_hides_keys(&self) -> bool {
         let lacks_users = |watch: &SourceWatch| watch.observed.are_users_unknown;
-        self.is_loading_import()
+        self.lacks_imported_keys()
+            || self.state().live_import().is_some_and(|it| it.phase == Phase::Loading)
             || self.is_importing() && self.state().source_watch().is_some_and(lacks_users)
     }
 
     /// Like [`Self::import_hides_keys`], but `root` can save a complete copy, which may be the last one.
     #[must_use]
     pub fn import_forbids_snapshot(&self) -> bool {
-        self.is_loading_import() || self.import_hides_keys() && !self.state().v3_auth().is_enabled()
+        let state = self.state();
+        let lacks_users = state.source_watch().is_some_and(|it| it.observed.are_users_unknown);
+        self.lacks_imported_keys()
+            || self.is_importing() && lacks_users && !state.v3_auth().is_enabled()
     }
 
-    fn is_loading_import(&self) -> bool {
+    fn lacks_imported_keys(&self) -> bool {
         self.is_importing()
-            && self.state().live_import().is_none_or(|it| it.phase == Phase::Loading)
+            && (self.state().live_import().is_none() || self.state().has_partial_import())
     }
 
     /// What an import waits for that has not begun, if this member knows.

@@ -306,6 +306,8 @@ impl SourceWatch {
         self.observed.write(out);
         out.put_byte(self.contact as u8);
         out.put_flag(self.is_ended);
+        out.put_flag(self.is_partial);
+        out.put_i64(self.replaced_revision);
     }
 
     pub(in crate::store) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
@@ -326,6 +328,8 @@ impl SourceWatch {
             observed: Observation::read(reader)?,
             contact: Contact::read(reader)?,
             is_ended: reader.flag()?,
+            is_partial: reader.flag()?,
+            replaced_revision: reader.i64()?,
         })
     }
 }

@@ -258,7 +258,8 @@ impl State {
         let Some(mut import) = self.particulars_mut().live_import.take() else { return };
         match (command, import.phase) {
             (Command::Begin(id), Phase::Loading | Phase::Following) => {
-                let new = || Rc::new(SourceWatch { id, ..SourceWatch::default() });
+                let is_partial = import.phase == Phase::Loading;
+                let new = || Rc::new(SourceWatch { id, is_partial, ..SourceWatch::default() });
                 self.particulars_mut().source_watch.get_or_insert_with(new);
             }
             (Command::WantReads(number), _) => {
@@ -318,7 +319,13 @@ impl State {
             (_, Releasing) => return Ok(false),
             (Step::Reset { origin, revision }, Loading | Following) => {
                 let store = v3::Store::starting_at(revision, self.slice_keys());
+                let replaced = self.revision();
                 self.replace_v3(store.ok_or("a revision is out of range")?);
+                self.change_watch(|watch| {
+                    if !watch.is_partial {
+                        (watch.is_partial, watch.replaced_revision) = (true, replaced);
+                    }
+                });
                 (import.phase, import.origin) = (Loading, origin);
             }
             (Step::Auth(bytes), _) => {
@@ -333,7 +340,10 @@ impl State {
                 self.v3_mut().adopt(&changes, v3::Authorship { time, ..Default::default() })?;
                 import.source_revision = source_revision;
             }
-            (Step::Loaded, Loading) => import.phase = Following,
+            (Step::Loaded, Loading) => {
+                self.change_watch(|watch| watch.is_partial = false);
+                import.phase = Following;
+            }
             (Step::Compact(revision), _) => {
                 let compact = v3::Write::Compact { revision, physical: false };
                 self.v3_mut().apply(compact, WorkId(u64::MAX));

@@ -317,3 +317,20 @@ fn the_hash_without_a_revision_is_that_of_the_current_state() {
     });
     assert_eq!(hashes[0], hashes[1]);
 }
+
+#[test]
+fn a_copy_that_is_aborted_during_a_reload_stays_partial() {
+    let reset = |revision| Step::Reset { origin: Origin::default(), revision };
+    let copy = |state: &State| {
+        (state.has_partial_import(), state.source_watch().expect("it has an ID").replaced_revision)
+    };
+    let mut state = begun(7);
+    step(&mut state, reset(5));
+    assert_eq!(copy(&state), (true, 0));
+    step(&mut state, Step::Loaded);
+    assert_eq!(copy(&state), (false, 0));
+    step(&mut state, reset(8));
+    step(&mut state, reset(9));
+    assert_eq!(order(&mut state, Command::Abort), Phase::Aborted);
+    assert_eq!(copy(&state), (true, 5));
+}

@@ -30,6 +30,10 @@ pub struct SourceWatch {
     pub contact: Contact,
     /// The operator has ended the watch.
     pub is_ended: bool,
+    /// The keys are only a part of a snapshot of the source.
+    pub is_partial: bool,
+    /// The revision of the last complete copy that a snapshot has replaced. Zero if there was none.
+    pub replaced_revision: i64,
 }
 
 /// What the leader has found at the source.
@@ -127,6 +131,15 @@ impl State {
     #[must_use]
     pub fn source_watch(&self) -> Option<&SourceWatch> {
         self.particulars().source_watch.as_deref()
+    }
+
+    /// Whether an import has loaded only a part of the keys. Without an ID, only its phase says so.
+    #[must_use]
+    pub fn has_partial_import(&self) -> bool {
+        match self.source_watch() {
+            Some(watch) => watch.is_partial,
+            None => self.live_import().is_some_and(|import| import.phase == Phase::Loading),
+        }
     }
 
     /// Whether the import is over, and the leader still checks the source: that it stays fenced after

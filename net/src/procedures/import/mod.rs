@@ -6,6 +6,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `session` | loads, follows and finishes |
+//! | `old_copy` | keeps the copy that a new snapshot replaces |
 //! | `access` | makes users and roles follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
 //! | `source`, `changes` | the requests to the source |
@@ -19,12 +20,15 @@
 //!   So no lease is removed. One that has expired has a negative TTL, and its keep-alives get no answer.
 //! - Reads, watches, keep-alives, changes of users and roles, and v2 writes still succeed.
 //! - A new leader gives every lease its full TTL again, also one that had expired.
-//! - In 3.4, disarming a NOSPACE alarm also lifts the fence, although the CORRUPT alarm is still listed.
+//! - In 3.4, disarming a NOSPACE alarm lifts the fence, and raising one lets deletions and revocations pass.
+//!   The CORRUPT alarm is still listed then, so the fence is tested with a revocation.
+//! - `/health` and `/readyz` fail, and `/livez` passes.
 
 mod access;
 mod changes;
 mod concurrency;
 mod link;
+mod old_copy;
 mod session;
 mod source;
 mod watch;
@@ -61,9 +65,10 @@ pub trait Environment {
     fn endpoints(&self) -> Vec<String>;
     /// Logs in at the endpoint with this index, within [`TIMEOUT`].
     fn connect(&self, index: usize) -> impl Future<Output = Result<Self::Connection, CallError>>;
-    /// Keeps this checkpoint of the member, which holds the copy at a revision, until an operator
-    /// deletes it. Returns where it is.
+    /// Keeps this checkpoint of the member, which holds the copy at a revision. Returns where it is.
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String>;
+    /// Deletes a kept copy, or logs why it cannot.
+    fn discard_copy(&self, revision: i64);
     /// The number of watchers on all endpoints. None unless they all report it within `limit`.
     fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
 }

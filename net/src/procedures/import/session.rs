@@ -6,7 +6,7 @@ use std::fmt::Display;
 
 use quorra_core::limits::ENTRY_BYTES_MAX;
 use quorra_core::plant::Bug;
-use quorra_core::replica::ImportNext;
+use quorra_core::replica::{ImportNext, ImportReport};
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::Feed;
 use quorra_core::store::live_import::{Fences, Lineage, Origin, Phase, Step, Users};
@@ -17,6 +17,7 @@ use super::access::Access;
 use super::changes::Changes;
 use super::concurrency::{both, race};
 use super::link::Link;
+use super::old_copy;
 use super::source::GIVE_PASSWORD;
 use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
 
@@ -30,9 +31,6 @@ const REVOKED_TTL: u64 = 2;
 const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
                            imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
                            disarm\" there";
-const COPY_IS_KEPT: &str = "It may have been wiped or restored. The copy is kept: bring back the source's \
-                            data, or save the copy with \"quorractl snapshot save\". To import the source as \
-                            it is now, delete this cluster's data";
 
 /// Runs one session, and records why it has ended.
 pub(super) async fn run<E: Environment, M: Member>(
@@ -45,7 +43,7 @@ pub(super) async fn run<E: Environment, M: Member>(
         Err(Stop::Failed(reason)) => (reason, false),
         Err(Stop::Outdated(reason)) => (reason, true),
     };
-    if link.report().progress.problem != reason {
+    if !link.report().progress.problem.starts_with(&reason) {
         env.log(true, &format!("the import has failed, and is retried: {reason}"));
     }
     // Authentication was enabled, or the password was changed. Others may have lost their access too.
@@ -56,7 +54,7 @@ pub(super) async fn run<E: Environment, M: Member>(
         Phase::Finishing => link.step(Step::Fail { reason, reloads: is_outdated }).await,
         Phase::Aborted | Phase::Finished => Ok(()),
         _ => {
-            link.problem(&reason).await?;
+            link.problem(&old_copy::with_place(reason, link.report())).await?;
             env.sleep(INTERVAL).await;
             link.exchange(ImportNext::Report).await
         }
@@ -118,9 +116,11 @@ fn damaged(error: impl Display) -> Stop {
     Stop::Failed(format!("cannot read the source's snapshot: {error}"))
 }
 
-fn gone_back(revision: i64, copied: i64) -> Stop {
+fn gone_back(revision: i64, report: &ImportReport) -> Stop {
     Stop::Failed(format!(
-        "the source has gone back from revision {copied} to {revision}. {COPY_IS_KEPT}"
+        "the source has gone back from revision {} to {revision}. {}",
+        old_copy::newest_revision(report),
+        old_copy::advice(report)
     ))
 }
 
@@ -157,9 +157,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let (revision, copied) =
             (self.source.header().await?.revision, self.link.report().revision);
         // This is remembered, because a replacement's revision and Raft index grow.
-        if revision < copied {
+        if revision < old_copy::newest_revision(self.link.report()) {
             self.link.record(|seen| seen.is_replaced = true).await?;
-            return Err(gone_back(revision, copied));
+            return Err(gone_back(revision, self.link.report()));
         }
         let is_replaced =
             seen.is_replaced || seen.rules_out(revision, self.source.status().await?.raft_index);
@@ -175,30 +175,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             Lineage::Different => "has other keys than the copy at",
             Lineage::Unknown => "has none of the compared keys left, and is compacted beyond",
         };
-        Err(Stop::Failed(format!("the source {finding} revision {copied}. {COPY_IS_KEPT}")))
-    }
-
-    /// A source that was compacted beyond the copy unseen cannot prove that it has all of its writes.
-    /// It may have been restored from an older backup, and have grown since.
-    async fn keep_copy(&mut self) -> Result<(), Stop> {
-        let applied = self.link.inspect().await?.applied;
-        let checkpoint = loop {
-            self.link.exchange(ImportNext::Checkpoint(applied)).await?;
-            match self.link.report().inspection.as_ref().and_then(|it| it.checkpoint) {
-                Some(checkpoint) => break checkpoint,
-                None => self.env.sleep(5 * POLL).await,
-            }
-        };
-        let revision = self.link.report().revision;
-        let place = self.env.keep_copy(checkpoint, revision).map_err(|reason| {
-            Stop::Failed(format!("cannot keep the outdated copy before it is replaced: {reason}"))
-        })?;
-        let warning = format!(
-            "the source is compacted beyond revision {revision}, so it cannot be compared with the \
-             copy. In case it was restored from an older backup, the copy is kept in {place}"
-        );
-        self.env.log(true, &warning);
-        Ok(())
+        let advice = old_copy::advice(self.link.report());
+        Err(Stop::Failed(format!("the source {finding} revision {copied}. {advice}")))
     }
 
     /// Records how long the source's log is, by which a restored source is recognized.
@@ -212,9 +190,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        if !self.is_proven {
-            self.keep_copy().await?;
-        }
+        // In the phase `Loading`, a complete copy is one whose hash differed from the source's.
+        let is_continued = self.is_proven && self.link.phase() == Phase::Following;
+        let kept = old_copy::keep(self.env, self.link, is_continued).await?;
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
         let origin = Origin {
@@ -232,8 +210,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.leases.clear();
         self.read_leases().await?;
         // The old copy goes only now, when its replacement has been read and is known to continue it.
-        if feed.revision < self.link.report().revision {
-            return Err(gone_back(feed.revision, self.link.report().revision));
+        if feed.revision < old_copy::newest_revision(self.link.report()) {
+            return Err(gone_back(feed.revision, self.link.report()));
         }
         self.check_history().await?;
         self.record_position().await?;
@@ -263,6 +241,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let copied = self.link.inspect().await?.users;
         self.access.loaded(copied);
         self.link.step(Step::Loaded).await?;
+        if let Some(revision) = kept.filter(|_| is_continued) {
+            self.env.discard_copy(revision);
+        }
         self.env.log(false, "the import has loaded the snapshot, and follows the source");
         match changes.start > feed.revision + 1 {
             true => Ok(Changes::open(source, feed.revision + 1).await?),
@@ -312,7 +293,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn catch_up(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
         let revision = self.source.header().await?.revision;
         if revision < self.link.report().revision {
-            return Err(gone_back(revision, self.link.report().revision));
+            return Err(gone_back(revision, self.link.report()));
         }
         self.copy(changes, Duration::ZERO).await?;
         self.copy_until(changes, revision).await

@@ -1,0 +1,81 @@
+//! Keeps a complete copy as a file while a new snapshot replaces it, because the source may be lost meanwhile.
+//!
+//! The file stays afterwards unless the source has proved that it has all of the copy's writes. A source that
+//! was compacted beyond the copy unseen may have been restored from an older backup, and have grown since.
+
+use quorra_core::plant::Bug;
+use quorra_core::replica::{ImportNext, ImportReport};
+use quorra_core::time::Duration;
+
+use super::link::Link;
+use super::{Environment, Member, Stop};
+
+/// How often the member is asked whether its checkpoint is written.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Returns the revision of the copy that was kept. None if there is no complete one.
+pub(super) async fn keep<E: Environment, M: Member>(
+    env: &E,
+    link: &mut Link<'_, E, M>,
+    is_continued: bool,
+) -> Result<Option<i64>, Stop> {
+    let inspection = link.inspect().await?;
+    let is_partial = match &link.report().watch {
+        Some(watch) => watch.is_partial,
+        None => inspection.sample.is_empty(),
+    };
+    if is_partial || Bug::UnkeptCopy.is_planted() {
+        return Ok(None);
+    }
+    let checkpoint = loop {
+        link.exchange(ImportNext::Checkpoint(inspection.applied)).await?;
+        match link.report().inspection.as_ref().and_then(|it| it.checkpoint) {
+            Some(checkpoint) => break checkpoint,
+            None => env.sleep(POLL).await,
+        }
+    };
+    let revision = link.report().revision;
+    let place = env.keep_copy(checkpoint, revision).map_err(|reason| {
+        Stop::Failed(format!("cannot keep the outdated copy before it is replaced: {reason}"))
+    })?;
+    let why = match is_continued {
+        true => "until the new snapshot is loaded",
+        false => "because the source cannot prove that it was not restored from an older backup",
+    };
+    env.log(!is_continued, &format!("the copy at revision {revision} is kept in {place}, {why}"));
+    Ok(Some(revision))
+}
+
+/// The revision of the kept copy, while the cluster has only a part of its replacement.
+fn awaited_revision(report: &ImportReport) -> Option<i64> {
+    let watch = report.watch.as_ref()?;
+    (watch.is_partial && watch.replaced_revision > 0).then_some(watch.replaced_revision)
+}
+
+/// The newest revision that was copied. The source must not be behind it.
+pub(super) fn newest_revision(report: &ImportReport) -> i64 {
+    report.revision.max(awaited_revision(report).unwrap_or(0))
+}
+
+/// What to do about a source that does not continue the copy.
+pub(super) fn advice(report: &ImportReport) -> String {
+    let way = match report.watch.as_ref().is_some_and(|watch| watch.is_partial) {
+        true => "Bring back the source's data",
+        false => {
+            "The copy is kept: bring back the source's data, or save the copy with \"quorractl snapshot save\""
+        }
+    };
+    format!(
+        "It may have been wiped or restored. {way}. To import the source as it is now, delete this \
+         cluster's data"
+    )
+}
+
+/// Adds to a problem where the last complete copy is, if the cluster's own keys are incomplete.
+pub(super) fn with_place(problem: String, report: &ImportReport) -> String {
+    let Some(revision) = awaited_revision(report) else { return problem };
+    format!(
+        "{problem}. The last complete copy is member/import-copy-{revision}.snap, on the member that \
+         was the leader then. \"quorractl restore\" reads that file"
+    )
+}
