@@ -19,6 +19,8 @@ pub struct Search {
     pub plant: Plant,
     /// The world that shows it.
     pub world: World,
+    /// Always zero, where the search begins. It is kept for programs that were written against 0.1.0.
+    pub recorded: u64,
     /// A seed below this one must find it.
     pub budget: u64,
     /// Only seeds that end in this digit have the clients that can find it.
@@ -38,6 +40,7 @@ impl Search {
         Some(Self {
             plant: plant_of(words.next()?).ok()?,
             world: world_of(words.next()?).ok()?,
+            recorded: 0,
             budget: words.next()?.parse().ok()?,
             ending: words.next().and_then(|digit| digit.parse().ok()),
         })
