@@ -17,9 +17,10 @@ pub(crate) const ETCDCTL_GROUPS: [&str; 10] = [
     "snapshot",
     "user",
 ];
-/// Its other subcommands, and those of `snapshot` and `member` that share a prefix with Quorra's.
+/// Its other subcommands, and those in groups that share a prefix with Quorra's or with these.
 const ETCDCTL_OTHERS: &str = "compaction completion defrag del elect get lock make-mirror \
-                              move-leader options put txn version watch save remove";
+                              move-leader options put txn version watch save remove grant-role \
+                              grant-permission";
 const ETCDUTL: &str = "completion defrag hashkv migrate snapshot version restore status";
 
 /// Moves the subcommands to the front, and returns their full names.
@@ -58,9 +59,10 @@ fn subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
     if matching.len() > 1 {
         matching.retain(|it| is_etcds(it.get_name()));
     }
+    // clap adds `help` later.
     command
         .find_subcommand(word)
-        .or_else(|| matching.pop().filter(|_| matching.is_empty() && !word.is_empty()))
+        .or_else(|| matching.pop().filter(|_| matching.is_empty() && !"help".starts_with(word)))
 }
 
 /// Whether the word after `flag` is its value. None if no command from here down has the flag.
