@@ -91,7 +91,7 @@ fn a_holder_that_loses_its_key_says_so_and_fails() {
 #[test]
 fn a_job_and_its_children_are_killed_if_they_ignore_the_loss_of_the_lock() {
     let mut cluster = Cluster::start("locks-killed", 1);
-    let script = "sh -c \"trap '' TERM; echo \\$\\$; $0\" & wait";
+    let script = "(sh -c \"trap '' TERM; echo \\$\\$; $0\" &); sleep 600";
     let line = ["lock", "--ttl=6", "job", "--", "sh", "-c", script, JOB];
     let mut holder = Background::start(&cluster, "holder", &line);
     holder.wait_for_text("started");

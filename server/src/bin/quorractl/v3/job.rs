@@ -3,18 +3,45 @@
 //! The command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it. Its
 //! processes are therefore found by their parents, in `/proc`.
 
+use std::convert::Infallible;
 use std::fs;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
+};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(10);
 
+struct Process {
+    id: Pid,
+    parent: Pid,
+    has_exited: bool,
+}
+
+/// From now on, a descendant whose parent exits becomes a child of this process, and is still found.
+pub(super) fn adopt_orphans() {
+    let _unsupported = set_child_subreaper(Some(getpid()));
+}
+
+/// Collects the adopted processes that have exited.
+pub(super) async fn reap_orphans(command: Option<Pid>) -> Infallible {
+    if let Ok(mut exits) = signal(SignalKind::child()) {
+        while exits.recv().await.is_some() {
+            for process in processes().unwrap_or_default() {
+                if process.has_exited && process.parent == getpid() && Some(process.id) != command {
+                    let _gone = waitpid(Some(process.id), WaitOptions::NOHANG);
+                }
+            }
+        }
+    }
+    std::future::pending().await
+}
+
 /// Sends SIGTERM, and SIGKILL to the processes that are left after `grace`. Returns whether there were any.
 pub(super) async fn stop(command: Pid, grace: Duration) -> bool {
-    // Processes whose parent exits first become children of this one, and are still found.
-    let _unsupported = set_child_subreaper(Some(getpid()));
     let deadline = Instant::now() + grace;
     let running = || descendants().unwrap_or_else(|| vec![command]);
     running().into_iter().for_each(|process| send(process, Signal::TERM));
@@ -40,23 +67,27 @@ fn send(process: Pid, signal: Signal) {
     }
 }
 
-/// The running descendants of this process, parents first. None unless `/proc` shows its PID namespace.
-fn descendants() -> Option<Vec<Pid>> {
+/// None unless `/proc` shows the PID namespace of this process.
+fn processes() -> Option<Vec<Process>> {
     let pid = |text: &str| Pid::from_raw(text.parse().ok()?);
-    let own = pid(fs::read_link("/proc/self").ok()?.to_str()?).filter(|it| *it == getpid())?;
-    let with_parent = |entry: fs::DirEntry| {
-        let process = pid(entry.file_name().to_str()?)?;
+    pid(fs::read_link("/proc/self").ok()?.to_str()?).filter(|it| *it == getpid())?;
+    let read = |entry: fs::DirEntry| {
+        let id = pid(entry.file_name().to_str()?)?;
         let stat = fs::read(entry.path().join("stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
         // The state and the parent follow the name, which is in parentheses.
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        let (state, parent) = (fields.next()?, pid(fields.next()?)?);
-        (state != "Z").then_some((process, parent))
+        Some(Process { id, has_exited: fields.next()? == "Z", parent: pid(fields.next()?)? })
     };
-    let all = Vec::from_iter(fs::read_dir("/proc").ok()?.flatten().filter_map(with_parent));
-    let (mut found, mut next) = (vec![own], 0);
+    Some(fs::read_dir("/proc").ok()?.flatten().filter_map(read).collect())
+}
+
+/// The running descendants of this process, parents first.
+fn descendants() -> Option<Vec<Pid>> {
+    let (mut others, mut found, mut next) = (processes()?, vec![getpid()], 0);
     while let Some(&parent) = found.get(next) {
-        found.extend(all.iter().filter(|it| it.1 == parent && it.0 != own).map(|it| it.0));
+        let children = others.extract_if(.., |it| it.parent == parent && !it.has_exited);
+        found.extend(children.map(|it| it.id));
         next += 1;
     }
     Some(found.split_off(1))

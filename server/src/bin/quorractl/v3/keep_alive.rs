@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use quorra::grpc::Call;
 use quorra_net::grpc::Code;
-use quorra_net::proto::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use quorra_net::proto::{
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::client::{CallError, Client};
+use super::client::{CallError, Client, Kind};
 
 /// How long the first renewal may take, before the lease's time is known.
 const FIRST: Duration = Duration::from_secs(5);
@@ -71,6 +73,17 @@ impl KeepAlive {
     /// Waits until it is gone.
     pub(super) async fn ended(&mut self) {
         while self.renewed().await.is_some() {}
+    }
+
+    /// Ends the lease now.
+    pub(super) async fn revoke(&self) -> Result<(), CallError> {
+        let request = LeaseRevokeRequest { id: self.lease };
+        let revoked = self.client.ask::<LeaseRevokeResponse>(
+            "etcdserverpb.Lease/LeaseRevoke",
+            &request,
+            Kind::Write,
+        );
+        self.client.within(self.client.command_timeout(), revoked).await.map(drop)
     }
 
     async fn renew(&mut self) -> (Instant, LeaseKeepAliveResponse) {

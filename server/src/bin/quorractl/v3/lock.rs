@@ -89,6 +89,7 @@ fn lost(cause: &str) -> Failure {
 /// Runs a command. Its exit code is ours, unless the lock is lost.
 async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
     place.give_up_before_expiry(grace);
+    job::adopt_orphans();
     let child = Process::new(program)
         .args(arguments)
         .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
@@ -96,10 +97,12 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
         .stdin(Stdio::null())
         .spawn();
     let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
+    let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     let status = tokio::select! {
+        never = job::reap_orphans(pid) => match never {},
         status = child.wait() => status?,
         cause = place.lost() => {
-            if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            if let Some(pid) = pid {
                 eprintln!("The lock is lost. Sent SIGTERM to {program}.");
                 if job::stop(pid, grace).await {
                     eprintln!("{program} did not stop within {grace:?}, and was killed.");

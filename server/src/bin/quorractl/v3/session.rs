@@ -141,7 +141,11 @@ impl Place {
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
         let method = "etcdserverpb.KV/DeleteRange";
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
-        self.client.within(self.client.command_timeout(), left).await.map(|left| left.deleted > 0)
+        match self.client.within(self.client.command_timeout(), left).await {
+            Ok(left) => Ok(left.deleted > 0),
+            // A client's limit can refuse the deletion, but not a revocation.
+            Err(error) => self.lease.revoke().await.map(|()| true).or(Err(error)),
+        }
     }
 }
 
@@ -195,7 +199,9 @@ async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<b
         let Some(before) = answer.kvs.first() else { return Ok(has_waited) };
         has_waited = true;
         // If the watch fails, the next read shows what it has missed.
-        watch_deletion(client, &before.key, header(answer.header.as_ref()).revision).await;
+        if !watch_deletion(client, &before.key, header(answer.header.as_ref()).revision).await {
+            sleep(PAUSE).await;
+        }
     }
 }
 
