@@ -99,7 +99,10 @@ impl User {
         let (identity, source) = match (user, security.identity()) {
             (Some(user), _) => (user, Source::User),
             (_, Some(it)) if !it.common_name.is_empty() => (&*it.common_name, Source::Certificate),
-            _ => (address.rsplit_once(':').map_or(address, |(host, _)| host), Source::Address),
+            _ => (
+                address.rsplit_once(':').map_or(address, |(host, _)| host.trim_matches(['[', ']'])),
+                Source::Address,
+            ),
         };
         Client { identity: cut(identity), source, address, claimed }
     }

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
 use quorra_core::replica::{Reply, Request, RequestId};
+use quorra_core::store::command::Body;
 use quorra_core::store::v3::Store;
 
 use super::accesses::{self, Operation};
@@ -21,7 +22,7 @@ const OPERATIONS_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     counted: Vec<Sample>,
-    /// It has operations on keys, whether or not it was part of a sample.
+    /// It has operations that are counted, whether or not it was part of a sample.
     has_operations: bool,
 }
 
@@ -42,11 +43,16 @@ impl Samples {
         store: &Store,
     ) -> Self {
         let accesses = accesses_of(request);
+        let without_keys =
+            changes_no_keys(request).then_some(Access { key: &[], written: Some(0) });
+        let written: usize =
+            accesses.iter().filter_map(|it| Some(it.key.len() + it.written?)).sum();
         let mut counted = Vec::new();
         for shared in top.traffic.borrow().iter() {
             let mut traffic = shared.borrow_mut();
             let Some(weight) = traffic.sample() else { continue };
-            for access in &accesses {
+            let without_keys = without_keys.filter(|_| traffic.is_by_client());
+            for access in accesses.iter().chain(&without_keys) {
                 traffic.count(id, client, *access, weight);
                 let name = traffic.name(client, access.key).into();
                 counted.push(Sample {
@@ -59,11 +65,14 @@ impl Samples {
             if cost::is_limited(request, store)
                 && let Some(load) = traffic.load_of_client(client)
             {
-                load.cost += weight * Cost::of_request(request, store).keys;
+                let cost = Cost::of_request(request, store);
+                load.cost += weight * cost.keys;
+                // A limit also charges the branch of a transaction that was not counted above.
+                load.bytes += weight * cost.bytes.saturating_sub(written as u64);
             }
         }
         top.note_reads();
-        Self { counted, has_operations: !accesses.is_empty() }
+        Self { counted, has_operations: !accesses.is_empty() || without_keys.is_some() }
     }
 
     #[cold]
@@ -114,6 +123,17 @@ pub(super) fn count_watchers(top: &Measurements, by_client: &WatchCounts, store:
             traffic.phase = Phase::Watchers(Some(watcher));
         }
     }
+}
+
+/// Whether a request takes a log entry without naming keys. It counts as a write of its client.
+fn changes_no_keys(request: &Request) -> bool {
+    matches!(
+        request.asked(),
+        Request::LeaseGrant { .. }
+            | Request::Write(Body::LeaseRevoke { .. })
+            | Request::V3Auth { .. }
+            | Request::V3LogIn { .. }
+    )
 }
 
 /// Which branch a transaction takes is not known yet, so the first that has operations counts. One that
