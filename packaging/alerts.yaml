@@ -112,6 +112,13 @@ groups:
           summary: "Parts of the backup of {{ $labels.job }} are damaged, missing or unreadable."
           description: Run "quorractl doctor" and "quorractl backup verify".
 
+      - alert: QuorraAuditRecordsDropped
+        expr: increase(quorra_audit_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops audit records."
+          description: Free space for its --audit-log, or check the program that reads it.
+
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info
         labels: {severity: warning}

@@ -37,6 +37,7 @@ tests:
       - {series: 'quorra_backup_expected{job="q", instance="b"}', values: 1x70}
       - {series: 'quorra_backup_can_take_over{job="q", instance="b"}', values: 0x70}
       - {series: 'quorra_backup_damaged{job="q", instance="b"}', values: 1x70}
+      - {series: 'quorra_audit_dropped_total{job="q", instance="b"}', values: 0+1x70}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 70m
@@ -53,3 +54,4 @@ tests:
           - {labels: '{alertname="QuorraBackupDamaged"}', value: 1}
           - {labels: '{alertname="QuorraMemberRestarting", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraFileDescriptorsNearLimit", instance="b"}', value: 1}
+          - {labels: '{alertname="QuorraAuditRecordsDropped", instance="b"}', value: 1}

@@ -195,7 +195,7 @@ pub(super) fn of_v3_auth(change: &v3::auth::Change) -> LogEvent {
     }
 }
 
-fn of_v2_auth(change: &v2::auth::Change) -> LogEvent {
+pub(super) fn of_v2_auth(change: &v2::auth::Change) -> LogEvent {
     use v2::auth::Change;
     match change {
         Change::Enable => info("enabled authentication"),

@@ -1,5 +1,7 @@
 //! `--log-level`, `--log-outputs` and the other logging flags.
 
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+
 use std::time::Duration;
 
 use log::LevelFilter;
@@ -43,6 +45,17 @@ pub(super) fn read(
     })
 }
 
+/// The device and inode of an output that is a pipe.
+fn pipe_of(output: &Output) -> Option<(u64, u64)> {
+    let path = match output {
+        Output::Stdout => "/dev/stdout".as_ref(),
+        Output::Stderr => "/dev/stderr".as_ref(),
+        Output::File(path) => path.as_path(),
+    };
+    let metadata = path.metadata().ok()?;
+    metadata.file_type().is_fifo().then(|| (metadata.dev(), metadata.ino()))
+}
+
 pub(super) fn audit(
     values: &Values<'_>,
     warnings: &mut Vec<String>,
@@ -58,6 +71,12 @@ pub(super) fn audit(
     if log.outputs.contains(&output) {
         return Err(format!(
             "--audit-log={path} is also in --log-outputs. Give it a file of its own"
+        ));
+    }
+    if pipe_of(&output).is_some_and(|pipe| log.outputs.iter().any(|it| pipe_of(it) == Some(pipe))) {
+        return Err(format!(
+            "--audit-log={path} is the same pipe as the member's log, so a slow reader would delay \
+             requests. Give it a file or a pipe of its own"
         ));
     }
     let level = match values.text("audit-level").as_str() {

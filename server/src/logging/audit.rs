@@ -140,7 +140,12 @@ fn write(sink: &mut Sink, mut lines: &[u8]) {
     let mut has_failed = false;
     while !lines.is_empty() {
         let written = match sink {
-            Sink::File(file) => file.write_some(lines),
+            Sink::File(file) => file.follow_path().and_then(|is_new| {
+                if is_new {
+                    log::info!("--audit-log was moved or deleted, and continues in a new file");
+                }
+                file.write_some(lines)
+            }),
             Sink::Stdout => io::stdout().write(lines),
             Sink::Stderr => io::stderr().write(lines),
         };

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -65,6 +65,16 @@ impl LogFile {
         }
         let rotation = rotation.filter(|_| metadata.is_file()).cloned();
         Ok(Self { path: path.to_path_buf(), file, bytes, rotation })
+    }
+
+    /// Opens the path again if the file was deleted or moved. Returns whether it was.
+    pub(super) fn follow_path(&mut self) -> io::Result<bool> {
+        let identity = |it: fs::Metadata| (it.dev(), it.ino());
+        if fs::metadata(&self.path).map(identity).ok() == Some(identity(self.file.metadata()?)) {
+            return Ok(false);
+        }
+        *self = Self::open_private(&self.path, self.rotation.as_ref())?;
+        Ok(true)
     }
 
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
@@ -177,6 +187,20 @@ mod tests {
 
     use super::*;
     use crate::data_dir::tests::Scratch;
+
+    #[test]
+    fn a_deleted_or_moved_file_is_created_again() {
+        let scratch = Scratch::new("log-reopened");
+        let path = scratch.0.join("audit.log");
+        let mut log = LogFile::open_private(&path, None).expect("it opens");
+        assert!(!log.follow_path().expect("it is there"));
+        fs::rename(&path, scratch.0.join("moved")).expect("it moves");
+        assert!(log.follow_path().expect("it opens"));
+        fs::remove_file(&path).expect("it is there");
+        assert!(log.follow_path().expect("it opens"));
+        log.write(b"line").expect("it is open");
+        assert_eq!(fs::read(&path).expect("it is there"), b"line");
+    }
 
     #[test]
     fn a_full_file_is_put_aside_and_only_the_newest_are_kept() {

@@ -175,6 +175,9 @@ impl Record {
             branch
                 .iter()
                 .for_each(|it| put(out, "branch", if *it { "success" } else { "failure" }));
+            if let Operation::Put(v3::Put { lease: Some(Some(lease)), .. }) = operation {
+                put_lease(out, *lease);
+            }
             if operation.is_recursive() {
                 put(out, "recursive", true);
             }
@@ -237,7 +240,14 @@ impl Record {
                     self.succeeded.get_or_insert(*succeeded);
                 }
             }
-            Ok(Response::V2(Ok(event))) => self.revision = Some(event.index.cast_signed()),
+            Ok(Response::V2(Ok(event))) => {
+                self.revision = Some(event.index.cast_signed());
+                // A POST names only the directory.
+                if event.action == v2::Action::Create && self.method.starts_with("POST") {
+                    self.ranges.clear();
+                    self.add_range("put", (event.node.path.as_bytes(), &[]), |_| {});
+                }
+            }
             Ok(Response::Lease(Some(time))) if self.details.is_empty() => {
                 put_lease(&mut self.details, time.lease);
             }
@@ -341,6 +351,7 @@ fn put_lease(out: &mut Vec<u8>, lease: v3::LeaseId) {
 fn put_details(out: &mut Vec<u8>, request: &Request, replica: &Replica) {
     let fields = match request {
         Request::V3Auth { change, .. } => event_log::of_v3_auth(change).fields,
+        Request::V2Auth { change, .. } => event_log::of_v2_auth(change).fields,
         Request::Write(Body::Membership(change)) => {
             event_log::of_membership(change, replica).fields
         }
