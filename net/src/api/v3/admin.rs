@@ -65,6 +65,21 @@ fn unverified(view: View<'_>) -> String {
     .into()
 }
 
+/// Where the data is while `snapshot save` is refused. Empty if it is not, or if there is no complete copy.
+fn last_copy(view: View<'_>) -> String {
+    match view.replica.state().source_watch().filter(|_| view.replica.import_forbids_snapshot()) {
+        Some(watch) if !watch.is_partial => "the source's users are unknown, so clients cannot save the \
+            copy. If the source is lost, stop a member, and export the copy with: quorractl snapshot save \
+            --data-dir DIR --salvage FILE".into(),
+        Some(watch) if watch.replaced_revision > 0 => format!(
+            "the last complete copy is member/import-copy-{}.snap, on the member that was the leader \
+             then. If the source is lost, give that file to \"quorractl restore\"",
+            watch.replaced_revision
+        ),
+        _ => String::new(),
+    }
+}
+
 pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     let (replica, state) = (view.replica, view.replica.state());
     let import = state.live_import().cloned().unwrap_or_default();
@@ -77,6 +92,8 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     // What the source was last seen to do says nothing about the present.
     let is_current = import.phase == Phase::Finished && unverified.is_empty();
     let renewed = seen.renewed_leases.iter().filter(|_| is_current);
+    let mut warnings = vec![import.origin.warning, last_copy(view)];
+    warnings.retain(|warning| !warning.is_empty());
     ImportResponse {
         id: watch.id,
         watching: state.watches_source(),
@@ -92,7 +109,7 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
         source: import.origin.endpoints,
         revision: state.revision(),
         source_revision: import.source_revision,
-        warning: import.origin.warning,
+        warning: warnings.join(". Also, "),
         problem: replica.import_waits_for().unwrap_or(import.problem),
         attempts: import.attempts,
         outdated: !import.failure.is_empty() && import.after_release == Phase::Loading,

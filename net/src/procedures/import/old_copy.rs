@@ -46,15 +46,9 @@ pub(super) async fn keep<E: Environment, M: Member>(
     Ok(Some(revision))
 }
 
-/// The revision of the kept copy, while the cluster has only a part of its replacement.
-fn awaited_revision(report: &ImportReport) -> Option<i64> {
-    let watch = report.watch.as_ref()?;
-    (watch.is_partial && watch.replaced_revision > 0).then_some(watch.replaced_revision)
-}
-
 /// The newest revision that was copied. The source must not be behind it.
 pub(super) fn newest_revision(report: &ImportReport) -> i64 {
-    report.revision.max(awaited_revision(report).unwrap_or(0))
+    report.revision.max(report.watch.as_ref().map_or(0, |watch| watch.replaced_revision))
 }
 
 /// What to do about a source that does not continue the copy.
@@ -68,14 +62,5 @@ pub(super) fn advice(report: &ImportReport) -> String {
     format!(
         "It may have been wiped or restored. {way}. To import the source as it is now, delete this \
          cluster's data"
-    )
-}
-
-/// Adds to a problem where the last complete copy is, if the cluster's own keys are incomplete.
-pub(super) fn with_place(problem: String, report: &ImportReport) -> String {
-    let Some(revision) = awaited_revision(report) else { return problem };
-    format!(
-        "{problem}. The last complete copy is member/import-copy-{revision}.snap, on the member that \
-         was the leader then. \"quorractl restore\" reads that file"
     )
 }

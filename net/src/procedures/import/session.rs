@@ -43,7 +43,7 @@ pub(super) async fn run<E: Environment, M: Member>(
         Err(Stop::Failed(reason)) => (reason, false),
         Err(Stop::Outdated(reason)) => (reason, true),
     };
-    if !link.report().progress.problem.starts_with(&reason) {
+    if link.report().progress.problem != reason {
         env.log(true, &format!("the import has failed, and is retried: {reason}"));
     }
     // Authentication was enabled, or the password was changed. Others may have lost their access too.
@@ -54,7 +54,7 @@ pub(super) async fn run<E: Environment, M: Member>(
         Phase::Finishing => link.step(Step::Fail { reason, reloads: is_outdated }).await,
         Phase::Aborted | Phase::Finished => Ok(()),
         _ => {
-            link.problem(&old_copy::with_place(reason, link.report())).await?;
+            link.problem(&reason).await?;
             env.sleep(INTERVAL).await;
             link.exchange(ImportNext::Report).await
         }
@@ -241,7 +241,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let copied = self.link.inspect().await?.users;
         self.access.loaded(copied);
         self.link.step(Step::Loaded).await?;
-        if let Some(revision) = kept.filter(|_| is_continued) {
+        if let Some(revision) = kept.filter(|_| is_continued && users.is_some()) {
             self.env.discard_copy(revision);
         }
         self.env.log(false, "the import has loaded the snapshot, and follows the source");

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::io::Write;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use clap::Command;
 use serde_json::{Value, json};
 
@@ -72,6 +74,9 @@ fn examine(source: &Source) -> Result<Value, Failure> {
     let answers = survey.ask("quorra/findings", &json!({}), ANSWER_TIME)?;
     let mut report = merge(&answers);
     let mut findings = list(&report["findings"]).to_vec();
+    if let Some(finding) = findings.iter_mut().find(|it| it["id"] == "import-second-writer") {
+        add_slipped_keys(finding, &mut survey);
+    }
     // Otherwise they are most likely the members that are reported as down.
     if answers.silent.is_empty() && !survey.unanswered.is_empty() {
         findings.push(json!({
@@ -100,6 +105,20 @@ fn examine(source: &Source) -> Result<Value, Failure> {
     findings.sort_by_key(|finding| Reverse(severity(finding)));
     report["findings"] = findings.into();
     Ok(report)
+}
+
+/// With authentication, the finding names no keys. The import's status has them, and only `root` may read it.
+fn add_slipped_keys(finding: &mut Value, survey: &mut Survey) {
+    const LABEL: &str = "Their keys include";
+    let Ok(answers) = survey.ask("quorra/import", &json!({}), ANSWER_TIME) else { return };
+    let listed = answers.told.iter().map(|(_, status)| list(&status["slipped_keys"]));
+    let keys = listed.max_by_key(|keys| keys.len()).unwrap_or_default().iter().take(10);
+    let keys = keys.filter_map(|key| STANDARD.decode(key.as_str()?).ok());
+    let keys = Vec::from_iter(keys.map(|key| format!("\"{}\"", key.escape_ascii()))).join(", ");
+    let evidence = text(&finding["evidence"]);
+    if !keys.is_empty() && !evidence.contains(LABEL) {
+        finding["evidence"] = format!("{evidence} {LABEL}: {keys}.").into();
+    }
 }
 
 /// Prints the sections of these findings, or all.

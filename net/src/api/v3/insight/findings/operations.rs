@@ -95,10 +95,14 @@ pub(super) fn import_second_writer(view: View<'_>) -> Option<Finding> {
         ),
         count => (
             "The source of the import has accepted writes since the switch",
-            format!(
-                "Revisions made there: {count}. Their keys include: {}.",
-                Vec::from_iter(keys).join(", ")
-            ),
+            // Every user may read the findings, but not every key.
+            match view.replica.state().v3_auth().is_enabled() {
+                true => format!("Revisions made there: {count}."),
+                false => format!(
+                    "Revisions made there: {count}. Their keys include: {}.",
+                    Vec::from_iter(keys).join(", ")
+                ),
+            },
         ),
     };
     Some(Finding {
