@@ -29,6 +29,13 @@ impl Entropy {
     }
 }
 
+/// This many random bytes, in hexadecimal.
+pub fn random_hex(length: usize) -> io::Result<String> {
+    let mut bytes = vec![0; length];
+    fill(&mut bytes)?;
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
 fn fill(bytes: &mut [u8]) -> io::Result<()> {
     getrandom::fill(bytes).map_err(|error| {
         io::Error::other(format!("cannot get random bytes from the operating system: {error}"))

@@ -18,6 +18,7 @@ mod conversion;
 mod courier;
 pub mod data_dir;
 pub mod descriptors;
+mod dev;
 pub mod disk;
 pub mod dns;
 pub mod entropy;
@@ -51,6 +52,8 @@ pub mod tls;
 pub mod tokens;
 pub mod urls;
 pub mod workers;
+
+pub use redaction::{command_line as redact_command_line, urls as redact_urls};
 
 /// The commit that this binary was built from, or `unknown`.
 pub const COMMIT: &str = env!("QUORRA_BUILD_COMMIT");

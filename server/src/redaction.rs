@@ -5,7 +5,7 @@ const HIDDEN: &str = "xxxxx";
 const SECRET_FLAGS: [&str; 2] = ["discovery", "discovery-token"];
 
 /// Hides the user and password of every URL in a text.
-pub(crate) fn urls(text: &str) -> String {
+pub fn urls(text: &str) -> String {
     let mut parts = text.split("://");
     let mut redacted = parts.next().unwrap_or_default().to_string();
     for part in parts {
@@ -30,7 +30,7 @@ fn credentials_end(text: &str) -> Option<usize> {
 }
 
 /// Hides the secrets in a command line, whether a value follows `=` or is the next argument.
-pub(crate) fn command_line(arguments: &[String]) -> Vec<String> {
+pub fn command_line(arguments: &[String]) -> Vec<String> {
     let previous = std::iter::once("").chain(arguments.iter().map(String::as_str));
     let redact = |(previous, argument): (&str, &String)| {
         let argument = value(previous, argument);

@@ -45,6 +45,9 @@ const DIAL_TIME: Duration = Duration::from_secs(1);
 /// Does what the command line asks for.
 #[must_use]
 pub fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|word| word == "dev") {
+        return crate::dev::main(&Vec::from_iter(std::env::args_os().skip(2)));
+    }
     let asked = flags::arguments(std::env::args_os()).and_then(|arguments| {
         let own = arguments.iter().skip(1).cloned().collect();
         let asked = flags::read(own, flags::environment(std::env::vars_os())?)?;

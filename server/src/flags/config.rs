@@ -83,6 +83,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// `--data-dir` was not given.
     pub(crate) has_default_data_dir: bool,
+    /// The settings that were given in any way, for diagnostics. Free text is hidden.
+    pub(crate) given: Vec<String>,
     /// `--wal-dir`
     pub wal_dir: Option<PathBuf>,
     /// `--listen-peer-urls`
@@ -243,6 +245,7 @@ impl Config {
         let (auth_token, issues_tokens) = auth_token(&values, source, warnings)?;
         Ok(Self {
             has_default_data_dir: values.text("data-dir").is_empty(),
+            given: super::summary::given(given),
             data_dir: PathBuf::from(data_dir),
             wal_dir: Some(values.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from),
             listen_peer_urls,

@@ -16,7 +16,9 @@ Start a single member, with clients on port 2379 and data in default.quorra:
 
   quorra
 
-Start one member of a cluster:
+For a throwaway cluster, run: quorra dev [--members 3] [--tls] [-- COMMAND]
+
+Start one member of a cluster (quorractl init writes these settings, with TLS):
 
   quorra --name infra1 --data-dir /var/lib/quorra \\
     --initial-cluster infra1=http://10.0.0.1:2380,infra2=http://10.0.0.2:2380,infra3=http://10.0.0.3:2380 \\
@@ -43,7 +45,8 @@ pub(super) fn notes() -> String {
         wrapped(&flags.map(|flag| format!("--{} ", flag.name)).collect::<String>(), "  ")
     };
     format!(
-        "Each flag can also be set by an environment variable: --data-dir is ETCD_DATA_DIR.\n\
+        "For a throwaway cluster, see: quorra dev --help\n\
+         Each flag can also be set by an environment variable: --data-dir is ETCD_DATA_DIR.\n\
          A <DURATION> is a number with a unit, such as 500ms, 30s or 1h30m.\n\
          Lists such as <URLS> are separated by commas.\n\n\
          These etcd flags are refused unless they have their default value:\n{}\n\n\

@@ -85,6 +85,10 @@ pub fn read(
         );
         return Err(UsageError { code: 1, message });
     }
+    if arguments.first().is_some_and(|word| word == "--dev" || word == "-dev") {
+        let message = "There is no flag --dev. For a throwaway cluster, run: quorra dev\n".into();
+        return Err(UsageError { code: 2, message });
+    }
     let matches = match command().try_get_matches_from(normalise(arguments)) {
         Ok(matches) => matches,
         Err(error) => return clap_error(&error),

@@ -5,8 +5,34 @@ use std::time::Duration;
 
 use quorra_core::replica::AutoCompaction;
 
-use super::{Config, InitialState};
+use super::table::{self, Kind};
+use super::{Config, Given, InitialState};
 use crate::urls::join;
+
+/// Flags with free text that can hold no secret, path or address.
+const HARMLESS: [&str; 9] = [
+    "name",
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "backup-keep",
+    "cipher-suites",
+    "feature-gates",
+    "tls-max-version",
+    "tls-min-version",
+    "upgrade-finalize-after",
+];
+
+/// Each given setting as `flag=value`. Of other free text and of URLs, it only says that they are set.
+pub(super) fn given(given: &Given) -> Vec<String> {
+    let describe = |(name, value): (&&str, &String)| {
+        let is_text = table::find(name).is_none_or(|flag| {
+            matches!(flag.kind, Kind::Text | Kind::Urls | Kind::Origins | Kind::Ignored)
+        });
+        let is_hidden = is_text && !value.is_empty() && !HARMLESS.contains(name);
+        format!("{name}={}", if is_hidden { "(set)" } else { value })
+    };
+    given.iter().map(describe).collect()
+}
 
 impl Config {
     /// Logs the settings after defaults and limits have been applied. Passwords are not among them.
@@ -48,7 +74,8 @@ impl Config {
             "auto-compaction-mode" = mode,
             "auto-compaction-retention":% = retention,
             "max-learners" = self.learners.count_max,
-            "enable-v2" = self.v2;
+            "enable-v2" = self.v2,
+            "given":% = self.given.join(" ");
             "configuration"
         );
     }

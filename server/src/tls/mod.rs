@@ -19,6 +19,7 @@ mod expiry;
 mod files;
 #[doc(hidden)]
 pub mod fuzzing;
+mod issuing;
 pub(crate) mod origin;
 pub(crate) mod pem;
 mod protocol;
@@ -34,6 +35,7 @@ mod x509;
 
 pub use client::{ClientSession, ClientTls, ClientTlsOptions};
 pub(crate) use expiry::watch_expiry;
+pub use issuing::{Ca, Issued};
 pub use protocol::{Protocol, Version};
 pub(crate) use reason::{REASON_BYTES_MAX, readable, reason, shortened};
 pub(crate) use review::warn_about_certificates;

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::binaries;
 use crate::cluster::{Cluster, free_urls};
+use crate::debug_bundle::bundle;
 use crate::insight::{quorractl, said};
 use crate::snapshots::read;
 
@@ -50,6 +51,9 @@ impl Outputs {
         ] {
             self.0.push((path.into(), cluster.members[0].get(path).expect(path).body.to_vec()));
         }
+        let files = bundle(cluster, &format!("--user {login}"));
+        assert!(files["1-infra0/settings.json"].contains("--discovery-password"));
+        self.0.extend(files.into_iter().map(|(name, text)| (name, text.into())));
         for line in [
             "doctor -w json",
             "member list",
@@ -124,6 +128,8 @@ fn no_output_of_a_member_has_a_secret() {
         format!("--listen-metrics-urls=https://{}", free_urls(1)[0].address),
         format!("--backup-key-file={}", file("age", backup_key.expose_secret())),
         "--backup-to=s3://bucket/prefix".into(),
+        format!("--audit-log={}", cluster.path().join("audit.log").display()),
+        "--audit-level=all".into(),
     ];
     start(&mut cluster, &flags);
     cluster.members[0].wait_until_healthy();
@@ -151,6 +157,10 @@ fn no_output_of_a_member_has_a_secret() {
     cluster.members[0].wait_for_line(&["backup", "refused"]);
     outputs.add_diagnostics(&cluster, "root:v3-5ecret");
     cluster.members[0].terminate();
+    let audit = fs::read_to_string(cluster.path().join("audit.log")).expect("an audit log");
+    for method in ["Auth/Authenticate", "Auth/UserAdd", "KV/Put", "PUT /v2/"] {
+        assert!(audit.contains(method), "{method} is missing in {audit}");
+    }
     outputs.add_files(cluster.path());
 
     let mut importer = Cluster::new("secrets-import", 1);

@@ -19,7 +19,7 @@ quorractl is a client for Quorra and etcd clusters, with etcdctl's subcommands a
   quorractl --endpoints 10.0.0.1:2379 doctor
 
 Common subcommands of etcdctl: put, get, del, watch, lease, member, endpoint, snapshot.
-Quorra's own subcommands: doctor, top, ui, ls, find, history, undo, backup, restore, import.
+Quorra's own subcommands: init, doctor, top, ui, ls, find, history, undo, backup, restore, import.
 To list all subcommands, run quorractl --help. For the flags of one, run quorractl get --help.
 ";
 
@@ -59,8 +59,11 @@ pub(crate) const EXIT_CODES: [(&str, &[(u8, &str)]); 3] = [
 /// Whether etcdctl and etcdutl have no such subcommand for this API.
 pub(crate) fn is_own(subcommand: &Command, api: Api) -> bool {
     let name = subcommand.get_name();
-    let is_operation = api == Api::V3 && ["backup", "import", "restore"].contains(&name);
-    is_operation || insight::commands(api).iter().any(|own| own.get_name() == name)
+    let is_operation =
+        api == Api::V3 && ["backup", "import", "limit", "restore", "upgrade"].contains(&name);
+    is_operation
+        || ["cert", "init"].contains(&name)
+        || insight::commands(api).iter().any(|own| own.get_name() == name)
 }
 
 /// The command line with its help laid out for a terminal.

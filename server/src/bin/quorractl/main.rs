@@ -13,11 +13,13 @@ mod flags;
 mod go;
 mod help;
 mod insight;
+mod new_files;
 mod order;
 mod password;
 #[cfg(test)]
 mod reference;
 mod restore_point;
+mod setup;
 mod v2;
 mod v3;
 
@@ -214,6 +216,7 @@ fn perform(
     match verb {
         "completion" => completion::run(&flags, self::command(api), out),
         "options" => Ok(write!(out, "{}", help::global_options())?),
+        "init" | "cert" => setup::run(&path, &flags, out),
         "cluster-health" => v2::run(&path, &flags, out),
         _ => insight::run(api, verb, &flags, out).unwrap_or_else(|| match api {
             Api::V2 => v2::run(&path, &flags, out),
@@ -229,6 +232,7 @@ fn command(api: Api) -> Command {
         Api::V3 => v3::commands().into_iter().chain([v2::cluster_health()]).collect(),
     };
     verbs.extend(insight::commands(api));
+    verbs.extend(setup::commands());
     verbs.sort_by_key(|verb| verb.get_name().to_string());
     Command::new("quorractl")
         .version(quorra_net::version::with_commit(quorra::COMMIT))

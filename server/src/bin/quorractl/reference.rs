@@ -3,6 +3,8 @@
 #[path = "../../generated_page.rs"]
 mod generated_page;
 
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
 
 use crate::api::Api;
@@ -30,11 +32,14 @@ fn body() -> String {
     let (own, etcdctls): (Vec<_>, Vec<_>) =
         v3.get_subcommands().partition(|it| help::is_own(it, Api::V3));
     let (in_both, only_v2): (Vec<_>, Vec<_>) = v2.get_subcommands().partition(|it| {
-        v3.find_subcommand(it.get_name()).is_some_and(|other| entry(other, &[]) == entry(it, &[]))
-            && !it.has_subcommands()
+        let alone = |it| Entries::default().entry(it, &[]);
+        v3.find_subcommand(it.get_name()).is_some_and(|other| alone(other) == alone(it))
     });
     let in_both: Vec<_> = in_both.iter().map(|it| format!("`{}`", it.get_name())).collect();
-    let entries = |all: Vec<&Command>| all.iter().map(|it| entry(it, &[])).collect::<String>();
+    let entries = |all: Vec<&Command>| {
+        let mut section = Entries::default();
+        all.iter().map(|it| section.entry(it, &[])).collect::<String>()
+    };
 
     let mut page = format!("{INTRODUCTION}\n## Global options\n\n");
     page.extend(flags::global().iter().filter_map(|it| flag(it, "")));
@@ -53,20 +58,50 @@ fn body() -> String {
     page
 }
 
-/// A list item for a subcommand, or one for each subcommand of a group.
-fn entry(subcommand: &Command, inherited: &[&Arg]) -> String {
-    let flags: Vec<_> = inherited.iter().copied().chain(subcommand.get_arguments()).collect();
-    if subcommand.has_subcommands() {
-        return subcommand.get_subcommands().map(|it| entry(it, &flags)).collect();
+/// The subcommands of one section. A text that several of them share is printed only once.
+#[derive(Default)]
+struct Entries {
+    /// For each text, the subcommand that had it first.
+    first_uses: BTreeMap<String, String>,
+}
+
+impl Entries {
+    /// A list item for a subcommand, or one for each subcommand of a group.
+    fn entry(&mut self, subcommand: &Command, inherited: &[&Arg]) -> String {
+        let flags: Vec<_> = inherited.iter().copied().chain(subcommand.get_arguments()).collect();
+        if subcommand.has_subcommands() {
+            return subcommand.get_subcommands().map(|it| self.entry(it, &flags)).collect();
+        }
+        let usage = subcommand.clone().render_usage().to_string().replace("Usage: quorractl ", "");
+        let name = usage.split(" [OPTIONS]").next().unwrap_or_default();
+        let about = subcommand.get_about().expect("every subcommand is described").to_string();
+        let mut item =
+            format!("- **`{}`**: {}", usage.replace(" [OPTIONS]", "").trim(), escaped(&about));
+        item.extend(subcommand.get_visible_aliases().map(|alias| format!(" Alias: `{alias}`.")));
+        let text = subcommand.get_after_help().map(ToString::to_string).unwrap_or_default();
+        item += &match self.earlier_use(&text, name) {
+            Some(earlier) if !text.is_empty() => format!(" See also `{earlier}`.\n"),
+            _ => notes(&text),
+        };
+        let mut shared = BTreeMap::<_, Vec<_>>::new();
+        for (long, text) in flags.iter().filter_map(|it| it.get_long().zip(flag(it, "  "))) {
+            match self.earlier_use(&text, name) {
+                Some(earlier) => shared.entry(earlier).or_default().push(format!("`--{long}`")),
+                None => item += &text,
+            }
+        }
+        item.extend(
+            shared
+                .iter()
+                .map(|(earlier, flags)| format!("  - {}: See `{earlier}`.\n", flags.join(", "))),
+        );
+        item
     }
-    let usage = subcommand.clone().render_usage().to_string();
-    let usage = usage.replace("Usage: quorractl ", "").replace(" [OPTIONS]", "");
-    let about = subcommand.get_about().expect("every subcommand is described").to_string();
-    let mut item = format!("- **`{}`**: {}", usage.trim(), escaped(&about));
-    item.extend(subcommand.get_visible_aliases().map(|alias| format!(" Alias: `{alias}`.")));
-    item += &notes(&subcommand.get_after_help().map(ToString::to_string).unwrap_or_default());
-    item.extend(flags.iter().filter_map(|it| flag(it, "  ")));
-    item
+
+    fn earlier_use(&mut self, text: &str, name: &str) -> Option<String> {
+        let first = self.first_uses.entry(text.into()).or_insert_with(|| name.into());
+        (first != name).then(|| first.clone())
+    }
 }
 
 /// Continues a list item with these notes. Indented lines are examples, and become code blocks.

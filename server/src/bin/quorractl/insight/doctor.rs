@@ -64,7 +64,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 }
 
 /// Asks every member, and every endpoint that was given.
-fn examine(source: &Source) -> Result<Value, Failure> {
+pub(super) fn examine(source: &Source) -> Result<Value, Failure> {
     let take_survey = || Survey::of(source).map(Survey::with_foreign_members);
     let mut survey = take_survey()?;
     if !survey.foreign.is_empty() {

@@ -3,6 +3,7 @@
 //! They ask what the page at `/ui/` asks (`docs/reference/diagnostics-api.md`), of the first
 //! endpoint that answers or, for `doctor` and `top`, of every member.
 
+mod bundle;
 mod doctor;
 mod find;
 mod history;
@@ -33,8 +34,12 @@ const UNREACHABLE: u8 = 3;
 type Verb = (fn() -> Command, fn(&Flags<'_>, &mut dyn Write) -> Outcome);
 
 /// Verbs about the cluster, which has both APIs.
-const OF_CLUSTER: [Verb; 3] =
-    [(doctor::command, doctor::run), (top::command, top::run), (ui::command, ui::run)];
+const OF_CLUSTER: [Verb; 4] = [
+    (bundle::command, bundle::run),
+    (doctor::command, doctor::run),
+    (top::command, top::run),
+    (ui::command, ui::run),
+];
 /// Verbs about v3's keys.
 const OF_KEYS: [Verb; 4] = [
     (find::command, find::run),

@@ -81,6 +81,9 @@ impl Rpc {
                 call!("quorra.Insight/Findings", FindingsRequest, FindingsResponse)
             }
             "quorra/series" => call!("quorra.Insight/Series", SeriesRequest, SeriesResponse),
+            "quorra/timeline" => {
+                call!("quorra.Insight/Timeline", TimelineRequest, TimelineResponse)
+            }
             "quorra/top" => call!("quorra.Insight/Top", TopRequest, TopResponse),
             "quorra/limit/set" => call!("quorra.Admin/LimitSet", LimitSetRequest, LimitsResponse),
             "quorra/limit/delete" => {

@@ -111,6 +111,17 @@ impl Survey {
         self
     }
 
+    /// Each member's ID and name with the way to reach it, including the endpoints of other clusters.
+    pub(super) fn into_members(self, source: &Source) -> Vec<(Value, Result<Source, String>)> {
+        let foreign = self.foreign.into_iter().map(|(endpoint, overview)| {
+            (
+                json!({ "id": overview["member"], "name": overview["answers"] }),
+                Ok(source.at(vec![endpoint])),
+            )
+        });
+        members(&self.overview).iter().cloned().zip(self.sources).chain(foreign).collect()
+    }
+
     /// What the members answer, and the names of those that do not, each with the reason. Fails if
     /// none answers.
     pub(super) fn ask(
@@ -185,12 +196,12 @@ pub(super) struct Answers {
 }
 
 /// The line of a failure that says why.
-fn reason(failure: &Failure) -> String {
+pub(super) fn reason(failure: &Failure) -> String {
     let line = failure.message.lines().nth(usize::from(failure.code == UNREACHABLE));
     line.unwrap_or_default().trim_start_matches("Error: ").to_owned()
 }
 
-fn at_once<T: Send, R: Send>(
+pub(super) fn at_once<T: Send, R: Send>(
     all: impl IntoIterator<Item = T>,
     ask: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {

@@ -1,0 +1,150 @@
+//! A private CA, for `quorractl init`, `quorractl cert` and `quorra dev --tls`. Keys are ECDSA P-256.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+};
+use time::{Duration, OffsetDateTime};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use super::files;
+use crate::entropy::random_hex;
+
+const CA_DAYS: u16 = 3653;
+/// A host whose clock is behind must accept a new certificate too.
+const BACKDATING: Duration = Duration::hours(1);
+
+/// A certificate and its private key, both in PEM.
+#[non_exhaustive]
+pub struct Issued {
+    /// The certificate.
+    pub certificate: String,
+    /// The private key.
+    pub key: String,
+}
+
+/// A CA with its private key.
+pub struct Ca {
+    issuer: Issuer<'static, KeyPair>,
+    expires: OffsetDateTime,
+}
+
+impl Ca {
+    /// Creates a CA that is valid for ten years. Its name ends in a random part, so that the CAs of
+    /// two clusters can be told apart.
+    pub fn create(name: &str) -> Result<(Self, Issued), String> {
+        let name = format!("{name} {}", random_hex(4).map_err(failed)?);
+        let mut parameters = parameters(Some(&name), &[], CA_DAYS)?;
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = parameters.self_signed(&key).map_err(failed)?.pem();
+        let issued = Issued { certificate, key: key.serialize_pem() };
+        Ok((Self { expires: parameters.not_after, issuer: Issuer::new(parameters, key) }, issued))
+    }
+
+    /// Reads a CA that [`Self::create`] made. Its key is in the `.key` file beside the certificate.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let chain = files::certificates(path)?;
+        let (certificate, key) = with_key(path, &chain[0])?;
+        let parameters = parameters(common_name(&certificate), &[], CA_DAYS)?;
+        let rebuilt = parameters.self_signed(&key).map_err(failed)?;
+        let (_, rebuilt) = X509Certificate::from_der(rebuilt.der()).map_err(failed)?;
+        if !certificate.is_ca() || rebuilt.subject().as_raw() != certificate.subject().as_raw() {
+            return Err(format!(
+                "{} is not a CA of quorractl init. Issue certificates with the tool that created it",
+                path.display()
+            ));
+        }
+        let expires = certificate.validity().not_after.to_datetime();
+        Ok(Self { issuer: Issuer::new(parameters, key), expires })
+    }
+
+    /// Issues a certificate for a new key. Without `hosts`, only a client can use it.
+    pub fn issue(&self, name: Option<&str>, hosts: &[String], days: u16) -> Result<Issued, String> {
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = self.sign(parameters(name, hosts, days)?, &key)?;
+        Ok(Issued { certificate, key: key.serialize_pem() })
+    }
+
+    /// Returns a certificate with the key and names of the one at `path`, which may have expired.
+    pub fn renew(&self, path: &Path, days: u16) -> Result<String, String> {
+        let chain = files::certificates(path)?;
+        let (old, key) = with_key(path, &chain[0])?;
+        let names = old.subject_alternative_name().map_err(failed)?;
+        let hosts = names.iter().flat_map(|it| &it.value.general_names).filter_map(host);
+        self.sign(parameters(common_name(&old), &Vec::from_iter(hosts), days)?, &key)
+    }
+
+    fn sign(&self, mut parameters: CertificateParams, key: &KeyPair) -> Result<String, String> {
+        if parameters.not_after > self.expires {
+            return Err(format!(
+                "the certificate would outlast its CA, which is valid until {}. Lower --days",
+                self.expires.date()
+            ));
+        }
+        parameters.is_ca = IsCa::ExplicitNoCa;
+        parameters.use_authority_key_identifier_extension = true;
+        parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if !parameters.subject_alt_names.is_empty() {
+            parameters.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        Ok(parameters.signed_by(key, &self.issuer).map_err(failed)?.pem())
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> String {
+    format!("cannot create a certificate: {error}")
+}
+
+fn parameters(
+    name: Option<&str>,
+    hosts: &[String],
+    days: u16,
+) -> Result<CertificateParams, String> {
+    let mut parameters = CertificateParams::new(hosts).map_err(failed)?;
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::OrganizationName, "Quorra");
+    if let Some(name) = name {
+        parameters.distinguished_name.push(DnType::CommonName, name);
+    }
+    // By default the serial number is derived from the key, which a renewal keeps.
+    let mut serial = vec![0; 16];
+    getrandom::fill(&mut serial).map_err(failed)?;
+    parameters.serial_number = Some(serial.into());
+    let now = OffsetDateTime::now_utc();
+    parameters.not_before = now - BACKDATING;
+    parameters.not_after = now + Duration::days(days.into());
+    Ok(parameters)
+}
+
+fn with_key<'a>(path: &Path, der: &'a [u8]) -> Result<(X509Certificate<'a>, KeyPair), String> {
+    let (_, certificate) =
+        X509Certificate::from_der(der).map_err(|error| format!("{}: {error}", path.display()))?;
+    let key_path = path.with_extension("key");
+    match KeyPair::try_from(&files::key(&key_path)?) {
+        Ok(key) if key.subject_public_key_info() == certificate.public_key().raw => {
+            Ok((certificate, key))
+        }
+        _ => Err(format!("{} is not the key of {}", key_path.display(), path.display())),
+    }
+}
+
+fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a str> {
+    certificate.subject().iter_common_name().next()?.as_str().ok()
+}
+
+fn host(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+        GeneralName::IPAddress(bytes) => {
+            Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string())
+        }
+        _ => None,
+    }
+}
