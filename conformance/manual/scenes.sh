@@ -9,7 +9,12 @@ CLUSTER=infra1=http://10.0.0.1:2380,infra2=http://10.0.0.2:2380,infra3=http://10
 ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
 
 retry() { until "$@" >/dev/null 2>&1; do sleep 0.2; done; }
-ctl() { quorractl --endpoints "$ENDPOINTS" "$@"; }
+ctl() (
+  export ETCDCTL_ENDPOINTS=$ENDPOINTS
+  # shellcheck source=/dev/null
+  [ ! -e cluster/admin.env ] || source cluster/admin.env
+  quorractl "$@"
+)
 each() { for host in "${HOSTS[@]}"; do on "$host" "$@"; done; }
 
 # Creates the hosts, each with its own network address, /etc and /var/lib.
@@ -60,9 +65,22 @@ cluster() {
 # Before `hosts`: a directory /mnt/backups that all hosts share.
 shared_disk() { mkdir -p "$STAGE/mnt/backups"; mount --bind "$STAGE/mnt" /mnt; }
 
-running_cluster() { hosts; cluster quorra ETCD_ENABLE_V2=false "$@"; }
+# secure_cluster [SETTING...]: what the security page sets up, on the hosts of MEMBERS or else on all.
+secure_cluster() {
+  local host members=()
+  hosts
+  for host in ${MEMBERS:-${HOSTS[*]}}; do members+=("$host=10.0.0.${host#infra}"); done
+  quorractl init "${members[@]}"
+  for host in "${members[@]%=*}"; do
+    printf '%s\n' "$@" >>"cluster/members/$host/quorra.env"
+    on "$host" "$PWD/cluster/members/$host/install"
+  done
+  retry ctl endpoint health
+  retry ctl auth enable --create-root --user root --password-file cluster/root.password
+  ctl put greeting hello
+}
 
-# single_member UNIT: the same on infra1 alone.
+# single_member UNIT: `cluster` on infra1 alone.
 single_member() {
   local HOSTS=(infra1) CLUSTER=${CLUSTER%%,*} ENDPOINTS=${ENDPOINTS%%,*}
   cluster "$1"
@@ -82,12 +100,12 @@ fill() {
   done
 }
 
-# Serves the A, PTR and SRV records of the zone that the clustering page shows.
+# Serves the A, PTR and SRV records of the zone that the clustering page shows, for each host.
 dns() {
   local records
-  mapfile -t records < <(awk '
+  mapfile -t records < <(for n in 1 2 3; do sed "s/infra1/infra$n/; s/10.0.0.1$/10.0.0.$n/" "$DOCUMENT"; done | awk '
     $3 == "A" { print "--host-record=" $1 "," $4 }
-    $3 == "SRV" { print "--srv-host=" $1 "," $7 "," $6 }' "${DOCUMENT%/*}/clustering.md" | sed 's/\.,/,/g')
+    $3 == "SRV" { print "--srv-host=" $1 "," $7 "," $6 }' | sed 's/\.,/,/g')
   dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/example.com/ "${records[@]}" \
     >/dev/null 2>&1 &
 }
@@ -98,30 +116,47 @@ scene__clustering__etcd_discovery() {
   quorra --enable-discovery-service --listen-client-urls http://10.0.0.100:2379 \
     --advertise-client-urls http://10.0.0.100:2379 2>/dev/null &
 }
-scene__clustering__dns_discovery() { wipe_all; dns; }
+scene__clustering__dns_discovery() { wipe_all; each rm /etc/default/quorra; dns; }
+
+scene__getting_started__connect_from_a_program() {
+  secure_cluster
+  ctl role add app
+  ctl role grant-permission app readwrite /app/ --prefix
+  ctl user add app:change-me
+  ctl user grant-role app app
+}
 
 scene__security() { hosts; }
-scene__monitoring() { running_cluster; }
-scene__backup() { shared_disk; running_cluster; }
-scene__upgrade() { running_cluster; }
+# The install script must refuse another member's host, and data that it knows nothing about.
+scene__security__rotate_or_revoke_a_certificate() {
+  local install=$PWD/cluster/members/infra2/install
+  on infra1 "$install" 2>&1 | grep "belongs to another member"
+  on infra1 mv /etc/default/quorra settings
+  on infra1 "$install" 2>&1 | grep "already holds a member"
+  on infra1 mv settings /etc/default/quorra
+  on infra1 cmp /etc/quorra/peer.key "$PWD/cluster/members/infra1/peer.key"
+}
+scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false; }
+scene__backup() { shared_disk; secure_cluster; }
+scene__upgrade() { secure_cluster; }
 
 scene__restore() {
   shared_disk
-  running_cluster ETCD_BACKUP_TO=file:///mnt/backups/production
+  secure_cluster ETCD_BACKUP_TO=file:///mnt/backups/production
   ctl del greeting
   ctl backup now
 }
 scene__import() { hosts; cluster etcd; }
 
-scene__replace_member() { running_cluster; on infra3 systemctl stop quorra; }
+scene__replace_member() { secure_cluster; on infra3 systemctl stop quorra; }
 
-scene__add_member() { hosts; single_member quorra; }
+scene__add_member() { MEMBERS=infra1 secure_cluster; }
 
-scene__lost_quorum() { running_cluster; wipe infra2; wipe infra3; }
+scene__lost_quorum() { secure_cluster; wipe infra2; wipe infra3; }
 
-scene__overload() { running_cluster; }
-scene__nospace() { running_cluster ETCD_QUOTA_BACKEND_BYTES=2000000; fill /jobs/done/{1..5}; }
-scene__memory_limit() { running_cluster ETCD_MEMORY_LIMIT=100MB; fill /jobs/done/{1..1000}; }
+scene__overload() { secure_cluster; }
+scene__nospace() { secure_cluster ETCD_QUOTA_BACKEND_BYTES=2000000; fill /jobs/done/{1..5}; }
+scene__memory_limit() { secure_cluster ETCD_MEMORY_LIMIT=100MB; fill /jobs/done/{1..1000}; }
 
 scene__migration() {
   hosts

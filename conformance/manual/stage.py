@@ -7,7 +7,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from . import HERE, ROOT
+from . import HERE, ROOT, clients
 from .transcript import Command, anchors, commands
 
 HOSTS = ["infra1", "infra2", "infra3"]
@@ -111,11 +111,12 @@ def _holds(command: Command, shell: Shell, directory: Path) -> bool:
         time.sleep(0.3)
 
 
-def perform(document: Path, directory: Path, programs: Path | None) -> bool:
+def perform(document: Path, directory: Path, programs: Path | None, languages: list[str]) -> bool:
     """Runs the document's commands, and before each section its scene. Prints each command after a NUL."""
     shells = {"": _workstation(document, directory, programs)}
     pending = scenes()
-    for command in commands(document):
+    examples = [Command("", "", clients.command(it), "", ["hello"], False, "") for it in languages]
+    for command in [*commands(document), *examples]:
         if command.is_slow or command.skipped:
             continue
         for scene in (scene_name(document), scene_name(document, command.anchor)):
