@@ -213,6 +213,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         .with_tracer(tracer)
         .with_slow_log(config.slow_thresholds)
         .with_commit(crate::COMMIT)
+        .with_settings(config.given.clone())
         .with_implicit_v2(!config.v2_is_explicit)
         .with_unused_directory(unused_etcd_directory(config));
     let host = match config.audit.as_ref().zip(audit.as_ref()) {

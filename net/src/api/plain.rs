@@ -185,7 +185,7 @@ fn variables(view: View<'_>) -> Response {
     });
     let body = format!(
         "{{\n\"cmdline\": {},\n\"file_descriptor_limit\": {},\n\"memstats\": {},\n\
-         \"raft.status\": {raft}\n}}\n",
+         \"raft.status\": {raft},\n\"settings\": {}\n}}\n",
         serde_json::json!(view.options.command_line),
         view.options.file_descriptor_limit,
         serde_json::json!({
@@ -193,6 +193,7 @@ fn variables(view: View<'_>) -> Response {
             "Sys": view.statistics.measured.virtual_bytes,
             "HeapInuse": view.statistics.measured.resident_bytes,
         }),
+        serde_json::json!(view.statistics.settings),
     );
     Response::new(200, body).with("Content-Type", &b"application/json; charset=utf-8"[..])
 }

@@ -245,6 +245,13 @@ impl Host {
         self
     }
 
+    /// Lists the given settings in `/debug/vars`, which needs no login.
+    #[must_use]
+    pub fn with_settings(mut self, settings: Vec<String>) -> Self {
+        self.statistics.settings = settings;
+        self
+    }
+
     /// Says whether `--enable-v2` only has its default value. Then the v2 API is not served if the
     /// data came from an etcd that v3 authentication protected.
     #[must_use]

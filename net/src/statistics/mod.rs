@@ -62,6 +62,8 @@ pub struct Statistics {
     pub client_sent: u64,
     /// The commit that this binary was built from, or `unknown`.
     pub commit: &'static str,
+    /// The settings from flags, variables or the config file, without secrets.
+    pub(crate) settings: Vec<String>,
     /// When the host was made.
     pub started: WallTime,
     /// Who leads, or led last.

@@ -90,6 +90,10 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
     }
     let bundle = admin("ctl debug-bundle -w json").expect("the certificate is enough");
     assert!(bundle.contains(r#""missing":[]"#), "{bundle}");
+    let settings = admin("tar -xzOf *.tar.gz --wildcards '*/settings.json'").expect("an archive");
+    for setting in ["auto-compaction-retention=8h", "initial-cluster-token=(set)"] {
+        assert_eq!(settings.matches(setting).count(), 3, "{settings}");
+    }
 }
 
 #[test]
