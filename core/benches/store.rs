@@ -2,7 +2,8 @@
 //! keys cost in memory: `cargo bench -p quorra-core --bench store`.
 //!
 //! `KEYS=100000` changes the number of keys. Keys have 32 bytes and values 256, as in the
-//! comparison with etcd.
+//! comparison with etcd. A second store has a tenth as many keys with values of mixed sizes, which are
+//! rewritten and compacted. Resident memory is that of the system's allocator, not of jemalloc.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -34,6 +35,9 @@ fn main() {
     bench.work_off("transaction that reads all keys", Work::ReadTxn);
     bench.checkpoint();
     bench.work_off("transaction that deletes all keys", Work::Delete);
+    let mut large = Bench { state: State::new(SLICE_KEYS), index: 0 };
+    large.rewrite_large_values(keys.div_ceil(10));
+    large.checkpoint();
 }
 
 struct Bench {
@@ -83,7 +87,11 @@ impl Bench {
     }
 
     fn put(&mut self, number: u64, fill: u8) -> Entry {
-        let value = Some(Bytes::from(vec![fill; VALUE_BYTES]));
+        self.put_value(number, vec![fill; VALUE_BYTES])
+    }
+
+    fn put_value(&mut self, number: u64, value: Vec<u8>) -> Entry {
+        let value = Some(Bytes::from(value));
         let lease = Some(None);
         self.entry(Write::Put(Put { key: key(number), value, lease, previous: false }))
     }
@@ -132,6 +140,42 @@ impl Bench {
             self.apply(entry);
         }
         each("put of an existing key (decode and apply)", entries.len() as u64, start.elapsed());
+    }
+
+    /// Values of 1 to 16 KB. The first round writes every key, and the others prefer a few keys.
+    fn rewrite_large_values(&mut self, keys: u64) {
+        let mut random = Random::new(3);
+        for round in 0..5 {
+            let mut took = Duration::ZERO;
+            for number in 0..keys {
+                let hot_keys = 1 + (number >> random.below(8));
+                let number = if round == 0 { number } else { random.below(hot_keys) };
+                let least = 1_024 << random.below(4);
+                let entry =
+                    self.put_value(number, vec![round; (least + random.below(least)) as usize]);
+                let start = Instant::now();
+                self.apply(&entry);
+                took += start.elapsed();
+            }
+            each("put of a large value (decode and apply)", keys, took);
+            self.compact();
+        }
+    }
+
+    fn compact(&mut self) {
+        let entry = self.entry(Write::Compact { revision: self.state.revision(), physical: false });
+        let (start, mut longest) = (Instant::now(), Duration::ZERO);
+        self.apply(&entry);
+        while self.state.has_work() {
+            let slice = Instant::now();
+            self.state.work();
+            longest = longest.max(slice.elapsed());
+        }
+        let (took, longest) = (start.elapsed().as_secs_f64() * 1e3, longest.as_secs_f64() * 1e3);
+        println!("{:<44} {took:>9.1} ms, the longest slice {longest:.2} ms", "  compaction");
+        let footprint = self.state.v3().footprint();
+        let ratio = footprint.held_bytes as f64 / footprint.live_bytes as f64;
+        println!("{:<44} {ratio:>9.2} times the live records", "  blocks");
     }
 
     /// Works something long off, with a small put between any two slices.
@@ -200,7 +244,7 @@ impl Bench {
         println!("{:<44} {:>9} MB", "checkpoint", bytes >> 20);
         println!("{:<44} {written:>9.0} MB/s, the longest slice {longest:.2} ms", "  writing");
         let start = Instant::now();
-        let mut loader = Loader::new(SLICE_KEYS);
+        let mut loader = Loader::new(SLICE_KEYS).adopting();
         for chunk in chunks {
             loader.feed(chunk).expect("the checkpoint is intact");
         }

@@ -172,6 +172,8 @@ bugs! {
     JoinerServesEmpty,
     /// A leader with a slow disk resigns although no other member is faster.
     ResignWithoutBetter,
+    /// The key index keeps the old copy of a record that was moved out of a sparse block.
+    HalfMovedRecord,
 }
 
 impl Bug {

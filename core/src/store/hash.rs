@@ -9,11 +9,33 @@ const KEYS: [u64; 3] = [0xa076_1d64_78bd_642f, 0xe703_7ed1_a0b4_28db, 0x8ebc_6af
 /// The hash of a block.
 #[must_use]
 pub(crate) fn of_block(block: &[u8]) -> u64 {
-    let mut state = KEYS[2] ^ u64::try_from(block.len()).unwrap_or(u64::MAX);
-    let (pairs, rest) = block.as_chunks::<16>();
+    finish(KEYS[2] ^ block.len() as u64, block)
+}
+
+/// The hash of the block that two parts would make.
+#[inline]
+pub(crate) fn of_joined(front: &[u8], back: &[u8]) -> u64 {
+    let (pairs, rest) = front.as_chunks();
+    let state = pairs.iter().fold(KEYS[2] ^ (front.len() + back.len()) as u64, absorb);
+    let mut seam = [0; 16];
+    seam[..rest.len()].copy_from_slice(rest);
+    let Some((first, back)) = back.split_at_checked(seam.len() - rest.len()) else {
+        seam[rest.len()..][..back.len()].copy_from_slice(back);
+        return finish(state, &seam[..rest.len() + back.len()]);
+    };
+    seam[rest.len()..].copy_from_slice(first);
+    finish(absorb(state, &seam), back)
+}
+
+fn absorb(state: u64, pair: &[u8; 16]) -> u64 {
+    let (low, high) = pair.split_at(8);
+    fold(word(low) ^ KEYS[0], word(high) ^ KEYS[1] ^ state)
+}
+
+fn finish(mut state: u64, block: &[u8]) -> u64 {
+    let (pairs, rest) = block.as_chunks();
     for pair in pairs {
-        let (low, high) = pair.split_at(8);
-        state = fold(word(low) ^ KEYS[0], word(high) ^ KEYS[1] ^ state);
+        state = absorb(state, pair);
     }
     let mut last = [0; 16];
     last[..rest.len()].copy_from_slice(rest);
@@ -58,6 +80,15 @@ mod tests {
         let hashes: Vec<u64> = blocks.map(|block| of_block(&block)).collect();
         assert_eq!(hashes.iter().collect::<BTreeSet<_>>().len(), hashes.len());
         assert_ne!(of_pair(1, 2), of_pair(2, 1));
+    }
+
+    #[test]
+    fn a_block_has_the_same_hash_wherever_it_is_split() {
+        for block in (0..70).map(|length| Vec::from_iter(1..=length)) {
+            for (front, back) in (0..=block.len()).map(|at| block.split_at(at)) {
+                assert_eq!(of_joined(front, back), of_block(&block));
+            }
+        }
     }
 
     /// The hash is compared between members, which may run different builds.

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorra_core::format::Level;
 use quorra_core::store::State;
-use quorra_core::store::v3::Interval;
+use quorra_core::store::v3::{Footprint, Interval};
 
 /// Describes a deleted value that a member at rest still holds, if there is one.
 #[must_use]
@@ -18,4 +18,12 @@ pub fn kept_value(state: &State) -> Option<String> {
     let mut older = deleted.map(|change| change.record).filter(|it| it.mod_revision() < revision);
     let key = String::from_utf8_lossy(older.find(|record| !record.value().is_empty())?.key());
     Some(format!("{key} was deleted and compacted at revision {revision}, and its value is kept"))
+}
+
+/// Describes the blocks of a member at rest if they exceed its live records by more than a tenth,
+/// beside the two blocks that were being filled at the last compaction.
+pub(crate) fn kept_blocks(state: &State) -> Option<String> {
+    let Footprint { held_bytes, live_bytes, block_bytes, .. } = state.v3().footprint();
+    (held_bytes > live_bytes + live_bytes / 10 + 2 * block_bytes)
+        .then(|| format!("{held_bytes} bytes of blocks are kept for {live_bytes} bytes of records"))
 }

@@ -12,7 +12,7 @@ use super::member::{Member, Standing};
 use super::membership::by_operator;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
-use crate::check::compaction::kept_value;
+use crate::check::compaction::{kept_blocks, kept_value};
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
 use crate::check::refusals::{self, Causes};
@@ -384,7 +384,8 @@ impl CoreWorld {
             if can_tell && follower.state_hash() != state_hash {
                 return format!("{} holds another state than its leader", member.id());
             }
-            if let Some(kept) = kept_value(follower.state()) {
+            let state = follower.state();
+            if let Some(kept) = kept_value(state).or_else(|| kept_blocks(state)) {
                 return format!("{}: {kept}", member.id());
             }
             let history = (self.consensus.ledger(), member.incarnation);

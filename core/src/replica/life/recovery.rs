@@ -386,7 +386,7 @@ impl Recovery {
     /// Takes the newest checkpoint that was not tried yet; without one, the log's start.
     fn choose(&mut self, mut untried: Vec<Found>) -> Result<RecoveryStep, RecoveryError> {
         if let Some(file) = untried.pop() {
-            let loader = Box::new(Loader::new(self.options.slice_keys));
+            let loader = Box::new(Loader::new(self.options.slice_keys).adopting());
             return Ok(self.read_checkpoint(untried, file, 0, loader));
         }
         if let Some(origin) = self.origin.as_ref().filter(|_| is_first(&self.found)) {

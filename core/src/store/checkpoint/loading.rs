@@ -82,6 +82,9 @@ pub struct Loader {
     verifies: bool,
     /// What was fed and is not yet a whole chunk.
     fed: BytesMut,
+    /// See [`Self::adopting`].
+    adopts: bool,
+    buffers: v3::ReadBuffers,
     chunks: u64,
     head: Option<Head>,
     v3: Option<v3::Loader>,
@@ -113,6 +116,8 @@ impl Loader {
             slice_keys,
             verifies: false,
             fed: BytesMut::new(),
+            adopts: false,
+            buffers: v3::ReadBuffers::default(),
             chunks: 0,
             head: None,
             v3: None,
@@ -121,6 +126,14 @@ impl Loader {
             is_misunderstood: false,
             checks_hash: true,
         }
+    }
+
+    /// Lets the state keep the buffers that are fed, instead of copying large records out of them. Each
+    /// should be a whole allocation of a few megabytes. Call it before the first byte.
+    #[must_use]
+    pub fn adopting(self) -> Self {
+        assert!(self.chunks == 0 && self.fed.is_empty(), "adoption begins with the file");
+        Self { adopts: true, ..self }
     }
 
     /// Also accepts a state that does not match its own hash, as after a corruption in memory.
@@ -132,9 +145,16 @@ impl Loader {
     ///
     /// # Errors
     /// When they are not those of a checkpoint. Nothing more can be fed then.
-    pub fn feed(&mut self, bytes: Bytes) -> Result<(), DecodeError> {
-        self.fed.extend_from_slice(&bytes);
-        while let Some(payload) = self.take_chunk()? {
+    pub fn feed(&mut self, mut bytes: Bytes) -> Result<(), DecodeError> {
+        if self.adopts {
+            self.buffers.push(bytes.clone());
+        }
+        self.load_chunks(&mut bytes).inspect_err(|_| self.fed.extend_from_slice(&bytes))
+    }
+
+    fn load_chunks(&mut self, bytes: &mut Bytes) -> Result<(), DecodeError> {
+        while let Some(payload) = self.take_chunk(bytes)? {
+            self.buffers.begin_chunk(FRONT_BYTES + payload.len());
             // Zeros pass for an empty chunk, which no version writes.
             let is_written = !payload.is_empty();
             self.load(payload).inspect_err(|_| self.is_misunderstood = is_written)?;
@@ -164,24 +184,20 @@ impl Loader {
         !self.is_misunderstood && (self.trailer.is_none() || !self.fed.is_empty())
     }
 
-    /// The next whole chunk's payload.
-    fn take_chunk(&mut self) -> Result<Option<Bytes>, DecodeError> {
-        let error = |rule| DecodeError { rule, offset: 0 };
-        let Some((front, behind)) = self.fed.split_first_chunk::<FRONT_BYTES>() else {
-            return Ok(None);
-        };
-        let [a, b, c, d, e, f, g, h] = *front;
-        let checksum = u32::from_le_bytes([e, f, g, h]);
-        let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).unwrap_or(usize::MAX);
-        if length > CHECKPOINT_CHUNK_BYTES_MAX {
-            return Err(error("a snapshot chunk is too long"));
+    /// The next whole chunk's payload. Without one, all of `bytes` is kept for later.
+    fn take_chunk(&mut self, bytes: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
+        // Only v3 keys are decoded in place: the other decoders may keep slices of their input.
+        let has_keys = matches!(bytes.get(FRONT_BYTES), Some(&(kind::V3 | kind::V3_REST)));
+        if self.fed.is_empty() && has_keys && chunk_bytes(bytes)? <= bytes.len() {
+            return split_chunk(bytes).map(Some);
         }
-        let Some(payload) = behind.get(..length) else { return Ok(None) };
-        if crc32c(payload) != checksum {
-            return Err(error("the checksum of a snapshot chunk does not match"));
+        while let missing @ 1.. = chunk_bytes(&self.fed)?.saturating_sub(self.fed.len()) {
+            if bytes.is_empty() {
+                return Ok(None);
+            }
+            self.fed.extend_from_slice(&bytes.split_to(missing.min(bytes.len())));
         }
-        self.fed.advance(FRONT_BYTES);
-        Ok(Some(self.fed.split_to(length).freeze()))
+        split_chunk(&mut self.fed).map(Some)
     }
 
     fn load(&mut self, payload: Bytes) -> Result<(), DecodeError> {
@@ -201,8 +217,8 @@ impl Loader {
             (kind::LINEAGE, Some(_), None) => self.load_lineage(&mut reader),
             (kind::BACKUP, Some(_), None) => self.load_backup(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
-            (kind::V3, Some(v3), None) => v3.load(&mut reader),
-            (kind::V3_REST, Some(v3), None) => v3.load_rest(&mut reader),
+            (kind::V3, Some(v3), None) => v3.load_from(&mut reader, &self.buffers),
+            (kind::V3_REST, Some(v3), None) => v3.load_rest_from(&mut reader, &self.buffers),
             (kind::V2, Some(_), None) => {
                 let v2 = if self.verifies { v2::Loader::verifying() } else { v2::Loader::new() };
                 self.v2.insert(v2).load(&mut reader)
@@ -223,7 +239,8 @@ impl Loader {
         let at = Position { term: Term(reader.u64()?), index };
         let revision = reader.i64()?;
         let v3 = v3::Loader::new(revision, reader.i64()?, version)?;
-        self.v3 = Some(if self.verifies { v3.verifying() } else { v3 });
+        self.v3 =
+            Some(if self.verifies { v3.verifying() } else { v3.with_slices_of(self.slice_keys) });
         let particulars = Particulars::read(reader, version)?;
         self.head = Some(Head { at, revision, particulars });
         reader.end()
@@ -327,6 +344,27 @@ impl Loader {
     }
 }
 
+/// The size of the chunk that `start` begins with, or of its front while that is incomplete.
+fn chunk_bytes(mut start: &[u8]) -> Result<usize, DecodeError> {
+    let length = if start.len() < FRONT_BYTES { 0 } else { start.get_u32_le() as usize };
+    if length > CHECKPOINT_CHUNK_BYTES_MAX {
+        return Err(DecodeError { rule: "a snapshot chunk is too long", offset: 0 });
+    }
+    Ok(FRONT_BYTES + length)
+}
+
+/// Verifies the complete chunk that `bytes` begins with, takes it off, and returns its payload.
+fn split_chunk(bytes: &mut (impl Buf + AsRef<[u8]>)) -> Result<Bytes, DecodeError> {
+    let mut chunk = bytes.as_ref();
+    let (length, checksum) = (chunk.get_u32_le() as usize, chunk.get_u32_le());
+    if crc32c(&chunk[..length]) != checksum {
+        let rule = "the checksum of a snapshot chunk does not match";
+        return Err(DecodeError { rule, offset: 0 });
+    }
+    bytes.advance(FRONT_BYTES);
+    Ok(bytes.copy_to_bytes(length))
+}
+
 /// What a checkpoint's header says.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
@@ -344,7 +382,7 @@ pub struct Summary {
 /// If it is damaged or incomplete.
 pub fn summary(start: &[u8]) -> Result<Summary, DecodeError> {
     let mut loader = Loader { fed: start.into(), ..Loader::new(SLICE_KEYS) };
-    loader.take_chunk()?.map(|header| loader.load(header)).transpose()?;
+    loader.take_chunk(&mut Bytes::new())?.map(|header| loader.load(header)).transpose()?;
     let head = loader.head.ok_or(DecodeError { rule: "the snapshot has no header", offset: 0 })?;
     Ok(Summary { at: head.at, stamp: head.particulars.stamp, revision: head.revision })
 }

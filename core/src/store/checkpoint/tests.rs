@@ -133,7 +133,7 @@ fn write_chunks(
 
 /// Loads a file, and sees to it that a verifier says the same of it.
 pub(in crate::store) fn load(file: &[u8], piece: usize) -> Result<(Position, State), DecodeError> {
-    let (mut loader, mut verifier) = (Loader::new(2), Verifier::new());
+    let (mut loader, mut verifier) = (Loader::new(2).adopting(), Verifier::new());
     let pieces = || file.chunks(piece.max(1)).map(Bytes::copy_from_slice);
     let loaded = pieces().try_for_each(|piece| loader.feed(piece)).and_then(|()| loader.finish());
     let fed = pieces().try_for_each(|piece| verifier.feed(piece));

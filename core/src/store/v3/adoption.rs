@@ -13,7 +13,7 @@ use super::history::{History, Removed, Slot};
 use super::import::REVISION_MAX;
 use super::key_index::Versions;
 use super::pins::Pins;
-use super::record::PLACEHOLDER_VERSION;
+use super::record::{Fields, PLACEHOLDER_VERSION};
 use super::snapshot::check_version;
 use super::{Authorship, Blocks, Import, Lease, LeaseId, Record, Revision, Store};
 
@@ -53,12 +53,12 @@ impl Pair {
         self.key.len() + self.value.len() + 64
     }
 
-    fn record(&self) -> Result<Record, &'static str> {
+    fn fields(&self) -> Result<Fields<'_>, &'static str> {
         let Self { key, value, create_revision, mod_revision, version, lease, .. } = self;
         if key.is_empty() || *version < 1 || !(1..=*mod_revision).contains(create_revision) {
             return Err("a key is empty, or its revisions are out of order");
         }
-        Ok(Record::new(*create_revision, *mod_revision, *version, *lease, key, value))
+        Ok(Fields::new([*create_revision, *mod_revision, *version, *lease], key, value))
     }
 }
 
@@ -118,7 +118,9 @@ impl Store {
         self.pins = Pins::default();
         self.visit(pairs.len());
         pairs.iter().try_for_each(|pair| {
-            self.add_to_base(Revision { main: pair.mod_revision, sub: pair.sub }, pair.record()?)
+            let record = self.content.arena.store(&pair.fields()?);
+            let place = Revision { main: pair.mod_revision, sub: pair.sub };
+            self.add_to_base(place, record.clone()).inspect_err(|_| record.release())
         })
     }
 
@@ -183,8 +185,9 @@ impl Store {
 
     fn adopt_put(&mut self, pair: &Pair) -> Result<(), &'static str> {
         let (main, before) = (pair.mod_revision, self.live(&pair.key));
-        let record = pair.record()?.by(self.content.authorship);
-        check_version(&record, Revision::end_of(main), before.as_ref())?;
+        let record = self.content.arena.store(&pair.fields()?.by(self.content.authorship));
+        check_version(&record, Revision::end_of(main), before.as_ref())
+            .inspect_err(|_| record.release())?;
         let place = self.push(main, Slot::Put(record.clone()));
         before.inspect(|before| self.remove_live(before));
         self.add_live(&record);

@@ -2,11 +2,13 @@
 
 use alloc::vec::Vec;
 
+use super::arena::Arena;
 use super::compaction::Compaction;
 use super::hashed::Remembered;
 use super::history::{History, Slot};
 use super::key_index::{Changes, KeyIndex, Lookup, Versions};
 use super::lease::Leases;
+use super::record::Fields;
 use super::removal::{Ended, Removal, Removals, Victims};
 use super::statistics::Statistics;
 use super::watch_index::WatchIndex;
@@ -28,6 +30,7 @@ const PAGES_PER_KEY: usize = 64;
 pub(super) struct Content {
     pub(super) index: KeyIndex,
     pub(super) history: History,
+    pub(super) arena: Arena,
     pub(super) removals: Removals,
     pub(super) leases: Leases,
     pub(super) live_hash: u64,
@@ -45,10 +48,11 @@ pub(super) struct Content {
 
 impl Content {
     /// A fresh store: its first transaction will have revision 2.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(slice_keys: usize) -> Self {
         Self {
             index: KeyIndex::default(),
             history: History::starting_at(1),
+            arena: Arena::new(slice_keys),
             removals: Removals::default(),
             leases: Leases::default(),
             live_hash: 0,
@@ -65,6 +69,9 @@ impl Content {
     pub(super) fn sweep(&mut self, keys: &mut usize) {
         let Self { index, history, compaction, compact_revision, statistics, .. } = self;
         compaction.sweep(index, history, statistics, *compact_revision, keys);
+        if !compaction.is_under_way() {
+            self.arena.plan();
+        }
     }
 
     /// The place of a key's version that is alive at `at`.
@@ -121,7 +128,7 @@ impl Content {
         let mut changes = match self.index.lookup(&put.key) {
             Lookup::Found(changes) => changes,
             Lookup::Absent(vacancy) => {
-                let record = version_of(put, main, None).by(self.authorship);
+                let record = self.arena.store(&version_of(put, main, None).by(self.authorship));
                 self.live_hash = self.live_hash.wrapping_add(record.hash());
                 self.leases.attach(&record);
                 let place = self.history.push(Slot::Put(record.clone()));
@@ -146,7 +153,7 @@ impl Content {
                 before = None;
             }
         }
-        let record = version_of(put, main, before.as_ref()).by(self.authorship);
+        let record = self.arena.store(&version_of(put, main, before.as_ref()).by(self.authorship));
         self.live_hash = self.live_hash.wrapping_add(record.hash());
         self.leases.attach(&record);
         changes.put(self.history.push(Slot::Put(record)));
@@ -236,6 +243,7 @@ impl Content {
                 Slot::Removal(removed) => removed.ended.len(),
             });
             assert!(changes.sum::<usize>() == places, "index and history hold the same changes");
+            self.check_blocks();
         }
     }
 
@@ -300,16 +308,16 @@ pub(super) fn hash_of_revisions(revision: i64, compact_revision: i64) -> u64 {
 }
 
 /// The version that a put makes of the one before.
-fn version_of(put: &Put, main: i64, before: Option<&Record>) -> Record {
+fn version_of<'a>(put: &'a Put, main: i64, before: Option<&'a Record>) -> Fields<'a> {
     let lease = match put.lease {
         Some(lease) => lease.map_or(0, |LeaseId(id)| id),
         None => before.map_or(0, Record::lease),
     };
     let value = match &put.value {
         Some(value) => value.as_ref(),
-        None => before.map_or(&[][..], Record::value),
+        None => before.inspect(|it| it.assert_intact()).map_or(&[][..], Record::value),
     };
     let create = before.map_or(main, Record::create_revision);
     let version = before.map_or(1, |before| before.version() + 1);
-    Record::new(create, main, version, lease, &put.key, value)
+    Fields::new([create, main, version, lease], &put.key, value)
 }

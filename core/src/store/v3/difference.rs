@@ -13,6 +13,7 @@ impl Store {
         let Content {
             index: _,
             history: _,
+            arena: _,
             removals: _,
             leases,
             live_hash,

@@ -13,7 +13,7 @@ use crc32c::{crc32c, crc32c_append};
 use super::content::Content;
 use super::hashed::Hashed;
 use super::history::Slot;
-use super::{Record, Revision};
+use super::{Record, Revision, crc};
 use crate::codec::Write;
 
 /// Bytes that are read in about the time that a key is looked up in.
@@ -50,14 +50,13 @@ impl Hashing {
 
     /// Reads at most about `keys` more changes; true when all were.
     pub(super) fn advance(&mut self, content: &Content, keys: &mut usize) -> bool {
-        let mut bytes = 0;
+        let (mut bytes, mut buffer) = (0, Vec::new());
         while let Some(main) =
             content.history.next_revision(self.next.0).filter(|main| *main <= self.revision)
         {
             if main != self.next.0 {
                 self.next = (main, 0);
             }
-            let mut buffer = Vec::new();
             for (place, before, slot) in content.history.changes_of(main) {
                 let changes = match slot {
                     Slot::Put(_) => 1,
@@ -71,7 +70,8 @@ impl Hashing {
                     buffer.clear();
                     match slot {
                         Slot::Put(record) if self.counts(place, record, content) => {
-                            put_record(&mut buffer, main, before, record);
+                            put_revision(&mut buffer, main, before);
+                            bytes += self.put_record(&mut buffer, record);
                         }
                         Slot::Removal(removed) if main > self.compact_revision => {
                             put_tombstone(&mut buffer, main, before + at, removed.ended[at].key());
@@ -89,6 +89,30 @@ impl Hashing {
             *keys = keys.saturating_sub(1);
         }
         true
+    }
+
+    /// Adds a record to `pending`, the bytes that the digest takes next. A large value goes straight to
+    /// the digest, with all that precedes it. Returns how many bytes were read for that.
+    fn put_record(&mut self, pending: &mut Vec<u8>, record: &Record) -> usize {
+        put_text(pending, 1, record.key());
+        put_number(pending, 2, record.create_revision());
+        put_number(pending, 3, record.mod_revision());
+        put_number(pending, 4, record.version());
+        let (value, mut read) = (record.value(), 0);
+        if let Some(large) = record.large().filter(|_| !value.is_empty()) {
+            pending.put_byte(5 << 3 | 2);
+            pending.put_count(value.len());
+            // A client that asks for the hash is looking for corruption, so its request reads the bytes.
+            let (checksum, bytes) =
+                if self.is_remembered { large.value_crc() } else { (crc32c(value), value.len()) };
+            self.digest = crc::combine(crc32c_append(self.digest, pending), checksum, value.len());
+            read = pending.len() + bytes;
+            pending.clear();
+        } else {
+            put_text(pending, 5, value);
+        }
+        put_number(pending, 6, record.lease());
+        read
     }
 
     /// Whether a put is part of it: after a compaction only what is alive at the revision.
@@ -115,16 +139,6 @@ pub(in crate::store) fn put_revision(out: &mut Vec<u8>, main: i64, sub: usize) {
     out.put_bytes(&main.to_be_bytes());
     out.put_byte(b'_');
     out.put_bytes(&(sub as u64).to_be_bytes());
-}
-
-fn put_record(out: &mut Vec<u8>, main: i64, sub: usize, record: &Record) {
-    put_revision(out, main, sub);
-    put_text(out, 1, record.key());
-    put_number(out, 2, record.create_revision());
-    put_number(out, 3, record.mod_revision());
-    put_number(out, 4, record.version());
-    put_text(out, 5, record.value());
-    put_number(out, 6, record.lease());
 }
 
 fn put_tombstone(out: &mut Vec<u8>, main: i64, sub: usize, key: &[u8]) {

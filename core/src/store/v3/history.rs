@@ -272,6 +272,7 @@ impl History {
     pub(super) fn forget(&mut self, place: Revision) {
         let Slot::Put(record) = self.slot(place) else { return };
         assert!(!record.is_forgotten(), "a version is forgotten once");
+        record.release();
         self.bytes -= slot_bytes(self.slot(place));
         if place.main <= self.settled {
             return self.remains.forget(place, &self.forgotten);
@@ -521,7 +522,7 @@ fn slot_bytes(slot: &Slot) -> u64 {
     match slot {
         // It only holds the key of a tombstone. Counting more would keep a store of small values full.
         Slot::Put(record) if !record.is_real() => record.key().len() as u64,
-        Slot::Put(record) => (record.block().len() + VERSION_OVERHEAD_BYTES) as u64,
+        Slot::Put(record) => (record.encoded_bytes() + VERSION_OVERHEAD_BYTES) as u64,
         Slot::Removal(removed) => tombstone_bytes(&removed.ended),
     }
 }
@@ -535,8 +536,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_is_two_words() {
-        assert_eq!(size_of::<Slot>(), 2 * size_of::<usize>());
+    fn a_slot_is_three_words() {
+        assert_eq!(size_of::<Slot>(), 3 * size_of::<usize>());
     }
 
     #[test]

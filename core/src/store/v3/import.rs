@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
+use super::arena::Arena;
 use super::history::{Founding, Placed};
 use super::key_index::{KeyIndex, Versions};
 use super::lease::Leases;
@@ -218,7 +219,7 @@ impl Import {
         founding.advance(usize::MAX)?;
         let (index, history) = with_history(index, founding, revisions.0)?;
         let (leases, swept) = (self.leases, self.compact_revision);
-        let made = Made { index, history, leases, live_hash, swept };
+        let made = Made { index, history, arena: Arena::new(slice_keys), leases, live_hash, swept };
         Ok((made.store(self.compact_revision, slice_keys), self.orphans))
     }
 }

@@ -298,6 +298,12 @@ impl KeyIndex {
         }
     }
 
+    /// The version that names a key, to be replaced by another one of that key, and its changes.
+    pub(super) fn entry_mut(&mut self, key: &[u8]) -> Option<(&mut Record, &Versions)> {
+        let below = (Bound::Unbounded, Bound::Included(key));
+        self.pages.range_mut::<[u8], _>(below).next_back()?.1.entry_mut(key)
+    }
+
     pub(super) fn lookup(&mut self, key: &[u8]) -> Lookup<'_> {
         let below = (Bound::Unbounded, Bound::Included(key));
         let Some((_, page)) = self.pages.range_mut::<[u8], _>(below).next_back() else {

@@ -251,6 +251,15 @@ impl Leases {
         }
     }
 
+    /// Replaces the handle to a version that has moved, if a lease has one.
+    pub(super) fn replace(&mut self, old: &Record, new: &Record) {
+        if let Some(keys) = self.keys.get_mut(&LeaseId(old.lease()))
+            && keys.0.get(old.key()).is_some_and(|attached| attached.0.is_same_copy(old))
+        {
+            keys.0.replace(Attached(new.clone()));
+        }
+    }
+
     /// The keys of a lease behind `last`, each as the version that attaches it.
     pub(super) fn keys(&self, id: LeaseId, last: Option<&Record>) -> impl Iterator<Item = &Record> {
         let keys = self.keys.get(&id);

@@ -15,7 +15,7 @@
 //! and does it fail?) with `decision` (which list of a transaction is taken), `content` (history
 //! and key index, changed together, and with them the keys of each `lease`), and `assembly` where
 //! parts of its answer come later. `compaction` lets go of the past; `snapshot` writes the store down
-//! and reads it back.
+//! and reads it back. Large versions lie in the shared blocks of the `arena`.
 //!
 //! **Nothing here takes long.** A call visits at most as many keys as one slice allows. What needs
 //! more is worked off by [`Store::work`], and does not hold up what comes later:
@@ -29,6 +29,7 @@
 //! work was cut into slices can never be seen.
 
 mod adoption;
+mod arena;
 mod assembly;
 pub mod auth;
 mod author;
@@ -40,6 +41,7 @@ mod compaction;
 mod condition;
 mod content;
 mod counting_filter;
+mod crc;
 mod decision;
 mod difference;
 mod estimate;
@@ -55,11 +57,13 @@ mod lease;
 mod lease_list;
 mod lending;
 mod pins;
+mod read_buffers;
 mod read_queue;
 mod reading;
 mod reads;
 mod record;
 mod records;
+mod relocation;
 mod removal;
 mod request;
 mod revision;
@@ -94,8 +98,10 @@ pub(super) use lease::LeaseTable;
 pub use lease::{Lease, LeaseCheckpoint};
 pub use lease_list::LeaseList;
 pub use pins::Pin;
+pub(super) use read_buffers::ReadBuffers;
 pub use record::Record;
 pub use records::{Detail, Records};
+pub use relocation::Footprint;
 pub use request::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRange, Error, Interval, LeaseId, Op, Put,
     Range, RangeAnswer, SortOrder, SortTarget, Txn, Write,
@@ -162,7 +168,7 @@ impl Store {
     /// A fresh store, at revision 1. A slice of long work visits `slice_keys` keys.
     #[must_use]
     pub fn new(slice_keys: usize) -> Self {
-        Self::with_content(Content::new(), slice_keys)
+        Self::with_content(Content::new(slice_keys), slice_keys)
     }
 
     fn with_content(content: Content, slice_keys: usize) -> Self {
@@ -227,7 +233,7 @@ impl Store {
     /// Whether [`Self::work`] may find memory to give back, though it has nothing to do.
     #[must_use]
     pub fn has_lent(&self) -> bool {
-        self.lending.has_lent()
+        self.lending.has_lent() || self.content.arena.waits_for_readers()
     }
 
     /// Whether long reads wait, and will for as long as others keep their answers.
@@ -302,10 +308,11 @@ impl Store {
 
     /// Drops a slice of a store that nobody needs any more. Whether nothing large is left.
     pub(super) fn dismantle(&mut self) -> bool {
-        let Content { index, history, leases, .. } = &mut self.content;
+        let Content { index, history, leases, arena, .. } = &mut self.content;
         index.dismantle(self.slice_keys)
             && leases.dismantle(self.slice_keys)
             && history.dismantle(self.slice_keys)
+            && arena.dismantle()
     }
 
     /// The main revision of the newest change.

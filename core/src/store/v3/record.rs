@@ -1,30 +1,43 @@
-//! One version of one key, in one allocation.
+//! One version of one key.
+
+mod fields;
+mod inline;
+mod large;
 
 use alloc::rc::Rc;
+use alloc::vec::Vec;
+use core::fmt;
 
-use super::{Author, Authorship};
-use crate::codec::DecodeError;
-use crate::time::WallTime;
+use bytes::Bytes;
 
-/// A version of a key: a shared handle to one compact block (time, author, numbers, key, value).
+use self::fields::{AUTHORSHIP_BYTES, HEADER_BYTES};
+pub(super) use self::fields::{Fields, validated};
+use self::inline::Inline;
+pub(super) use self::large::{Large, Usage};
+use super::Authorship;
+use crate::codec::Write;
+use crate::store::hash;
+
+/// A version of a key: a shared handle to its time, author, numbers, key and value.
 ///
-/// Clones are cheap and keep the block alive, so a large answer can be encoded while the store
+/// Clones are cheap and keep the bytes alive, so a large answer can be encoded while the store
 /// moves on. The default one is no version, but stands where one was let go.
-#[derive(Clone, Debug, Default)]
-pub struct Record(Rc<[u8]>);
+#[derive(Clone)]
+pub struct Record(Layout);
 
-/// Milliseconds since 1970: 48 bits of them last for 8,900 years.
-const TIME_BYTES: usize = 6;
-/// The time, and the number of the author.
-const AUTHORSHIP_BYTES: usize = TIME_BYTES + 2;
-const KEY_LENGTH_AT: usize = AUTHORSHIP_BYTES + 4 * 8;
-const HEADER_BYTES: usize = KEY_LENGTH_AT + 4;
-const NANOSECONDS: i64 = 1_000_000;
+#[derive(Clone)]
+enum Layout {
+    Inline(Inline),
+    Large(Rc<Large>),
+}
+
+/// Up to this encoded size, the allocator's rounding costs less than the header of a [`Large`].
+pub(super) const INLINE_BYTES_MAX: usize = 1_024;
 /// The version number of a [placeholder](Record::placeholder). No key is put that often.
 pub(super) const PLACEHOLDER_VERSION: i64 = i64::MAX;
 
 impl Record {
-    /// Copies key and value into a new block. When it was made, and by whom, is told by [`Self::by`].
+    /// Copies key and value into a new allocation. When it was made, and by whom, is told by [`Self::by`].
     #[must_use]
     pub fn new(
         create_revision: i64,
@@ -34,70 +47,39 @@ impl Record {
         key: &[u8],
         value: &[u8],
     ) -> Self {
-        let bytes = HEADER_BYTES + key.len() + value.len();
-        let mut shared: Rc<[u8]> = core::iter::repeat_n(0, bytes).collect();
-        let block = Rc::get_mut(&mut shared).expect("a new block has one handle");
-        let (header, pair) = block.split_at_mut(HEADER_BYTES);
-        let numbers = [create_revision, mod_revision, version, lease];
-        for (place, number) in header[AUTHORSHIP_BYTES..].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
-        let key_bytes = u32::try_from(key.len()).expect("a key is smaller than an entry");
-        header[KEY_LENGTH_AT..].copy_from_slice(&key_bytes.to_le_bytes());
-        pair[..key.len()].copy_from_slice(key);
-        pair[key.len()..].copy_from_slice(value);
-        Self(shared)
+        Self::of(&Fields::new([create_revision, mod_revision, version, lease], key, value))
     }
 
-    /// The same version, made then and by him (the time in whole milliseconds, not before 1970).
+    /// Copies a version into a new allocation.
+    pub(super) fn of(fields: &Fields<'_>) -> Self {
+        Self::inline(fields).unwrap_or_else(|| Self::of_large(Large::new(fields.encoded()).into()))
+    }
+
+    /// A short-lived record of a valid encoding. It may keep the buffer that `encoded` is a part of.
+    pub(super) fn transient(encoded: Bytes) -> Self {
+        Self::inline(&Fields::of(&encoded))
+            .unwrap_or_else(|| Self::of_large(Large::new(encoded).into()))
+    }
+
+    fn inline(fields: &Fields<'_>) -> Option<Self> {
+        let is_small = fields.encoded_bytes() <= INLINE_BYTES_MAX;
+        is_small.then(|| Inline::new(fields))?.map(|inline| Self(Layout::Inline(inline)))
+    }
+
+    pub(super) fn of_large(large: Rc<Large>) -> Self {
+        Self(Layout::Large(large))
+    }
+
+    /// The same version with this author and time (in whole milliseconds, not before 1970).
     #[must_use]
-    pub fn by(mut self, Authorship { time, author }: Authorship) -> Self {
-        let milliseconds = (time.0 / NANOSECONDS).max(0).to_le_bytes();
-        let block = Rc::get_mut(&mut self.0).expect("a version is signed when it is made");
-        block[..TIME_BYTES].copy_from_slice(&milliseconds[..TIME_BYTES]);
-        block[TIME_BYTES..AUTHORSHIP_BYTES].copy_from_slice(&author.0.to_le_bytes());
-        self
-    }
-
-    /// Takes over a block that [`Self::block`] once was, in a checkpoint of this version. Up to the
-    /// second one blocks began behind the time, and up to the fourth one there was no author.
-    ///
-    /// # Errors
-    /// When it cannot have been one.
-    pub(crate) fn of_block(block: &[u8], version: u8) -> Result<Self, DecodeError> {
-        let error = |rule| Err(DecodeError { rule, offset: 0 });
-        let known_bytes = match version {
-            0..=2 => 0,
-            3 | 4 => TIME_BYTES,
-            _ => AUTHORSHIP_BYTES,
-        };
-        if known_bytes < AUTHORSHIP_BYTES {
-            let Some((known, rest)) = block.split_at_checked(known_bytes) else {
-                return error("a record has a truncated timestamp");
-            };
-            let unknown = &[0; AUTHORSHIP_BYTES][known_bytes..];
-            return Self::of_block(&[known, unknown, rest].concat(), u8::MAX);
-        }
-        let Some(length) = block.get(KEY_LENGTH_AT..HEADER_BYTES) else {
-            return error("a record has a truncated header");
-        };
-        let length = u32::from_le_bytes(length.try_into().expect("four bytes")) as usize;
-        if length == 0 || length > block.len() - HEADER_BYTES {
-            return error("a record's key is empty, or longer than the record");
-        }
-        let record = Self(block.into());
-        if record.create_revision() < 1 || record.mod_revision() < record.create_revision() {
-            return error("a record's revisions are out of order");
-        }
-        if record.version() < 1 {
-            return error("a record's version is below one");
-        }
-        Ok(record)
+    pub fn by(self, authorship: Authorship) -> Self {
+        let signed = self.fields().by(authorship);
+        if signed.authorship == self.fields().authorship { self } else { Self::of(&signed) }
     }
 
     /// Whether it is no version any more.
     pub(crate) fn is_forgotten(&self) -> bool {
-        self.0.is_empty()
+        matches!(&self.0, Layout::Inline(inline) if inline.is_empty())
     }
 
     /// Stands in for the version that a tombstone has ended, once a compaction has dropped that
@@ -112,83 +94,163 @@ impl Record {
         !self.is_forgotten() && self.version() != PLACEHOLDER_VERSION
     }
 
-    /// Everything: time, author, numbers, key and value.
-    pub(crate) fn block(&self) -> &[u8] {
-        &self.0
+    pub(super) fn large(&self) -> Option<&Large> {
+        match &self.0 {
+            Layout::Inline(_) => None,
+            Layout::Large(large) => Some(large),
+        }
     }
 
-    /// What clients see of it, as one block.
-    fn content(&self) -> &[u8] {
-        self.0.get(AUTHORSHIP_BYTES..).unwrap_or_default()
+    /// Whether both are handles to the same copy of a large version.
+    pub(super) fn is_same_copy(&self, other: &Self) -> bool {
+        self.large().zip(other.large()).is_some_and(|(one, other)| core::ptr::eq(one, other))
     }
 
-    /// The hash of everything but time and author.
+    /// Tells its block, if it has one, that it has left the history.
+    pub(super) fn release(&self) {
+        if let Some(large) = self.large() {
+            large.release();
+        }
+    }
+
+    #[inline]
+    fn fields(&self) -> Fields<'_> {
+        match &self.0 {
+            Layout::Inline(inline) if inline.is_empty() => Fields::default(),
+            Layout::Inline(it) => {
+                let numbers = [it.create_revision(), it.mod_revision(), it.version(), it.lease()];
+                Fields { authorship: it.authorship(), ..Fields::new(numbers, it.key(), it.value()) }
+            }
+            Layout::Large(large) => large.fields(),
+        }
+    }
+
+    /// Its size in a checkpoint, which does not depend on its layout in memory.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        match &self.0 {
+            Layout::Inline(inline) => HEADER_BYTES + inline.pair().len(),
+            Layout::Large(large) => large.encoded_bytes(),
+        }
+    }
+
+    /// Appends its size and its encoding to a checkpoint.
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        out.put_count(self.encoded_bytes());
+        self.fields().encode(|part| out.put_bytes(part));
+        self.assert_intact();
+    }
+
+    /// Stops the member if a large version no longer matches its hash, before the damage spreads.
+    /// Damage to a small one shows in the store's hash, because its own is never cached.
+    pub(super) fn assert_intact(&self) {
+        assert!(
+            self.large().is_none_or(Large::is_intact),
+            "the value of revision {} was damaged in memory. Check this host's memory, and restart \
+             the member to load its data from disk",
+            self.mod_revision()
+        );
+    }
+
+    /// The hash of its encoding without time and author.
     pub(crate) fn hash(&self) -> u64 {
-        crate::store::hash::of_block(self.content())
-    }
-
-    fn number(&self, at: usize) -> i64 {
-        let at = AUTHORSHIP_BYTES + at;
-        i64::from_le_bytes(self.0[at..at + 8].try_into().expect("eight bytes"))
-    }
-
-    fn key_bytes(&self) -> usize {
-        let length = &self.0[KEY_LENGTH_AT..HEADER_BYTES];
-        u32::from_le_bytes(length.try_into().expect("four bytes")) as usize
+        match &self.0 {
+            Layout::Inline(inline) => {
+                hash::of_joined(&self.fields().header()[AUTHORSHIP_BYTES..], inline.pair())
+            }
+            Layout::Large(large) => large.hash(),
+        }
     }
 
     /// When it was made, and by whom.
     #[must_use]
     pub fn authorship(&self) -> Authorship {
-        let mut milliseconds = [0; 8];
-        milliseconds[..TIME_BYTES].copy_from_slice(&self.0[..TIME_BYTES]);
-        let time = WallTime(i64::from_le_bytes(milliseconds).saturating_mul(NANOSECONDS));
-        let author = [self.0[TIME_BYTES], self.0[TIME_BYTES + 1]];
-        Authorship { time, author: Author(u16::from_le_bytes(author)) }
+        self.fields().authorship()
     }
 
     /// The revision that created the key.
     #[must_use]
+    #[inline]
     pub fn create_revision(&self) -> i64 {
-        self.number(0)
+        match &self.0 {
+            Layout::Inline(inline) => inline.create_revision(),
+            Layout::Large(large) => large.fields().create_revision,
+        }
     }
 
     /// The revision of this version.
     #[must_use]
+    #[inline]
     pub fn mod_revision(&self) -> i64 {
-        self.number(8)
+        match &self.0 {
+            Layout::Inline(inline) => inline.mod_revision(),
+            Layout::Large(large) => large.fields().mod_revision,
+        }
     }
 
     /// How often the key was put since its creation.
     #[must_use]
+    #[inline]
     pub fn version(&self) -> i64 {
-        self.number(16)
+        match &self.0 {
+            Layout::Inline(inline) => inline.version(),
+            Layout::Large(large) => large.fields().version,
+        }
     }
 
     /// The attached lease, or zero.
     #[must_use]
+    #[inline]
     pub fn lease(&self) -> i64 {
-        self.number(24)
+        match &self.0 {
+            Layout::Inline(inline) => inline.lease(),
+            Layout::Large(large) => large.fields().lease,
+        }
     }
 
     /// The key.
     #[must_use]
+    #[inline]
     pub fn key(&self) -> &[u8] {
-        &self.0[HEADER_BYTES..HEADER_BYTES + self.key_bytes()]
+        match &self.0 {
+            Layout::Inline(inline) => inline.key(),
+            Layout::Large(large) => large.fields().key,
+        }
     }
 
     /// The value.
     #[must_use]
+    #[inline]
     pub fn value(&self) -> &[u8] {
-        &self.0[HEADER_BYTES + self.key_bytes()..]
+        match &self.0 {
+            Layout::Inline(inline) => inline.value(),
+            Layout::Large(large) => large.fields().value,
+        }
+    }
+}
+
+impl Default for Record {
+    fn default() -> Self {
+        Self(Layout::Inline(Inline::default()))
+    }
+}
+
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Record").field(&self.fields()).finish()
     }
 }
 
 /// Two versions are the same if no client can tell them apart.
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
-        self.content() == other.content()
+        let nobody = Authorship::default();
+        self.fields().by(nobody) == other.fields().by(nobody)
     }
 }
 
 impl Eq for Record {}
+
+#[inline]
+fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+    *bytes[at..].first_chunk().expect("a record holds its fields")
+}

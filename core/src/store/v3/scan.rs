@@ -36,7 +36,7 @@ impl Scan {
         let progress = self.walk.advance(content, self.at, keys, |place| {
             let record = content.history.record(place);
             found.push(record);
-            bytes += record.block().len();
+            bytes += record.encoded_bytes();
             found.len() < records_max && bytes < bytes_max
         });
         // Records are first touched in a loop of their own, where their cache misses overlap.

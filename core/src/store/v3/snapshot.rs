@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::arena::Arena;
 use super::census::Census;
 use super::compaction::Compaction;
 use super::content::Content;
@@ -31,11 +32,14 @@ use super::hashed::Remembered;
 use super::history::{Founding, History, Placed, Slot};
 use super::key_index::{KeyIndex, Versions};
 use super::lease::{Lease, LeaseTable, Leases};
+use super::read_buffers::ReadBuffers;
+use super::record::validated;
 use super::removal::Removals;
 use super::statistics::Statistics;
 use super::watch_index::WatchIndex;
 use super::{Author, Authorship, Interval, LeaseId, Record, Revision, Store};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::limits::SLICE_KEYS;
 use crate::time::WallTime;
 
 const NANOSECONDS: i64 = 1_000_000;
@@ -185,7 +189,7 @@ impl Snapshot {
         let mut room = bytes_max.saturating_sub(out.len());
         let fits = |place: &Revision| {
             let had_room = room > 0;
-            room = room.saturating_sub(put_of(content, *place).map_or(1, |r| r.block().len()));
+            room = room.saturating_sub(put_of(content, *place).map_or(1, Record::encoded_bytes));
             had_room
         };
         let count = places().take_while(fits).count().max(1);
@@ -198,7 +202,7 @@ impl Snapshot {
             match content.history.slot(place) {
                 Slot::Put(record) => {
                     out.put_flag(true);
-                    out.put_block(record.block());
+                    record.write(out);
                 }
                 Slot::Removal(removed) => {
                     out.put_flag(false);
@@ -243,6 +247,7 @@ pub struct Loader {
     /// A key has a lease that does not exist.
     is_orphaned: bool,
     kept: Kept,
+    arena: Arena,
 }
 
 /// A key of which more changes may come.
@@ -287,7 +292,13 @@ impl Loader {
             leases: Leases::default(),
             is_orphaned: false,
             kept,
+            arena: Arena::new(SLICE_KEYS),
         })
+    }
+
+    /// The same for a store with slices of this size. Nothing may have been loaded.
+    pub(in crate::store) fn with_slices_of(self, slice_keys: usize) -> Self {
+        Self { arena: Arena::new(slice_keys), ..self }
     }
 
     /// The same, but it keeps no keys: the store that it makes has a revision and a hash, and is
@@ -336,9 +347,18 @@ impl Loader {
     /// # Errors
     /// When a snapshot cannot have written them.
     pub fn load(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
+        self.load_from(items, &ReadBuffers::default())
+    }
+
+    /// [`Self::load`] for the current chunk of `buffers`, where large records may stay.
+    pub(in crate::store) fn load_from(
+        &mut self,
+        items: &mut Reader,
+        buffers: &ReadBuffers,
+    ) -> Result<(), DecodeError> {
         while items.remaining() > 0 {
             let last = self.close();
-            let open = self.load_changes(items, None)?;
+            let open = self.load_changes(items, buffers, None)?;
             if last.is_some_and(|last| last.key() >= open.key.key()) {
                 return Err(items.error("keys are out of order"));
             }
@@ -353,10 +373,19 @@ impl Loader {
     /// # Errors
     /// See [`Self::load`].
     pub fn load_rest(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
+        self.load_rest_from(items, &ReadBuffers::default())
+    }
+
+    /// [`Self::load_rest`] for the current chunk of `buffers`.
+    pub(in crate::store) fn load_rest_from(
+        &mut self,
+        items: &mut Reader,
+        buffers: &ReadBuffers,
+    ) -> Result<(), DecodeError> {
         let open =
             self.open.take().ok_or_else(|| items.error("a continuation has no preceding key"))?;
-        self.open = Some(self.load_changes(items, Some(open))?);
-        self.load(items)
+        self.open = Some(self.load_changes(items, buffers, Some(open))?);
+        self.load_from(items, buffers)
     }
 
     /// The last key has no rest: it is counted. Returns a version that has the key.
@@ -378,6 +407,7 @@ impl Loader {
     fn load_changes(
         &mut self,
         items: &mut Reader,
+        buffers: &ReadBuffers,
         mut open: Option<Open>,
     ) -> Result<Open, DecodeError> {
         let count = items.count()?;
@@ -387,7 +417,7 @@ impl Loader {
                 return Err(items.error("the changes of a key are out of order"));
             }
             let put = items.flag()?;
-            let put = put.then(|| Record::of_block(&items.block()?, self.version)).transpose()?;
+            let put = put.then(|| self.read_record(items, buffers)).transpose()?;
             let authorship = match put {
                 Some(_) => Authorship::default(),
                 None => self.read_authorship(items)?,
@@ -412,6 +442,23 @@ impl Loader {
             }
         }
         open.filter(|_| count > 0).ok_or_else(|| items.error("a key without changes"))
+    }
+
+    fn read_record(
+        &mut self,
+        items: &mut Reader,
+        buffers: &ReadBuffers,
+    ) -> Result<Record, DecodeError> {
+        let stored = items.block()?;
+        let length = stored.len();
+        let encoded = validated(stored, self.version)?;
+        if matches!(self.kept, Kept::Places(_)) {
+            return Ok(Record::transient(encoded));
+        }
+        // The record of an older checkpoint has grown, and is not what the buffer holds.
+        let locate =
+            || buffers.locate(length, items.remaining()).filter(|_| encoded.len() == length);
+        Ok(self.arena.load(&encoded, locate))
     }
 
     /// When a tombstone was made, and by whom.
@@ -494,8 +541,9 @@ impl Loader {
                 ((KeyIndex::default(), History::starting_at(self.revision)), census)
             }
         };
-        let Self { leases, live_hash, swept, .. } = self;
-        let made = Made { index, history, leases, live_hash, swept };
+        let Self { leases, live_hash, swept, mut arena, .. } = self;
+        arena.plan();
+        let made = Made { index, history, arena, leases, live_hash, swept };
         Ok((made.store(self.compact_revision, slice_keys), census))
     }
 }
@@ -504,6 +552,7 @@ impl Loader {
 pub(super) struct Made {
     pub(super) index: KeyIndex,
     pub(super) history: History,
+    pub(super) arena: Arena,
     pub(super) leases: Leases,
     pub(super) live_hash: u64,
     /// See [`Snapshot::swept`].
@@ -513,10 +562,11 @@ pub(super) struct Made {
 impl Made {
     /// The store, which was compacted to this revision.
     pub(super) fn store(self, compact_revision: i64, slice_keys: usize) -> Store {
-        let Self { index, history, leases, live_hash, swept } = self;
+        let Self { index, history, arena, leases, live_hash, swept } = self;
         let content = Content {
             index,
             history,
+            arena,
             removals: Removals::default(),
             leases,
             live_hash,

@@ -46,6 +46,7 @@ impl Store {
     /// A blocked write, a compaction and the tasks each get a share of it, of at least one key.
     pub fn work(&mut self) -> Vec<(WorkId, Finished)> {
         self.lending.reclaim();
+        self.content.arena.reclaim();
         self.content.watches.tidy(self.slice_keys);
         self.tasks.extend(core::iter::from_fn(|| self.lending.next()));
         let mut keys = self.slice_keys;
@@ -71,6 +72,12 @@ impl Store {
             keys = (keys + share).max(1);
             let compacted = self.content.compaction.finished();
             finished.extend(compacted.map(|(work, answer)| (work, Ok(answer))));
+        }
+        if self.content.can_relocate() {
+            let mut share = keys.div_ceil(2);
+            keys -= share;
+            self.content.relocate(&mut share);
+            keys = (keys + share).max(1);
         }
         if let Some(work) = self.lending.overdrawn() {
             self.cancel(work);
@@ -172,6 +179,7 @@ impl Store {
             || self.lending.has_work()
             || self.content.watches.is_untidy()
             || self.can_sweep()
+            || self.content.can_relocate()
     }
 
     /// Nobody waits for this any more: a read is dropped, a write loses its answer only. What was

@@ -21,16 +21,28 @@ impl History {
     pub(in crate::store::v3) fn drop_value(&mut self, put: Revision, removal: Revision) -> Record {
         let record = self.record(put);
         let placeholder = Record::placeholder(put.main, record.key()).by(record.authorship());
-        let slot = Slot::Put(placeholder.clone());
+        record.release();
+        self.replace(put, Some(removal), &placeholder);
+        placeholder
+    }
+
+    /// Replaces the version at `put`, also in the removal that has deleted it.
+    pub(in crate::store::v3) fn replace(
+        &mut self,
+        put: Revision,
+        removal: Option<Revision>,
+        new: &Record,
+    ) {
+        let slot = Slot::Put(new.clone());
         self.bytes = self.bytes - slot_bytes(self.slot(put)) + slot_bytes(&slot);
         *self.slot_mut(put) = slot;
+        let Some(removal) = removal else { return };
         let Slot::Removal(removed) = self.slot_mut(removal) else {
             panic!("a tombstone belongs to a removal: {removal:?}");
         };
-        let at = removed.ended.partition_point(|ended| ended.key() < placeholder.key());
-        assert!(removed.ended[at].key() == placeholder.key(), "a removal lists what it deleted");
-        removed.ended[at] = placeholder.clone();
-        placeholder
+        let at = removed.ended.partition_point(|ended| ended.key() < new.key());
+        assert!(removed.ended[at].key() == new.key(), "a removal lists what it deleted");
+        removed.ended[at] = new.clone();
     }
 
     fn slot_mut(&mut self, place: Revision) -> &mut Slot {

@@ -75,6 +75,13 @@ impl Page {
         &self.entries
     }
 
+    /// See [`super::KeyIndex::entry_mut`].
+    pub(super) fn entry_mut(&mut self, key: &[u8]) -> Option<(&mut Record, &Versions)> {
+        let at = self.search(key).ok()?;
+        let Entry { version, versions, .. } = &mut self.entries[at];
+        Some((version, versions))
+    }
+
     /// Some of the keys, with their changes to be added to.
     pub(super) fn changes(
         &mut self,

@@ -1,6 +1,7 @@
 //! The store against a naive model, etcd's rules one by one, and the promises about long work.
 
 mod browsing;
+mod layout;
 mod model;
 mod rules;
 mod slices;

@@ -1,0 +1,122 @@
+//! A small version in one allocation, with a header that omits what most versions do not need.
+//!
+//! ```text
+//! authorship (8)  mod revision (6)  key length and flags (2)  key  value
+//! [create revision (8)  version (8)]  [lease (8)]
+//! ```
+
+use alloc::rc::Rc;
+
+use super::{AUTHORSHIP_BYTES, Fields, array};
+
+const REVISION_BITS: u32 = 48;
+const KEY_BYTES_MAX: usize = (1 << 14) - 1;
+/// It is not the first version of its key.
+const IS_REWRITE: u64 = 1 << 62;
+const HAS_LEASE: u64 = 1 << 63;
+const HEADER_BYTES: usize = AUTHORSHIP_BYTES + 8;
+
+/// The default one is empty, and has no fields.
+#[derive(Clone, Default)]
+pub(super) struct Inline(Rc<[u8]>);
+
+impl Inline {
+    /// None if the revision or the key's length does not fit the header.
+    pub(super) fn new(fields: &Fields<'_>) -> Option<Self> {
+        let &Fields { create_revision, mod_revision, version, lease, key, value, .. } = fields;
+        if mod_revision >> REVISION_BITS != 0 || key.len() > KEY_BYTES_MAX {
+            return None;
+        }
+        let is_rewrite = (create_revision, version) != (mod_revision, 1);
+        let word = mod_revision.cast_unsigned()
+            | (key.len() as u64) << REVISION_BITS
+            | if is_rewrite { IS_REWRITE } else { 0 }
+            | if lease != 0 { HAS_LEASE } else { 0 };
+        let length = HEADER_BYTES + key.len() + value.len() + trailer_bytes(word);
+        let mut bytes: Rc<[u8]> = core::iter::repeat_n(0, length).collect();
+        let (out, mut at) = (Rc::get_mut(&mut bytes)?, 0);
+        let mut put = |part: &[u8]| {
+            out[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        };
+        put(&fields.authorship);
+        put(&word.to_le_bytes());
+        put(key);
+        put(value);
+        if is_rewrite {
+            put(&create_revision.to_le_bytes());
+            put(&version.to_le_bytes());
+        }
+        if lease != 0 {
+            put(&lease.to_le_bytes());
+        }
+        Some(Self(bytes))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[inline]
+    fn word(&self) -> u64 {
+        u64::from_le_bytes(array(&self.0, AUTHORSHIP_BYTES))
+    }
+
+    #[inline]
+    fn trailer_at(&self) -> usize {
+        self.0.len() - trailer_bytes(self.word())
+    }
+
+    /// The number at an offset of the trailer, if a flag says that it is there.
+    #[inline]
+    fn optional(&self, flag: u64, at: usize) -> Option<i64> {
+        let read = || i64::from_le_bytes(array(&self.0, self.trailer_at() + at));
+        (self.word() & flag != 0).then(read)
+    }
+
+    #[inline]
+    pub(super) fn authorship(&self) -> [u8; AUTHORSHIP_BYTES] {
+        array(&self.0, 0)
+    }
+
+    #[inline]
+    pub(super) fn create_revision(&self) -> i64 {
+        self.optional(IS_REWRITE, 0).unwrap_or_else(|| self.mod_revision())
+    }
+
+    #[inline]
+    pub(super) fn mod_revision(&self) -> i64 {
+        (self.word() & ((1 << REVISION_BITS) - 1)).cast_signed()
+    }
+
+    #[inline]
+    pub(super) fn version(&self) -> i64 {
+        self.optional(IS_REWRITE, 8).unwrap_or(1)
+    }
+
+    #[inline]
+    pub(super) fn lease(&self) -> i64 {
+        self.optional(HAS_LEASE, trailer_bytes(self.word() & IS_REWRITE)).unwrap_or(0)
+    }
+
+    #[inline]
+    pub(super) fn key(&self) -> &[u8] {
+        &self.0[HEADER_BYTES..][..(self.word() >> REVISION_BITS) as usize & KEY_BYTES_MAX]
+    }
+
+    #[inline]
+    pub(super) fn value(&self) -> &[u8] {
+        &self.pair()[self.key().len()..]
+    }
+
+    /// The key, followed by the value.
+    #[inline]
+    pub(super) fn pair(&self) -> &[u8] {
+        &self.0[HEADER_BYTES..self.trailer_at()]
+    }
+}
+
+#[inline]
+fn trailer_bytes(word: u64) -> usize {
+    16 * usize::from(word & IS_REWRITE != 0) + 8 * usize::from(word & HAS_LEASE != 0)
+}
