@@ -470,6 +470,12 @@ impl Raft {
         self.state.campaigns_after = Some(initial);
     }
 
+    /// While an installed snapshot is loaded into memory, this member applies nothing, does not
+    /// campaign, and takes only few entries.
+    pub(crate) fn set_loading(&mut self, is_loading: bool) {
+        self.state.is_loading = is_loading;
+    }
+
     /// It was right after all.
     pub fn lift_fence(&mut self) {
         self.state.fenced_at = None;

@@ -46,6 +46,8 @@ pub(super) struct Common {
     pub(super) newest: Position,
     /// What was made of the log up to here is wrong: see [`Raft::fence`](super::Raft::fence).
     pub(super) fenced_at: Option<Index>,
+    /// See [`Raft::set_loading`](super::Raft::set_loading).
+    pub(super) is_loading: bool,
     /// When the term last rose by more than any message may raise it.
     pub(super) leapt_at: Option<Instant>,
     /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
@@ -80,6 +82,7 @@ impl Common {
             mark: None,
             newest: if Bug::ForgottenEntries.is_planted() { last } else { newest.max(last) },
             fenced_at: None,
+            is_loading: false,
             leapt_at: None,
             campaigns_after: None,
             is_removed: false,
@@ -131,7 +134,11 @@ impl Common {
     pub(super) fn may_campaign(&self) -> bool {
         let waits = self.log.first_change().is_some_and(|change| change <= self.commit_index);
         let is_early = self.campaigns_after.is_some_and(|term| self.log.last().term <= term);
-        self.configuration.is_voter(self.id()) && self.mark.is_none() && !waits && !is_early
+        self.configuration.is_voter(self.id())
+            && self.mark.is_none()
+            && !waits
+            && !is_early
+            && !self.is_loading
     }
 
     /// An order: sent at once. It carries a term, which must be durable even so.
@@ -176,7 +183,7 @@ impl Common {
     /// an older state. And not past a change of the configuration before a restart would know that
     /// it is committed: others rely on whoever has applied it, and the removed one goes.
     pub(super) fn applicable_index(&self) -> Index {
-        if self.fenced_at.is_some() {
+        if self.fenced_at.is_some() || self.is_loading {
             return self.applied_index;
         }
         if Bug::EarlyApply.is_planted() {
@@ -212,7 +219,10 @@ impl Common {
     /// counts: it may need more entries to become so, and its leader bounds it.
     pub(super) fn is_full(&mut self) -> bool {
         self.evict(self.applied_index);
-        let bytes_max = self.options.tail_bytes_max + self.options.uncommitted_bytes_max;
+        let bytes_max = match self.is_loading {
+            true => self.options.tail_bytes_max / RESERVE_PART,
+            false => self.options.tail_bytes_max + self.options.uncommitted_bytes_max,
+        };
         self.applied_index < self.commit_index && self.log.tail_bytes() > bytes_max
     }
 

@@ -350,6 +350,18 @@ impl Machine {
         }
     }
 
+    /// Whether the state is a placeholder, and the one before it is freed.
+    pub(super) fn awaits_load(&self) -> bool {
+        self.state.is_placeholder() && self.replaced.is_empty()
+    }
+
+    /// Replaces the placeholder by the state that it stood for.
+    pub(super) fn on_loaded(&mut self, mut state: State) {
+        assert!(self.awaits_load() && self.works() == 0, "nothing is read from a placeholder");
+        state.succeed(&mut self.state);
+        self.state = state;
+    }
+
     /// A snapshot takes the state's place. Whoever waited for work of the old one will not get it.
     pub(super) fn replace(&mut self, mut state: State, at: Position) -> Vec<RequestId> {
         assert!(at.index > self.applied.index, "a snapshot only moves the state forward");

@@ -295,7 +295,7 @@ impl Replica {
     }
 
     fn has_work(&self) -> bool {
-        let has_reads = self.reads.has_left_over() && self.raft.fenced_at().is_none();
+        let has_reads = self.reads.has_left_over() && !self.is_fenced();
         let has_others = self.storage.has_work() || self.watches.are_behind();
         self.machine.has_work(&self.raft) || has_reads || has_others
     }
@@ -446,10 +446,10 @@ impl Replica {
         }
     }
 
-    /// A received snapshot was read back from disk: it becomes the state, unless the log has
-    /// meanwhile come further.
-    fn install(&mut self, mut installed: Installed, effects: &mut Effects) {
-        let configuration = installed.state.configuration();
+    /// A received snapshot was read back from disk: its placeholder becomes the state, unless the log
+    /// has meanwhile come further.
+    fn install(&mut self, installed: Installed, effects: &mut Effects) {
+        let configuration = installed.placeholder.configuration();
         let heals = self.raft.fenced_at().is_some();
         let wanted = installed.at.index > self.machine.applied().index
             && !self.storage.outvoted.holds_back(&self.raft)
@@ -460,20 +460,20 @@ impl Replica {
             }
             return self.storage.drop_installed(&installed, effects);
         }
-        self.storage.on_installed(&installed, self.machine.state_mut(), effects);
-        installed.state.v2_mut().keep_events(self.options.v2_history_events);
+        self.storage.on_installed(&installed, self.machine.state_mut(), &self.options, effects);
+        self.raft.set_loading(true);
         if heals && let Some(leader) = self.raft.leader() {
             self.raft.chunk_received(leader, installed.snapshot(), None, &mut self.out);
         }
         // What is skipped may have ended tokens.
-        let rules = installed.state.v3_auth().revision();
+        let rules = installed.placeholder.v3_auth().revision();
         if rules != self.machine.state().v3_auth().revision() {
             self.sessions.change(self.now.monotonic, Session::AllEnded);
         }
         self.reports.begin_anew();
-        self.clock.on_stamp(self.now.monotonic, installed.at, installed.state.stamp());
+        self.clock.on_stamp(self.now.monotonic, installed.at, installed.placeholder.stamp());
         let ended = self.watches.end_all();
-        let lost = self.machine.replace(*installed.state, installed.at);
+        let lost = self.machine.replace(*installed.placeholder, installed.at);
         for id in ended {
             self.reply(id, Ok(Response::V2WatchCut), effects);
         }
@@ -481,6 +481,26 @@ impl Replica {
             self.reply(id, Err(Failure::LeaderChanged), effects);
         }
         effects.push(Effect::Members);
+    }
+
+    /// Loads the installed snapshot, once the old state is freed. If the file has become unreadable
+    /// there is no state to go back to: the member exits, and its next start loads or repairs it.
+    fn load_snapshot(&mut self, effects: &mut Effects) {
+        if !self.machine.awaits_load() {
+            return;
+        }
+        match self.storage.load(self.now.monotonic, effects) {
+            Ok(None) => {}
+            Ok(Some(mut state)) => {
+                state.v2_mut().keep_events(self.options.v2_history_events);
+                self.machine.on_loaded(state);
+                self.raft.set_loading(false);
+            }
+            Err(notice) => {
+                effects.push(Effect::Notice(notice));
+                self.stop(StopReason::Disk(Lane::Bulk, DiskFailure::Io), effects);
+            }
+        }
     }
 
     fn on_failed(
@@ -498,6 +518,10 @@ impl Replica {
 
     /// The turn has no more inputs: what was gathered leaves, what is committed is applied.
     fn on_flush(&mut self, effects: &mut Effects) {
+        self.load_snapshot(effects);
+        if self.stopped {
+            return;
+        }
         if self.proposals.have_waiting(self.now.monotonic, self.raft.leader()) {
             let (proposals, mut way) = self.way(effects);
             for (request, failure) in proposals.retry(&mut way) {
@@ -511,7 +535,7 @@ impl Replica {
         {
             self.raft.read_index(context);
         }
-        self.storage.found_state(&mut self.raft, &mut self.out, effects);
+        self.storage.complete_inbound(&mut self.raft, &mut self.out, effects);
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);
@@ -522,7 +546,7 @@ impl Replica {
         self.advance_backups(effects);
         self.submit(effects);
         self.drain_raft(effects);
-        if self.reads.len() > 0 && self.raft.fenced_at().is_none() {
+        if self.reads.len() > 0 && !self.is_fenced() {
             let last = self.raft.last();
             self.answer_reads(effects);
             // Some waited for a round to know who asks, and write something now.

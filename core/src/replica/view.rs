@@ -194,10 +194,10 @@ impl Replica {
         self.machine.state()
     }
 
-    /// Whether nobody is shown the state, because it is wrong.
+    /// Whether nobody is shown the state, because it is wrong or a snapshot is being loaded.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
-        self.raft.fenced_at().is_some()
+        self.raft.fenced_at().is_some() || self.state().is_placeholder()
     }
 
     /// The consensus state, read only: for the simulator's checkers.

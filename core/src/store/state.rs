@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use super::v2::auth::{Access, Claim};
 use super::{v2, v3};
-use crate::format::Level;
+use crate::format::{CHECKPOINT_VERSION, Level};
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::time::WallTime;
@@ -34,6 +34,7 @@ pub struct State {
     expiring: Option<WallTime>,
     next_work: u64,
     slice_keys: usize,
+    is_placeholder: bool,
 }
 
 impl State {
@@ -51,9 +52,35 @@ impl State {
         slice_keys: usize,
     ) -> Self {
         let level = particulars.level;
-        let mut state = Self { v2, v3, particulars, expiring: None, next_work: 0, slice_keys };
+        let mut state = Self {
+            v2,
+            v3,
+            particulars,
+            expiring: None,
+            next_work: 0,
+            slice_keys,
+            is_placeholder: false,
+        };
         state.raise_level(level);
         state
+    }
+
+    /// Stands in for this state while it is loaded: the same members, users and revisions, without
+    /// keys and leases. It is always blocked, so it has no hash and no checkpoint.
+    pub(super) fn placeholder(&self, slice_keys: usize) -> Self {
+        let revision = self.revision();
+        let (v3, _) = v3::Loader::new(revision, revision, CHECKPOINT_VERSION)
+            .and_then(|loader| loader.finish(slice_keys))
+            .expect("a fully compacted store may be empty");
+        let stores = (self.v2.without_nodes(), v3);
+        Self {
+            is_placeholder: true,
+            ..Self::restored(stores, self.particulars.clone(), slice_keys)
+        }
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.is_placeholder
     }
 
     fn raise_level(&mut self, level: Level) {
@@ -136,7 +163,7 @@ impl State {
     /// Whether a write must be finished by [`Self::work`] before the next entry is applied.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
-        self.expiring.is_some() || self.v3.is_blocked()
+        self.expiring.is_some() || self.v3.is_blocked() || self.is_placeholder
     }
 
     /// Nobody waits for this any more: a read is dropped, a write loses its answer only.
@@ -256,7 +283,9 @@ impl State {
 
     /// Panics if an invariant is broken; for the simulator and the fuzzer.
     pub fn check(&self) {
-        self.v2.check();
+        if !self.is_placeholder {
+            self.v2.check();
+        }
         self.v3.check();
         self.particulars.membership.check();
         self.particulars.auth.check();

@@ -26,7 +26,7 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// There is no room on the disk but for what the replica keeps for itself.
     pub(crate) is_full: bool,
-    /// The disk does not read this file at a start.
+    /// The disk does not read this file.
     pub(crate) unreadable: Option<File>,
     /// The format level that its binary supports, from its next start on.
     pub(crate) level: Level,
@@ -339,6 +339,9 @@ impl Cluster {
             Effect::Disk(lane, ticket, ops) => {
                 node.write(ops);
                 answer(lane, ticket, inputs);
+            }
+            Effect::Read(read, place) if node.unreadable == Some(place.file) => {
+                inputs.push_back(Input::Read(read, Err(DiskFailure::Io)));
             }
             Effect::Read(read, place) => {
                 inputs.push_back(Input::Read(read, Ok(node.read(place))));

@@ -4,6 +4,7 @@
 mod agreement;
 mod cluster;
 mod disk;
+mod installation;
 mod joining;
 mod leases;
 mod levels;

@@ -95,7 +95,7 @@ impl<'a> Place<'a> {
 
 /// Only tokens that somebody made take registrations, and only so many.
 fn refuse_registration(request: &Request, place: &Place<'_>, view: View<'_>) -> Option<Response> {
-    if !view.replica.has_joined() {
+    if !view.replica.has_joined() || view.replica.is_fenced() {
         return Some(plain_error(503, super::not_joined(view)));
     }
     let store = view.replica.state().v2();

@@ -146,6 +146,9 @@ impl Host {
             }
         }
         trends.note_conditions(now, holding);
+        if self.replica.is_fenced() {
+            return;
+        }
         trends.note_size(now, own.state_bytes);
         let quota = self.options.quota_bytes.unwrap_or(limits::QUOTA_BYTES_DEFAULT);
         trends.scan(now, self.replica.state().v3(), own.state_bytes > quota / 2);

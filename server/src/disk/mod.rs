@@ -37,6 +37,9 @@ pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;
 use tray::Tray;
 
+/// A longer read gets its buffer when the length of the file is known.
+const READ_BUFFER_BYTES_MAX: u64 = 4 << 20;
+
 /// What came of work on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Completion {
@@ -85,7 +88,7 @@ impl Completions {
 pub struct Disk {
     log: Arc<Tray>,
     bulk: Option<Sender<Work>>,
-    reads: Option<Sender<(ReadId, DiskRead)>>,
+    reads: Option<Sender<(ReadId, DiskRead, Vec<u8>)>>,
     completions: Receiver<Completion>,
     tally: Tally,
     threads: Vec<JoinHandle<()>>,
@@ -187,7 +190,9 @@ impl Disk {
     /// Asks for a part of a published file.
     pub fn read(&self, id: ReadId, read: DiskRead) {
         if let Some(reads) = &self.reads {
-            let _gone = reads.send((id, read));
+            // The allocator keeps free pages by thread. A snapshot must reuse those of the old state.
+            let buffer = Vec::with_capacity(read.length.min(READ_BUFFER_BYTES_MAX) as usize);
+            let _gone = reads.send((id, read, buffer));
         }
     }
 
@@ -220,9 +225,13 @@ fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHa
     Builder::new().name(name.to_owned()).spawn(body)
 }
 
-fn run_reads(paths: &Paths, wanted: &Receiver<(ReadId, DiskRead)>, completions: &Completions) {
-    for (id, wanted) in wanted {
-        let outcome = read_at(paths, wanted).map_err(|error| failure_of(&error));
+fn run_reads(
+    paths: &Paths,
+    wanted: &Receiver<(ReadId, DiskRead, Vec<u8>)>,
+    completions: &Completions,
+) {
+    for (id, wanted, buffer) in wanted {
+        let outcome = read_into(paths, wanted, buffer).map_err(|error| failure_of(&error));
         completions.give(Completion::Read(id, outcome));
     }
 }

@@ -76,8 +76,8 @@ pub(super) fn notice(notice: Notice) {
         Notice::Unreadable { file, reason } => {
             log::error!(
                 reason;
-                "{file} failed verification after it was written. A new snapshot will replace it, \
-                 and older files are kept until then. Check the disk"
+                "{file} failed verification after it was written. A new snapshot will replace it. \
+                 Check the disk"
             );
         }
         Notice::Undecided { index } => log::error!(
@@ -134,16 +134,16 @@ pub(super) fn reason(reason: StopReason) -> String {
                 .into()
         }
         StopReason::Disk(lane, failure) => {
-            let files = match lane {
-                Lane::Log => "the WAL",
-                Lane::Bulk => "a snapshot or a new WAL segment",
+            let operation = match lane {
+                Lane::Log => "a write or fsync of the WAL",
+                Lane::Bulk => "a read, write or fsync of a snapshot or a new WAL segment",
             };
             let cause = match failure {
                 DiskFailure::Full => "no space left on device",
                 DiskFailure::Io => "I/O error",
             };
             format!(
-                "a write or fsync of {files} failed ({cause}), so the member exits. Check the \
+                "{operation} failed ({cause}), so the member exits. Check the \
                  disk and restart the member"
             )
         }

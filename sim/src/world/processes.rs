@@ -188,8 +188,9 @@ pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -
         }
         StopReason::Disk(..) => {
             let how = stage.chance.pick(&[Crash::Process, Crash::Power]);
-            let has_cause =
-                stage.swarm.draws(Fault::FailedSync) || stage.swarm.draws(Fault::FullDisk);
+            let has_cause = [Fault::FailedSync, Fault::FullDisk, Fault::FailedReads]
+                .into_iter()
+                .any(|fault| stage.swarm.draws(fault));
             Rule::Recovers
                 .require(has_cause, || format!("m{seat} exits, although its disk works"))?;
             world.crash(seat, how);

@@ -232,7 +232,11 @@ impl Replica {
     fn spoil_state(&mut self) {
         let first = self.machine.state().membership().members.keys().next();
         let is_young = self.now.monotonic < Instant(0) + INTERVAL * 5;
-        if first == Some(&self.member) && is_young && self.raft.commit_index() > Index(40) {
+        if first == Some(&self.member)
+            && is_young
+            && !self.state().is_placeholder()
+            && self.raft.commit_index() > Index(40)
+        {
             self.machine.state_mut().spoil();
         }
     }

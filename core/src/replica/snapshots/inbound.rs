@@ -1,4 +1,4 @@
-//! A snapshot on its way in: checked, written, and made into a state as it comes.
+//! A snapshot on its way in: verified and written as it comes. Module `loading` makes a state of it.
 //!
 //! Chunks are taken in order; anything else is answered with how much is there, and the leader goes
 //! on from that. Only what is on disk is answered for, so that the leader's window bounds what
@@ -23,7 +23,7 @@ use crate::raft::{Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::Effects;
 use crate::replica::storage::bulk_lane::{Attempt, BulkLane, Purpose};
 use crate::store::State;
-use crate::store::checkpoint::Loader;
+use crate::store::checkpoint::{Remains, Verifier};
 use crate::time::{Duration, Instant};
 
 /// After this much silence a snapshot is given up: its sender has done so long before.
@@ -34,12 +34,12 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct Destination {
     /// The only cluster whose state is taken.
     pub(crate) cluster: ClusterId,
-    /// See [`Loader::new`].
+    /// See [`State::new`].
     pub(crate) slice_keys: usize,
 }
 
 /// # Invariants
-/// - `received` bytes from the start are loaded and on their way to the disk, without a gap.
+/// - `received` bytes from the start are verified and on their way to the disk, without a gap.
 /// - `written <= received` bytes from the start are on disk.
 pub(crate) struct Inbound {
     attempt: Attempt,
@@ -54,9 +54,8 @@ pub(crate) struct Inbound {
 }
 
 enum Stage {
-    /// What is here is loaded. Once that is everything, a state is made of it, slice by slice.
-    Receiving(Box<Loader>),
-    /// Everything is here; the disk is to make it durable.
+    Receiving(Box<Verifier>),
+    /// Everything is here; the disk is to make it durable. Holds the state's placeholder.
     Publishing(Box<State>),
 }
 
@@ -88,7 +87,7 @@ pub struct Installation {
 pub(crate) struct Installed {
     pub(crate) at: Position,
     bytes: u64,
-    pub(crate) state: Box<State>,
+    pub(crate) placeholder: Box<State>,
 }
 
 impl Installed {
@@ -122,7 +121,7 @@ impl Inbound {
             total: chunk.total,
             received: 0,
             written: 0,
-            stage: Stage::Receiving(Box::new(Loader::new(destination.slice_keys))),
+            stage: Stage::Receiving(Box::default()),
         }
     }
 
@@ -183,14 +182,14 @@ impl Inbound {
         effects: &mut Effects,
     ) -> Taken {
         self.heard_at = now;
-        let Stage::Receiving(loader) = &mut self.stage else { return Taken::Not(self.written) };
+        let Stage::Receiving(verifier) = &mut self.stage else { return Taken::Not(self.written) };
         let in_place = chunk.offset == self.received && chunk.total == self.total;
         let fits = chunk.bytes.len() as u64 <= self.total.saturating_sub(chunk.offset);
         let intact = crc32c(&chunk.bytes) == chunk.checksum;
         if !in_place || !fits || !intact || chunk.bytes.is_empty() {
             return Taken::Not(self.written);
         }
-        if loader.feed(chunk.bytes.clone()).is_err() {
+        if verifier.feed(chunk.bytes.clone()).is_err() {
             return Taken::Unusable;
         }
         self.received += chunk.bytes.len() as u64;
@@ -206,28 +205,20 @@ impl Inbound {
         self.written = written;
     }
 
-    /// Whether everything is here, and no state yet.
+    /// Whether everything is here, and [`Self::complete`] is due.
     pub(crate) fn is_founding(&self) -> bool {
         matches!(self.stage, Stage::Receiving(_)) && self.received == self.total
     }
 
-    /// Goes on to make a state of what is here, if that is everything. False if none can be made.
-    pub(crate) fn found(&mut self, bulk: &mut BulkLane, effects: &mut Effects) -> bool {
-        let (is_founding, slice_keys) = (self.is_founding(), self.destination.slice_keys);
-        match &mut self.stage {
-            Stage::Receiving(loader) if is_founding => match loader.found(slice_keys) {
-                Ok(true) => self.complete(bulk, effects).is_some(),
-                Ok(false) => true,
-                Err(_) => false,
-            },
-            _ => true,
-        }
-    }
-
-    fn complete(&mut self, bulk: &mut BulkLane, effects: &mut Effects) -> Option<()> {
-        let Stage::Receiving(loader) = &mut self.stage else { return None };
-        let loader = core::mem::replace(&mut **loader, Loader::new(1));
-        let (at, state) = loader.finish().ok()?;
+    /// Finishes the verification, and gives the file its name. None if the snapshot cannot be used.
+    pub(crate) fn complete(
+        &mut self,
+        bulk: &mut BulkLane,
+        effects: &mut Effects,
+    ) -> Option<Remains> {
+        let Stage::Receiving(verifier) = &mut self.stage else { return None };
+        let (at, remains) = core::mem::take(&mut **verifier).finish().ok()?;
+        let state = remains.placeholder(self.destination.slice_keys);
         let named = SnapshotId { index: at.index, term: at.term };
         if named != self.snapshot || state.membership().cluster != self.destination.cluster {
             return None;
@@ -235,7 +226,7 @@ impl Inbound {
         self.stage = Stage::Publishing(Box::new(state));
         let publish = DiskOp::Publish(self.file());
         bulk.submit(Purpose::ReceivedPublished(self.attempt), Vec::from([publish]), effects);
-        Some(())
+        Some(remains)
     }
 
     /// Its file, once that has its name.
@@ -247,8 +238,8 @@ impl Inbound {
     /// The file is complete on disk, and was read back.
     pub(crate) fn into_installed(self) -> Option<Installed> {
         let Published { at, bytes } = self.published();
-        let Stage::Publishing(state) = self.stage else { return None };
-        Some(Installed { at, bytes, state })
+        let Stage::Publishing(placeholder) = self.stage else { return None };
+        Some(Installed { at, bytes, placeholder })
     }
 
     /// Drops what has arrived.

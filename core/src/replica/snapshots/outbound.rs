@@ -29,6 +29,8 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 /// For so long what follows a snapshot is kept for a follower that comes no nearer (etcd).
 const KEPT_FOR: Duration = Duration::from_secs(30);
+/// The follower also gets the time to load the snapshot at this rate, when it takes only few entries.
+const LOADED_BYTES_PER_SECOND: u64 = 50 << 20;
 
 /// A published checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +191,8 @@ impl Outbound {
         self.following.retain(|member, following| {
             let matched = matched(*member).unwrap_or_default();
             if matched > following.matched {
-                (following.matched, following.until) = (matched, now + KEPT_FOR);
+                (following.matched, following.until) =
+                    (matched, following.until.max(now + KEPT_FOR));
             }
             following.until > now && matched < recent
         });
@@ -265,7 +268,8 @@ impl Outbound {
         if self.transfers.get(&from).is_some_and(|transfer| transfer.source.id() == snapshot)
             && let Some(ended) = self.transfers.remove(&from)
         {
-            let (behind, until) = (ended.source.at, ended.heard_at + KEPT_FOR);
+            let loading = Duration::from_secs(ended.source.bytes / LOADED_BYTES_PER_SECOND);
+            let (behind, until) = (ended.source.at, ended.heard_at + loading + KEPT_FOR);
             self.following.insert(from, Following { behind, matched: Index(0), until });
         }
     }

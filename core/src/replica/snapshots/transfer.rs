@@ -12,6 +12,7 @@ use crate::replica::storage::bulk_lane::{Attempt, BulkLane};
 use crate::replica::storage::checkpoints::{Checkpoints, Load};
 use crate::replica::{Effect, Effects, Message, ReadId};
 use crate::store::State;
+use crate::store::checkpoint::Remains;
 use crate::time::Instant;
 
 /// # Invariants
@@ -22,7 +23,8 @@ pub(crate) struct Transfers {
     pub(crate) outbound: Outbound,
     inbound: Option<Inbound>,
     attempts: u64,
-    /// An outvoted state is still to be set aside: no checkpoint begins, and no snapshot is completed.
+    /// An outvoted state is still to be set aside, or a snapshot is being loaded: no checkpoint
+    /// begins, and no snapshot is completed.
     pub(crate) is_held_back: bool,
 }
 
@@ -152,19 +154,18 @@ impl Transfers {
         taken
     }
 
-    /// Goes on to make a state of a snapshot that is here. If none can be made it is given up, and told.
-    pub(crate) fn found_state(
+    /// Completes a snapshot that has fully arrived. An error names one that was unusable, and is dropped.
+    pub(crate) fn complete_inbound(
         &mut self,
         bulk: &mut BulkLane,
         effects: &mut Effects,
-    ) -> Option<SnapshotId> {
-        if self.inbound.as_mut()?.found(bulk, effects) {
-            return None;
+    ) -> Option<Result<Remains, SnapshotId>> {
+        let inbound = self.inbound.as_mut().filter(|inbound| inbound.is_founding())?;
+        let outcome = inbound.complete(bulk, effects).ok_or_else(|| inbound.snapshot());
+        if outcome.is_err() {
+            self.drop_inbound(bulk, effects);
         }
-        let unusable = self.inbound.take()?;
-        let snapshot = unusable.snapshot();
-        unusable.abandon(bulk, effects);
-        Some(snapshot)
+        Some(outcome)
     }
 
     /// So much of what the leader sends is on disk: what to tell it, unless that was given up.
@@ -302,9 +303,7 @@ mod tests {
     ) -> Taken {
         let effects = &mut Effects::new();
         let taken = transfers.on_chunk(NOW, (from, chunk), DESTINATION, bulk, effects);
-        while transfers.inbound.as_ref().is_some_and(Inbound::is_founding) {
-            assert_eq!(transfers.found_state(bulk, effects), None);
-        }
+        assert!(transfers.complete_inbound(bulk, effects).is_none_or(|outcome| outcome.is_ok()));
         taken
     }
 

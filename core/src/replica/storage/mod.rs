@@ -21,6 +21,7 @@ use bytes::Bytes;
 use super::life::recovery::Parts;
 use super::life::tenure::Tenure;
 use super::snapshots::inbound::{Destination, Installation, Installed, Taken};
+use super::snapshots::loading::Loading;
 use super::snapshots::transfer::Transfers;
 use super::{Effect, Effects, Options, ReadId};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
@@ -38,12 +39,13 @@ use read_back::{ReadBack, Subject, Verdict};
 use space::Space;
 
 /// # Invariants
-/// - A disk read belongs either to `log_reads`, or to what is read back, or to a transfer.
+/// - A disk read belongs either to `log_reads`, or to what is read back or loaded, or to a transfer.
 pub(super) struct Storage {
     log: LogLane,
     bulk: BulkLane,
     transfers: Transfers,
     read_back: ReadBack,
+    loading: Option<Loading>,
     pub(super) outvoted: Outvoted,
     notes: Notes,
     space: Space,
@@ -74,6 +76,7 @@ impl Storage {
             bulk: BulkLane::new(),
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
             read_back: ReadBack::default(),
+            loading: None,
             notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
             outvoted: Outvoted::default(),
             space: Space::default(),
@@ -114,20 +117,38 @@ impl Storage {
         }
     }
 
-    /// Goes on to make a state of a snapshot that is here. The leader is told if none can be made.
-    pub(super) fn found_state(
+    /// Completes a snapshot that has fully arrived. The leader is told if it is unusable.
+    pub(super) fn complete_inbound(
         &mut self,
         raft: &mut Raft,
         out: &mut raft::Output,
         effects: &mut Effects,
     ) {
-        if self.outvoted.holds_back(raft) {
+        if self.is_held_back(raft) {
             return;
         }
-        let unusable = self.transfers.found_state(&mut self.bulk, effects);
-        if let (Some(snapshot), Some(leader)) = (unusable, raft.leader()) {
-            raft.chunk_received(leader, snapshot, None, out);
+        match (self.transfers.complete_inbound(&mut self.bulk, effects), raft.leader()) {
+            (Some(Ok(remains)), _) => self.read_back.dismantle(remains),
+            (Some(Err(snapshot)), Some(leader)) => raft.chunk_received(leader, snapshot, None, out),
+            _ => {}
         }
+    }
+
+    fn is_held_back(&self, raft: &Raft) -> bool {
+        self.outvoted.holds_back(raft) || self.loading.is_some()
+    }
+
+    /// Continues to load the installed snapshot. Returns its state when that is complete.
+    pub(super) fn load(
+        &mut self,
+        now: Instant,
+        effects: &mut Effects,
+    ) -> Result<Option<State>, Notice> {
+        let Some(loading) = &mut self.loading else { return Ok(None) };
+        let state = loading.advance(now, &mut self.next_read, effects);
+        let state = state.map_err(|reason| Notice::Unreadable { file: loading.file(), reason })?;
+        self.loading.take_if(|_| state.is_some());
+        Ok(state)
     }
 
     /// Goes on with what runs in the background: space for the log, checkpoints, transfers.
@@ -170,7 +191,7 @@ impl Storage {
         }
         self.outvoted.advance(state, &mut self.next_read, &mut self.bulk, effects);
         self.outvoted.report(raft, effects);
-        self.transfers.is_held_back = self.outvoted.holds_back(raft);
+        self.transfers.is_held_back = self.is_held_back(raft);
     }
 
     /// Writes down how far the log is committed, without waiting for it to be quiet. The next start
@@ -356,12 +377,14 @@ impl Storage {
         &mut self,
         installed: &Installed,
         old: &mut State,
+        options: &Options,
         effects: &mut Effects,
     ) {
         if !self.transfers.checkpoints.is_publishing() {
             self.transfers.checkpoints.abandon(old, &mut self.bulk, effects);
         }
         self.transfers.checkpoints.publish(installed.published());
+        self.loading = Some(Loading::new(installed.published(), options));
     }
 
     /// The received snapshot is not wanted any more.
@@ -430,6 +453,8 @@ impl Storage {
                 effects.push(Effect::Notice(Notice::Unreadable { file: read.file, reason }));
             }
             raft.entries_read(to, entries.unwrap_or_default(), out);
+        } else if let Some(loading) = self.loading.as_mut().filter(|it| it.owns(id)) {
+            loading.on_read(now, bytes);
         } else if self.outvoted.owns(id) {
             self.outvoted.on_read(now, bytes, &mut self.bulk, effects);
         } else if self.transfers.outbound.owns(id) {
@@ -529,6 +554,7 @@ impl Storage {
             self.log.deadline(),
             self.space.deadline(),
             self.read_back.deadline(),
+            self.loading.as_ref().and_then(Loading::deadline),
             self.transfers.deadline(),
             note,
         ])
@@ -536,6 +562,9 @@ impl Storage {
 
     /// The snapshot that is coming in, and will take the state's place.
     pub(crate) fn installation(&self) -> Option<Installation> {
+        if let Some(loading) = &self.loading {
+            return Some(loading.installation());
+        }
         let inbound = self.transfers.inbound()?;
         Some(inbound.installation(self.read_back.offset(Subject::Received(inbound.attempt()))))
     }

@@ -112,6 +112,11 @@ impl ReadBack {
         effects.push(Effect::Read(id, DiskRead { file: pass.file(), offset: pass.offset, length }));
     }
 
+    /// Drops in slices what another verification has left.
+    pub(crate) fn dismantle(&mut self, remains: Remains) {
+        self.remains.push(remains);
+    }
+
     /// How much of a file was read back so far.
     pub(crate) fn offset(&self, subject: Subject) -> u64 {
         self.passes.iter().find(|pass| pass.subject == subject).map_or(0, |pass| pass.offset)

@@ -62,6 +62,11 @@ impl Remains {
         self.state.stamp()
     }
 
+    /// What stands in for the checkpoint's state while that is loaded.
+    pub(crate) fn placeholder(&self, slice_keys: usize) -> State {
+        self.state.placeholder(slice_keys)
+    }
+
     /// Drops a slice of it. True when nothing large is left.
     pub fn dismantle(&mut self) -> bool {
         self.census.dismantle(SLICE_KEYS) && self.state.dismantle()

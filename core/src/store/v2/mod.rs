@@ -97,6 +97,11 @@ impl Store {
         Self::loaded(0, Tree::new(), History::default(), Auth::default())
     }
 
+    /// Only the index, the users and the roles.
+    pub(super) fn without_nodes(&self) -> Self {
+        Self::loaded(self.index, Tree::new(), History::default(), self.auth.clone())
+    }
+
     fn loaded(index: u64, tree: Tree, history: History, auth: Auth) -> Self {
         let watchers = Watchers::default();
         let statistics = Statistics::default();

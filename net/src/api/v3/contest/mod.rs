@@ -384,7 +384,7 @@ impl Contender {
 fn may_have_gone(interval: &Interval, from: &mut i64, view: View<'_>) -> bool {
     let store = view.replica.state().v3();
     let mut visits = VISITS_MAX;
-    while visits > 0 && store.is_whole_from(*from) {
+    while visits > 0 && !view.replica.is_fenced() && store.is_whole_from(*from) {
         match store.next_change(interval, *from, &mut visits) {
             Reached::Nothing(next) => {
                 *from = next;

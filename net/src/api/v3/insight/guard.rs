@@ -98,7 +98,7 @@ impl Guard {
         // The overview must still explain a bootstrap or a repair that does not end.
         let can_explain = view.replica.knows_members() || view.replica.is_repairing();
         let is_overview = self.right == Right::V3(Need::Name) && can_explain;
-        if !is_overview && !view.replica.has_caught_up() {
+        if !is_overview && (!view.replica.has_caught_up() || view.replica.is_fenced()) {
             let text = "etcdserver: this member has not yet caught up with the cluster";
             return Err(Status::new(Code::Unavailable, text));
         }

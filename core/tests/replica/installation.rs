@@ -1,0 +1,61 @@
+//! The time between freeing the old state and having loaded a snapshot.
+
+use quorra_core::disk::File;
+use quorra_core::replica::{Replica, StopReason};
+use quorra_core::time::Duration;
+
+use super::*;
+
+fn replica(cluster: &Cluster, id: MemberId) -> &Replica {
+    cluster.nodes[&id].replica.as_ref().expect("it runs")
+}
+
+fn set_unreadable(cluster: &mut Cluster, id: MemberId, file: Option<File>) {
+    cluster.nodes.get_mut(&id).expect("it is a member").unreadable = file;
+}
+
+/// A follower that has verified a snapshot, and then cannot read it.
+fn stalled_follower() -> (Cluster, MemberId) {
+    let mut cluster = Cluster::started(3);
+    let leader = cluster.leader().expect("it was started");
+    let follower = *cluster.nodes.keys().find(|id| **id != leader).expect("three members");
+    put_revision(&cluster.call(follower, put("k", b"old")));
+    cluster.kill(follower);
+    put_revision(&cluster.call(leader, put("k", b"new")));
+    cluster.is_checked = false;
+    for n in 0..1000 {
+        put_revision(&cluster.call(leader, put(&format!("k{n}"), &[7; 1000])));
+    }
+    cluster.is_checked = true;
+    cluster.start(follower);
+    cluster.wait(|it| replica(it, follower).is_fenced());
+    let installation = replica(&cluster, follower).installation().expect("it is not complete");
+    set_unreadable(&mut cluster, follower, Some(File::Checkpoint(installation.index.0)));
+    (cluster, follower)
+}
+
+#[test]
+fn reads_wait_while_a_member_holds_neither_state() {
+    let (mut cluster, follower) = stalled_follower();
+    let reads = [true, false].map(|serializable| cluster.ask(follower, range("k", serializable)));
+    let end = cluster.now.monotonic + Duration::from_secs(1);
+    cluster.wait(|it| it.now.monotonic >= end);
+    assert_eq!(replica(&cluster, follower).state().v3().live_keys(), 0);
+    assert_eq!(replica(&cluster, follower).state_hash(), None);
+    assert!(!reads.iter().any(|id| cluster.replies.contains_key(id)));
+    set_unreadable(&mut cluster, follower, None);
+    for id in reads {
+        cluster.wait(|it| it.replies.contains_key(&id));
+        assert_eq!(value_of(&cluster.replies[&id][0]), Some(b"new".to_vec()));
+    }
+}
+
+#[test]
+fn a_lasting_read_error_stops_the_member_and_its_next_start_loads_the_snapshot() {
+    let (mut cluster, follower) = stalled_follower();
+    cluster.wait(|it| matches!(it.nodes[&follower].stopped, Some(StopReason::Disk(..))));
+    set_unreadable(&mut cluster, follower, None);
+    cluster.loses_snapshots = true;
+    cluster.start(follower);
+    assert_eq!(value_of(&cluster.call(follower, range("k", true))), Some(b"new".to_vec()));
+}
