@@ -113,8 +113,12 @@ impl PartialEq for Attached {
 impl Eq for Attached {}
 
 /// The keys of a lease, in byte order. Those that a pending removal has ended may still be there.
+/// The number counts how often a key was detached.
 #[derive(Debug, Default)]
-pub(super) struct Keys(BTreeSet<Attached>);
+pub(super) struct Keys(BTreeSet<Attached>, u64);
+
+/// Changes whenever a lease loses a key. None if the lease does not exist.
+pub(super) type Generation = Option<(Index, u64)>;
 
 impl Keys {
     pub(super) fn contains(&self, key: &[u8]) -> bool {
@@ -248,6 +252,7 @@ impl Leases {
         let attached = keys.0.get(record.key()).map(|attached| attached.0.mod_revision());
         if attached == Some(record.mod_revision()) {
             keys.0.remove(record.key());
+            keys.1 += 1;
         }
     }
 
@@ -258,6 +263,10 @@ impl Leases {
         {
             keys.0.replace(Attached(new.clone()));
         }
+    }
+
+    pub(super) fn generation(&self, id: LeaseId) -> Generation {
+        Some((self.get(id)?.granted_at, self.keys.get(&id)?.1))
     }
 
     /// The keys of a lease behind `last`, each as the version that attaches it.

@@ -87,11 +87,11 @@ impl Reading {
     }
 
     /// A read of the keys that a lease has, without their values.
-    pub(super) fn of_lease(lease: LeaseId, at: Revision, revision: i64) -> Self {
+    pub(super) fn of_lease(lease: LeaseId, at: Revision, revision: i64, content: &Content) -> Self {
         let range =
             Range { keys_only: true, ..Range::of(Interval::From(Bytes::from_static(&[0]))) };
         Self {
-            walk: Walk::of_lease(lease),
+            walk: Walk::of_lease(lease, content),
             fetch_max: None,
             is_counted: false,
             fetched: 0,

@@ -64,13 +64,13 @@ impl Store {
     }
 
     /// Reads the keys that a lease has now, in their order and without values; like
-    /// [`Self::range`]. One that leaves the lease while that goes on may be missing.
+    /// [`Self::range`].
     pub fn lease_keys(&mut self, lease: LeaseId, work: WorkId) -> Option<Finished> {
         if self.content.leases.get(lease).is_none() {
             return Some(Err(Error::LeaseNotFound));
         }
         let present = self.content.history.newest();
-        let reading = Reading::of_lease(lease, present, present.main);
+        let reading = Reading::of_lease(lease, present, present.main, &self.content);
         let mut keys = self.slice_keys;
         let (answer, task) = evaluation::advance_reading(reading, &self.content, &mut keys);
         let tasks = task.map(|task| (Hole::new(), task)).into_iter().collect();

@@ -1,7 +1,10 @@
 //! A resumable walk over the live versions of an interval, or of a lease.
 
+use bytes::Bytes;
+
 use super::content::Content;
 use super::key_index::Versions;
+use super::lease::Generation;
 use super::{Interval, LeaseId, Record, Revision};
 
 /// How far a walk has come.
@@ -15,8 +18,8 @@ pub(super) struct Walk {
 #[derive(Clone, Debug)]
 enum Source {
     Interval(Interval),
-    /// Those of a lease, as they are while it goes on.
-    Lease(LeaseId),
+    /// Those of a lease, which had this generation when the walk began.
+    Lease(LeaseId, Generation),
 }
 
 /// Why a walk returned.
@@ -35,9 +38,9 @@ impl Walk {
         Self { source: Source::Interval(interval), last: None }
     }
 
-    /// Of the keys that a lease has: one that leaves it meanwhile may be missed.
-    pub(super) fn of_lease(lease: LeaseId) -> Self {
-        Self { source: Source::Lease(lease), last: None }
+    /// Of the keys that a lease has now.
+    pub(super) fn of_lease(lease: LeaseId, content: &Content) -> Self {
+        Self { source: Source::Lease(lease, content.leases.generation(lease)), last: None }
     }
 
     /// The same walk before its first key.
@@ -64,13 +67,19 @@ impl Walk {
             Source::Interval(interval) => {
                 over(content.index.range_at(interval, last, at), content, at, keys, visit)
             }
-            Source::Lease(lease) => {
-                let attached = content.leases.keys(*lease, last);
-                let known = |key: &'_ Record| content.index.versions(key.key());
-                let candidates = attached.filter_map(|key| Some((key, known(key)?)));
+            Source::Lease(lease, generation) => {
                 let has_lease = |place| content.history.record(place).lease() == lease.0;
                 let visit = |place| !has_lease(place) || visit(place);
-                over(candidates, content, at, keys, visit)
+                if content.leases.generation(*lease) == *generation {
+                    let attached = content.leases.keys(*lease, last);
+                    let known = |key: &'_ Record| content.index.versions(key.key());
+                    let candidates = attached.filter_map(|key| Some((key, known(key)?)));
+                    over(candidates, content, at, keys, visit)
+                } else {
+                    // Only the index still has the keys that the lease has lost since then.
+                    let all = Interval::From(Bytes::from_static(&[0]));
+                    over(content.index.range_at(&all, last, at), content, at, keys, visit)
+                }
             }
         };
         if let Some(seen) = seen {

@@ -258,6 +258,36 @@ fn small_writes_pass_the_end_of_a_large_lease() {
 }
 
 #[test]
+fn a_list_of_a_leases_keys_has_those_that_leave_it_meanwhile() {
+    const LEASE: LeaseId = LeaseId(7);
+    let changes: [fn(&mut Store); 3] = [
+        |store| drop(store.apply(Write::Put(put("0999", "free")), WorkId(2))),
+        |store| drop(store.revoke(LEASE, None, WorkId(2))),
+        |store| {
+            store.revoke(LEASE, None, WorkId(2));
+            let successor = Lease { ttl: 9, remaining: 0, granted_at: Index(2) };
+            assert_eq!(store.grant(LEASE, successor), Ok(()));
+        },
+    ];
+    for change in changes {
+        let mut store = store();
+        assert_eq!(
+            store.grant(LEASE, Lease { ttl: 9, remaining: 0, granted_at: Index(1) }),
+            Ok(())
+        );
+        let keys = Vec::from_iter((1..KEYS).step_by(2).map(|number| format!("{number:04}")));
+        for key in &keys {
+            store.apply(Write::Put(Put { lease: Some(Some(LEASE)), ..put(key, "v") }), WorkId(0));
+        }
+        assert_eq!(store.lease_keys(LEASE, WorkId(1)), None);
+        change(&mut store);
+        let list = drain(&mut store).0.into_iter().find(|(work, _)| *work == WorkId(1));
+        let Some((_, Ok(Answer::Range(list)))) = list else { panic!("{list:?}") };
+        assert_eq!(texts(&list), Vec::from_iter(keys.iter().map(|key| format!("{key}=v"))));
+    }
+}
+
+#[test]
 fn deleted_keys_are_skipped_by_whole_pages() {
     let mut store = store();
     store.apply(Write::DeleteRange(delete(everything())), WorkId(1));
