@@ -174,6 +174,20 @@ bugs! {
     ResignWithoutBetter,
     /// The key index keeps the old copy of a record that was moved out of a sparse block.
     HalfMovedRecord,
+    /// A write that compares a range takes the whole slice, so long reads do not advance.
+    StarvedReads,
+    /// A gap in the audit log counts only the last batch that was dropped.
+    UndercountedGap,
+    /// The audit log drops a record without counting it if another one waits in the same turn.
+    UnauditedResponse,
+    /// Periodic compaction keeps no history, whatever the retention.
+    IgnoredRetention,
+    /// The expiry of a lease revokes a newer lease with the same ID.
+    ExpiredSuccessor,
+    /// A physical compaction returns before the history is freed.
+    EarlyPhysical,
+    /// An automatic watch ID may be one that the client has chosen for another watch.
+    TakenWatchId,
 }
 
 impl Bug {

@@ -233,7 +233,7 @@ impl Coverage {
 
 /// Everything that a world should reach. The core world has no API.
 fn items(world: World) -> BTreeSet<Item> {
-    if world == World::Backup {
+    if matches!(world, World::Backup | World::Api) {
         return BTreeSet::new();
     }
     if world == World::Import {

@@ -7,7 +7,8 @@
 //! [`host_world`] drives whole hosts by the bytes of their connections. A third, the operator world,
 //! runs the production procedures on such hosts, and has rules of its own for several histories. The
 //! backup world has several clusters on one backup target.
-//! The import world runs a live import between two clusters of them.
+//! The import world runs a live import between two clusters of them. The API world sends generated
+//! requests to one host, and compares every field of the responses.
 //!
 //! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
 //! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
@@ -16,6 +17,7 @@
 //! Deliberately absent: any knowledge of how a member works inside. The worlds know the doors, the
 //! checkers know what a correct cluster shows.
 
+mod api_world;
 mod backup_target;
 mod backup_world;
 pub mod callers;

@@ -21,6 +21,8 @@ pub enum World {
     Backup,
     /// A live import from one cluster of whole hosts into another.
     Import,
+    /// One whole host under generated requests.
+    Api,
 }
 
 impl World {
@@ -33,6 +35,7 @@ impl World {
             Self::Operator => "operator",
             Self::Backup => "backup",
             Self::Import => "import",
+            Self::Api => "api",
         }
     }
 }
@@ -131,7 +134,8 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
   --world WORLD      core: replicas and messages (default); host: whole servers and bytes;
                      operator: first starts and procedures, which odd host seeds run as well;
                      backup: restores and forks, which core seeds that end in 3 run as well;
-                     import: a live import, which every fourth host seed runs as well
+                     import: a live import, which every fourth host seed runs as well;
+                     api: generated requests, which the other even host seeds run as well
   --plant BUG        plant one of the bugs below
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
@@ -245,6 +249,7 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
         "operator" => Ok(World::Operator),
         "backup" => Ok(World::Backup),
         "import" => Ok(World::Import),
+        "api" => Ok(World::Api),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }
 }

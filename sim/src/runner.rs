@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
+use crate::api_world::ApiWorld;
 use crate::backup_world::BackupWorld;
 use crate::check::memory::{self, Healed};
 use crate::check::{Rule, Under, Verdict, Violation};
@@ -132,6 +133,7 @@ fn live(seed: u64, options: &Options) -> Report {
     let next = match options.world {
         World::Host if seed % 2 == 1 => Some(World::Operator),
         World::Host if seed.is_multiple_of(4) => Some(World::Import),
+        World::Host => Some(World::Api),
         World::Core if seed % 10 == 3 => Some(World::Backup),
         _ => None,
     };
@@ -161,6 +163,11 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
             let mut world = HostWorld::of_case(seed, options.plant, &options.case, trace);
             let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm().clone(), world.trace, world.healed)
+        }
+        World::Api => {
+            let mut world = ApiWorld::of_case(seed, &options.case, trace);
+            let verdict = in_madsim(seed, async { world.run() });
+            (verdict, world.swarm, world.trace, Vec::new())
         }
         World::Backup => {
             let mut world = BackupWorld::of_case(seed, &options.case, trace);

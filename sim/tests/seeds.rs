@@ -26,6 +26,7 @@ fn remembered() -> impl Iterator<Item = (World, u64)> {
             Some("operator") => World::Operator,
             Some("backup") => World::Backup,
             Some("import") => World::Import,
+            Some("api") => World::Api,
             other => panic!("{other:?} is not a world"),
         };
         let seed = words.next().and_then(|word| word.parse().ok());
@@ -61,7 +62,9 @@ fn seeds_that_found_a_bug_find_none_any_more() {
 
 #[test]
 fn a_seed_fixes_its_world() {
-    for world in [World::Core, World::Host, World::Operator, World::Backup, World::Import] {
+    for world in
+        [World::Core, World::Host, World::Operator, World::Backup, World::Import, World::Api]
+    {
         let options = Options { twice: true, ..options(world, None) };
         let reports: Vec<Report> = (0..6).map(|seed| runner::run_seed(seed, &options)).collect();
         reports.iter().for_each(|report| passes(report, &options));

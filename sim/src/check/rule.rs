@@ -74,6 +74,9 @@ pub enum Rule {
     SameAccess,
     KeptCopy,
     TruthfulImport,
+    AutoCompaction,
+    KeyEnds,
+    Counted,
 }
 
 impl Rule {
@@ -176,6 +179,11 @@ impl Rule {
             Self::TruthfulImport => {
                 "An importing member serves current data or fails, and says what it waits for."
             }
+            Self::AutoCompaction => {
+                "Automatic compaction keeps its retention, and drops older history on time."
+            }
+            Self::KeyEnds => "Without faults, a v2 key expires on time.",
+            Self::Counted => "Metrics and statistics count what has happened.",
             Self::OneHistory => "Members of different histories never exchange entries or state.",
             Self::LastCopy => {
                 "No automatic procedure destroys the last intact copy of a committed state."

@@ -52,7 +52,7 @@ pub(crate) struct Habits {
     pub(super) table_bytes: usize,
     pub(super) uses_huffman: bool,
     /// It pings whenever data arrives, as grpc-go does to estimate the bandwidth.
-    pub(super) pings: bool,
+    pub(crate) pings: bool,
     /// It sends the headers of all new calls first, and then their bodies in reverse order.
     pub(super) interleaves: bool,
 }
@@ -63,7 +63,7 @@ impl Habits {
         Self { granted: 1 << 20, ..Self::default() }
     }
 
-    pub(super) fn draw(chance: &mut Chance) -> Self {
+    pub(crate) fn draw(chance: &mut Chance) -> Self {
         Self {
             granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
             is_stingy: chance.per_mille(400),
@@ -154,11 +154,11 @@ impl Talk {
     }
 
     /// Begins a call whose messages follow by [`Self::say`].
-    pub(super) fn open(&mut self, token: Token, call: &Call) {
+    pub(crate) fn open(&mut self, token: Token, call: &Call) {
         self.begin(token, call, true);
     }
 
-    pub(super) fn say(&mut self, token: Token, message: &[u8]) {
+    pub(crate) fn say(&mut self, token: Token, message: &[u8]) {
         let Some((id, stream)) = self.streams.iter_mut().find(|(_, it)| it.token == token) else {
             return;
         };
@@ -205,7 +205,7 @@ impl Talk {
     }
 
     /// Sends of the bodies what the windows allow.
-    pub(super) fn pump(&mut self) {
+    pub(crate) fn pump(&mut self) {
         for _ in 0..self.waiting.len() {
             let Some(id) = self.waiting.pop_front() else { return };
             let Some(stream) = self.streams.get_mut(&id) else { continue };

@@ -18,7 +18,7 @@ use super::talk::{Call, Fields, field};
 use crate::check::{Violation, require};
 use crate::history::Outcome;
 
-const FORM: &str = "application/x-www-form-urlencoded";
+pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
 const NANOS: i64 = 1_000_000_000;
 
 /// A form under construction.
@@ -209,7 +209,7 @@ fn kind(code: u64) -> Option<(ErrorKind, u16)> {
 ///
 /// # Errors
 /// When it is none.
-pub(super) fn parse(body: &[u8]) -> Result<Value, Violation> {
+pub(crate) fn parse(body: &[u8]) -> Result<Value, Violation> {
     let text = || String::from_utf8_lossy(body).into_owned();
     require(body.ends_with(b"\n"), || format!("{:?} is no line", text()))?;
     serde_json::from_slice(body).map_err(|error| Violation(format!("{error} in {:?}", text())))
@@ -264,7 +264,7 @@ fn node(value: &Value) -> Result<NodeView, Violation> {
 }
 
 /// RFC 3339 in UTC, with or without a fraction.
-fn time(text: &str) -> Option<WallTime> {
+pub(crate) fn time(text: &str) -> Option<WallTime> {
     let number = |from: usize, to: usize| text.get(from..to)?.parse::<i64>().ok();
     let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
     let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);

@@ -310,6 +310,11 @@ impl Model {
         self.event(action, view, Some(self.view(path, old)))
     }
 
+    /// The node that expires first, and when.
+    pub(crate) fn next_expiry(&self) -> Option<(WallTime, &Bytes)> {
+        self.nodes.iter().filter_map(|(key, node)| Some((node.expiration?, key))).min()
+    }
+
     /// Removes the node that is overdue for the longest time, if one is.
     pub fn expire(&mut self, now: WallTime) -> Option<Event> {
         self.clock = now;

@@ -5,6 +5,7 @@
 
 use alloc::collections::VecDeque;
 
+use crate::plant::Bug;
 use crate::time::{Duration, Instant};
 
 /// Into how many parts the time between two compactions is cut (etcd).
@@ -62,7 +63,7 @@ impl Compactor {
                     return None;
                 }
                 self.next_compaction = now + interval;
-                Some(*old)
+                Some(if Bug::IgnoredRetention.is_planted() { revision } else { *old })
             }
         }
     }

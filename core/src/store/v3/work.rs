@@ -6,6 +6,7 @@ use super::assembly::Assembly;
 use super::content::Content;
 use super::evaluation::{self, Carried, Task};
 use super::{Answer, Error, Finished, Queued, RangeAnswer, Store};
+use crate::plant::Bug;
 use crate::store::WorkId;
 
 impl Store {
@@ -62,6 +63,9 @@ impl Store {
                 finished.clear();
                 self.assemblies.remove(&work);
                 self.lending.cancel(work);
+            }
+            if Bug::StarvedReads.is_planted() {
+                return finished;
             }
         }
         if self.can_sweep() {

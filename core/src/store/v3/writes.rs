@@ -7,6 +7,7 @@ use super::statistics::Operations;
 use super::{
     Answer, Authorship, Blocked, Error, Finished, Lease, LeaseId, Put, Queued, Store, Write,
 };
+use crate::plant::Bug;
 use crate::raft::Index;
 use crate::store::WorkId;
 use crate::time::WallTime;
@@ -61,6 +62,7 @@ impl Store {
     ) -> Option<Finished> {
         assert!(!self.is_blocked(), "writes are applied one after another");
         let lease = self.content.leases.get(id);
+        let granted_at = granted_at.filter(|_| !Bug::ExpiredSuccessor.is_planted());
         let is_meant = |lease: &Lease| granted_at.is_none_or(|at| lease.granted_at == at);
         if !lease.is_some_and(is_meant) {
             return Some(Err(Error::LeaseNotFound));
@@ -107,7 +109,7 @@ impl Store {
             self.tasks.push_back(Queued { work, hole: Hole::new(), task, client: 0 });
         }
         let answer = Answer::Compact { revision: present };
-        if physical {
+        if physical && !Bug::EarlyPhysical.is_planted() {
             self.content.compaction.wait(revision, work, answer);
             return None;
         }

@@ -7,6 +7,7 @@ mod record;
 
 use bytes::{BufMut, BytesMut};
 use quorra_core::identity::MemberId;
+use quorra_core::plant::Bug;
 use quorra_core::time::WallTime;
 use serde::Serialize;
 
@@ -93,7 +94,8 @@ impl AuditLog {
     }
 
     pub(super) fn write(&mut self, now: WallTime, record: &Record, client: Client<'_>) {
-        if record.level() > self.level {
+        if record.level() > self.level || (Bug::UnauditedResponse.is_planted() && self.records > 0)
+        {
             return;
         }
         self.push(now, "request", |out| {
@@ -119,6 +121,7 @@ impl AuditLog {
             self.totals.0 += records;
         } else {
             self.totals.1 += records;
+            self.gap.take_if(|_| Bug::UndercountedGap.is_planted());
             self.gap.get_or_insert((now, 0)).1 += records;
         }
     }

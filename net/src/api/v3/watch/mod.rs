@@ -332,7 +332,7 @@ impl Watches {
     }
 
     fn free_id(&mut self) -> i64 {
-        while self.cursors.contains_key(&self.next_id) {
+        while self.cursors.contains_key(&self.next_id) && !Bug::TakenWatchId.is_planted() {
             self.next_id += 1;
         }
         self.next_id += 1;

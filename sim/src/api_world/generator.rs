@@ -1,0 +1,147 @@
+//! Fills any v3 request from its declaration. Each field is drawn without a look at the others.
+//!
+//! A field's name selects its values. The pools are small, so that requests collide and IDs are reused.
+
+use bytes::Bytes;
+use quorra_net::proto::Declared;
+use quorra_net::proto::schema::{Field, FieldKind, Slot};
+
+use super::store::Store;
+use crate::chance::Chance;
+
+/// The lease IDs that clients choose themselves.
+const LEASES: [i64; 4] = [1, 2, -3, i64::MAX];
+/// Lists are empty in messages that are nested deeper.
+const DEPTH_MAX: usize = 4;
+
+/// What recent requests have named, or the member is working on. Later requests often name it too.
+#[derive(Default)]
+pub(super) struct Aim {
+    pub(super) key: u64,
+    pub(super) revision: i64,
+    pub(super) lease: i64,
+    pub(super) path: String,
+}
+
+pub(super) struct Generator {
+    pub(super) aim: Aim,
+    pub(super) chance: Chance,
+    pub(super) keys: u64,
+    /// How many values in 1,000 fill a flow-control window.
+    pub(super) large_values: u64,
+}
+
+impl Generator {
+    pub(super) fn message<M: Declared + Default>(&mut self, store: &Store) -> M {
+        let mut message = M::default();
+        self.fill(&mut message, store, 0);
+        message
+    }
+
+    fn fill(&mut self, message: &mut dyn Declared, store: &Store, depth: usize) {
+        let descriptor = message.descriptor();
+        let (variants, mut fields): (Vec<_>, Vec<_>) =
+            descriptor.fields.iter().partition(|field| field.oneof.is_some());
+        if !variants.is_empty() {
+            fields.push(self.chance.pick(&variants));
+        }
+        for field in fields {
+            let count = match field.is_repeated {
+                true if depth > DEPTH_MAX => 0,
+                true => self.chance.pick(&[0, 0, 1, 1, 2, 4]),
+                false => usize::from(self.chance.per_mille(frequency(descriptor.name, field))),
+            };
+            for _ in 0..count {
+                let slot = message.slot(field.number).expect("the field is declared");
+                self.set(slot, field, store, depth);
+            }
+        }
+    }
+
+    fn set(&mut self, slot: Slot<'_>, field: &Field, store: &Store, depth: usize) {
+        match (slot, field.kind) {
+            (Slot::Message(inner), _) => self.fill(inner, store, depth + 1),
+            (Slot::Bool(flag), _) => *flag = true,
+            (Slot::Int32(number), FieldKind::Enum(declared)) => {
+                let is_unknown = self.chance.per_mille(20);
+                *number = if is_unknown { 9 } else { self.chance.pick(declared.values).1 };
+            }
+            (Slot::Int64(number), _) => *number = self.number(field.name, store),
+            (Slot::Bytes(bytes), _) => {
+                *bytes = match field.name {
+                    "value" => self.value().into(),
+                    "range_end" if self.chance.per_mille(500) => {
+                        self.chance.pick(&["\0", "z"]).into()
+                    }
+                    "prefix" => self.chance.pick(&["k", "k", "k1", "l"]).into(),
+                    "delimiter" | "text" | "after" => {
+                        self.chance.pick(&["1", "1", "2", "10", "a", "k1"]).into()
+                    }
+                    _ => self.key(),
+                };
+            }
+            (Slot::String(tree), _) if field.name == "tree" => *tree = "v3".into(),
+            _ => unreachable!("the generator needs values for the field {}", field.name),
+        }
+    }
+
+    fn number(&mut self, name: &str, store: &Store) -> i64 {
+        match name {
+            "lease" | "ID" => self.lease(store),
+            "TTL" => self.chance.pick(&[-1, 1, 1, 1, 1, 2, 2, 3, 60, 9_000_000_000, 9_000_000_001]),
+            "watch_id" => self.chance.pick(&[1, 1, 2, 2, 3, 4, -2, i64::MAX]),
+            "from" | "to" | "before" => self.revision(store),
+            _ if name.ends_with("revision") => self.revision(store),
+            _ => self.chance.pick(&[-1, 1, 1, 2, 3, 10, 11, i64::MAX]),
+        }
+    }
+
+    fn lease(&mut self, store: &Store) -> i64 {
+        let existing = Vec::from_iter(store.leases.keys().copied());
+        match self.chance.index(4) {
+            0 if !existing.is_empty() => self.chance.pick(&existing),
+            1 | 2 if self.aim.lease != 0 => self.aim.lease,
+            _ => self.chance.pick(&LEASES),
+        }
+    }
+
+    fn revision(&mut self, store: &Store) -> i64 {
+        if self.chance.per_mille(30) {
+            return self.chance.pick(&[-1, -2, i64::MIN, i64::MAX]);
+        }
+        let (oldest, newest) = (store.compacted().max(1), store.revision());
+        let any = self.chance.between(oldest as u64, newest as u64) as i64;
+        let near =
+            self.chance.pick(&[oldest, any, any, newest, self.aim.revision, self.aim.revision]);
+        self.aim.revision = near + self.chance.pick(&[-1, 0, 0, 0, 1]);
+        self.aim.revision
+    }
+
+    fn key(&mut self) -> Bytes {
+        if self.chance.per_mille(100) {
+            return Bytes::from_static(self.chance.pick(&[&b"\0"[..], b"k", b"k0\0", b"\xff\xff"]));
+        }
+        if self.chance.per_mille(800) {
+            self.aim.key = self.chance.between(0, self.keys);
+        }
+        format!("k{}", self.aim.key).into()
+    }
+
+    pub(super) fn value(&mut self) -> String {
+        let length = if self.chance.per_mille(self.large_values) { 5_000 } else { 1 };
+        self.chance.pick(&["a", "b", "c"]).repeat(length)
+    }
+}
+
+/// How often in 1,000 a field is set. Fields that make a request fail or return nothing are rare.
+fn frequency(message: &str, field: &Field) -> u64 {
+    match (message, field.name) {
+        (_, "key") => 995,
+        _ if field.oneof.is_some() => 995,
+        ("CompactionRequest", "revision") | (_, "ID" | "TTL" | "result" | "target") => 900,
+        ("RangeRequest" | "WatchCreateRequest", "range_end") | (_, "value" | "watch_id") => 700,
+        (_, "ignore_value" | "ignore_lease" | "count_only") => 80,
+        (_, name) if name.starts_with("min_") || name.starts_with("max_") => 80,
+        _ => 350,
+    }
+}

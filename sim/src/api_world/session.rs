@@ -1,0 +1,240 @@
+//! One run of the member, from its start to a power cut: when clients send, and when all must be done.
+
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::Write;
+use quorra_net::proto::{RangeRequest, RequestOpKind as Op};
+
+use super::clients::Activity;
+use super::server::Server;
+use super::{ApiWorld, MILLISECOND, SECOND, v2, v3};
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
+use crate::host_world::TURN;
+use crate::host_world::talk::Heard;
+
+/// The time for a start, or to finish all open calls.
+const PATIENCE: u64 = 5 * SECOND;
+
+pub(super) struct Session<'a> {
+    pub(super) world: &'a mut ApiWorld,
+    pub(super) server: Server,
+}
+
+impl Session<'_> {
+    pub(super) fn now(&self) -> u64 {
+        self.world.checker.ledger.now
+    }
+
+    /// Runs the member's next turn. If none is due before `limit`, time passes until then.
+    fn step(&mut self, limit: u64) -> Verdict {
+        let due = self.server.deadline().max(self.now() + TURN);
+        self.world.checker.ledger.now = due.min(limit);
+        if due > limit {
+            return Ok(());
+        }
+        self.world.trace.record(due, &"m0 takes a turn");
+        let heard = self.server.turn(due)?;
+        self.world.checker.follow(self.server.replica())?;
+        for part in heard {
+            if let Heard::Body(token, bytes) = &part {
+                self.world.record_response(*token, bytes);
+            }
+            self.world.checker.on_heard(part, self.server.replica())?;
+        }
+        Ok(())
+    }
+
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&mut Self) -> bool) -> Verdict {
+        let limit = self.now() + PATIENCE;
+        while !is_done(self) {
+            Rule::Answered.require(self.now() < limit, || {
+                format!(
+                    "m0 does not {what}, with the open calls {:?}",
+                    self.world.checker.calls.keys()
+                )
+            })?;
+            self.step(limit)?;
+        }
+        Ok(())
+    }
+
+    fn settle(&mut self) -> Verdict {
+        self.run_until("become idle", |Self { world, server }| {
+            let checker = &world.checker;
+            checker.calls.values().all(|call| call.is_stream())
+                && checker.leases.renewals.is_empty()
+                && checker.proposed.is_empty()
+                && server.deadline() > checker.ledger.now
+                && server.connections.iter().all(|it| it.stalled_until < checker.ledger.now)
+        })
+    }
+
+    /// Requests progress and metrics from the idle member, again if it applies an entry meanwhile.
+    fn probe(&mut self) -> Verdict {
+        for _ in 0..100 {
+            self.settle()?;
+            let states = self.world.checker.ledger.states.len();
+            self.request_progress();
+            self.scrape();
+            self.settle()?;
+            if self.world.checker.ledger.states.len() == states {
+                return Ok(());
+            }
+        }
+        Err(Rule::Idle.broken("m0 keeps proposing entries"))
+    }
+
+    pub(super) fn begin(&mut self) -> Verdict {
+        self.world.checker.calls.clear();
+        self.world.checker.follow(self.server.replica())?;
+        self.run_until("start", |Self { server, .. }| {
+            let (replica, last) = (server.replica(), server.replica().raft().last());
+            let status = replica.status();
+            status.leader.is_some()
+                && last.term == status.term
+                && last.index == status.applied_index
+                && replica.is_published()
+        })?;
+        let (now, grace) = (self.now(), nanos(self.world.swarm.knobs.election_timeout));
+        self.world.checker.leases.on_restart(now + grace);
+        self.world.checker.schedule.since = now;
+        self.connect();
+        self.settle()?;
+        self.read_everything();
+        self.probe()?;
+        self.world.checker.counters.reset();
+        Ok(())
+    }
+
+    fn read_everything(&mut self) {
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        self.send_v3(v3::Request::Op(Op::Range(all)));
+        self.send_v3(v3::Request::HashKv(Default::default()));
+        self.send_v3(v3::Request::Leases(Default::default()));
+    }
+
+    /// Sends bursts of requests for this long.
+    pub(super) fn load(&mut self, duration: u64) -> Verdict {
+        let end = self.now() + duration;
+        while self.now() < end {
+            let pause = self.world.chance.between(TURN, nanos(self.world.swarm.think_max));
+            let expiry = self.world.checker.leases.next_expiry(&self.world.checker.ledger);
+            match expiry
+                .filter(|(end, _)| (self.now() + MILLISECOND..self.now() + pause).contains(end))
+            {
+                Some((end, id)) => {
+                    let time = end - self.world.chance.between(0, MILLISECOND / 2);
+                    self.interfere_until(time)?;
+                    self.world.generator.aim.lease = id;
+                    self.burst(
+                        "bursts before an expiry",
+                        &[
+                            Activity::Lease,
+                            Activity::Lease,
+                            Activity::Lease,
+                            Activity::KeepAlive,
+                            Activity::Put,
+                        ],
+                    );
+                }
+                None => {
+                    self.interfere_until(self.now() + pause)?;
+                    self.burst("bursts at random", &self.world.mix.clone());
+                }
+            }
+        }
+        // A power cut may follow. It interrupts work in slices, and loses no entry that the models have read.
+        self.run_until("apply its log", |session| session.world.checker.proposed.is_empty())
+    }
+
+    fn burst(&mut self, name: &'static str, activities: &[Activity]) {
+        self.world.trace.count(name);
+        for _ in 0..self.world.chance.between(0, self.world.swarm.clients as u64) {
+            let activity = self.world.chance.pick(activities);
+            self.act(activity);
+        }
+    }
+
+    /// Runs the member, and aims a few bursts at what it is working on.
+    fn interfere_until(&mut self, time: u64) -> Verdict {
+        let mut bursts = 0;
+        while self.now() < time {
+            self.step(time)?;
+            if bursts < 2
+                && self.world.chance.per_mille(200)
+                && let Some((name, activities)) = self.aim()
+            {
+                self.burst(name, activities);
+                bursts += 1;
+            }
+        }
+        self.world.checker.check_overdue()
+    }
+
+    fn aim(&mut self) -> Option<(&'static str, &'static [Activity])> {
+        use Activity::{
+            Browse, Cancel, Compact, Delete, Fill, Hash, KeepAlive, Lease, Put, Range, RangeStream,
+            Txn, V2, Watch,
+        };
+
+        let (checker, aim) = (&self.world.checker, &mut self.world.generator.aim);
+        for (_, _, command) in &checker.proposed {
+            match command.body {
+                Body::LeaseRevoke { lease, .. } => {
+                    aim.lease = lease.0;
+                    return Some(("bursts at a revocation", &[Lease, Lease, KeepAlive, Put, Txn]));
+                }
+                Body::V3(Write::Compact { revision, .. }) => {
+                    aim.revision = revision.clamp(0, checker.ledger.newest().v3.revision());
+                    return Some((
+                        "bursts at a compaction",
+                        &[Range, RangeStream, Txn, Watch, Hash, Compact],
+                    ));
+                }
+                Body::V2Sync => {
+                    aim.path =
+                        String::from_utf8_lossy(checker.ledger.newest().v2.next_expiry()?.1).into();
+                    return Some(("bursts at a v2 expiry", &[V2]));
+                }
+                _ => {}
+            }
+        }
+        let state = self.server.replica().state();
+        if state.v2().listings() > 0 {
+            return Some(("bursts at a v2 listing", &[V2]));
+        }
+        let activities =
+            &[Put, Fill, Delete, Txn, Range, Compact, Hash, Browse, Lease, Watch, Cancel];
+        state.has_work().then_some(("bursts at work in slices", activities))
+    }
+
+    /// Changes v2 keys while a list of all of them waits for its reader.
+    pub(super) fn list_slowly(&mut self) -> Verdict {
+        // These sort first, and fill the connection's buffer.
+        for letter in ["a", "b", "c", "d"] {
+            self.send_v2(v2::Request::new("POST", "/0", "value", &letter.repeat(40_000)));
+        }
+        self.settle()?;
+        let end = self.now() + SECOND / 2;
+        self.server.connections.iter_mut().for_each(|it| it.stalled_until = end);
+        self.send_v2(v2::Request::new("GET", "/", "recursive", "true"));
+        while self.now() < end {
+            self.interfere_until(self.now() + SECOND / 20)?;
+            self.act(Activity::V2);
+        }
+        Ok(())
+    }
+
+    /// Leaves the member alone until its timers have fired, and checks that nothing is left to do.
+    pub(super) fn finish(&mut self) -> Verdict {
+        self.settle()?;
+        let end = self.now() + self.world.checker.schedule.compaction_delay() + 3 * SECOND;
+        while self.now() < end {
+            self.step(end)?;
+            self.world.checker.check_overdue()?;
+        }
+        self.read_everything();
+        self.probe()?;
+        self.world.checker.check_idle()
+    }
+}
