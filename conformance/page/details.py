@@ -1,5 +1,10 @@
 """Steps of the tour that check what the views show in detail. Each takes the tour's visitor and a filled cluster."""
 
+import contextlib
+import urllib.error
+
+from cluster import encoded, until
+
 
 def charts(visitor, cluster):
     """Charts have axes and units, and show their values to a pointer and to the arrow keys."""
@@ -53,3 +58,53 @@ def lease_filter(visitor, cluster):
     visitor.enter(cluster.url() + "/ui/#/key?key=/services/web/2", "10.0.0.8")
     visitor.choose("0000000000abc0fa")
     visitor.read("Showing 1 of 251 leases.")
+
+
+def long_revisions(visitor, cluster):
+    """Each restore adds a billion to the revision. Such a number stays on one line, inside its column."""
+    for view, cell in (("keys?prefix=/app/", "td.revision"), ("watch?prefix=/app/&from=1", ".events td.number")):
+        visitor.enter(f"{cluster.url()}/ui/#/{view}", "motd")
+        assert visitor.run(f"""(cell => {{
+            cell.textContent = '12,000,000,221';
+            const text = new Range();
+            text.selectNodeContents(cell);
+            return text.getClientRects().length === 1 && cell.scrollWidth <= cell.clientWidth;
+        }})(document.querySelector('{cell}'))"""), view
+
+
+def client_load(visitor, cluster, user):
+    """A user reads, and is denied writes, at another member than the dashboard's."""
+    def is_over():
+        cluster.ask("kv/range", {"key": encoded(f"/{user}/a")}, cluster.names[1])
+        with contextlib.suppress(urllib.error.HTTPError):
+            cluster.ask("kv/put", {"key": encoded("/forbidden")}, cluster.names[1])
+        return not visitor.run("document.body.innerText.includes('Counting')")
+
+    def is_counted():
+        visitor.choose("Count by client")
+        until("the count", is_over)
+        rows = visitor.run("[...document.querySelectorAll('.load tr')].map(row => [...row.cells].map(it => it.textContent))")
+        return any((name, writes) == (user, "0") and "0" not in (reads, denied) for name, writes, reads, denied, _ in rows)
+
+    cluster.log_in(user)
+    visitor.turn_to("Health")
+    until("the user's reads and denied writes", is_counted)
+    visitor.judge("client-load", "Load on the cluster")
+    cluster.log_in("root")
+
+
+def late_author(visitor, cluster):
+    """A change that arrives while the authors of earlier ones are being fetched gets its author too."""
+    visitor.go(cluster.url() + "/ui/#/watch?prefix=/late/")
+    visitor.read("Nothing has changed")
+    visitor.run("""plain = fetch; resume = null; fetch = async (url, options) => {
+        if (url.endsWith('changes')) await new Promise(it => { resume = it; fetch = plain; });
+        return plain(url, options);
+    }""")
+    cluster.put("/late/1", "")
+    visitor.wait("!!resume")
+    cluster.put("/late/2", "")
+    cluster.revision()
+    visitor.run("resume()")
+    visitor.read("/late/1", "/late/2")
+    assert visitor.run("[...document.querySelectorAll('td.author')].map(it => it.textContent)") == ["root", "root"]

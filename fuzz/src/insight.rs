@@ -44,6 +44,7 @@ pub fn run(bytes: &[u8]) {
         both::<TimelineRequest>("Timeline", bytes),
         both::<SeriesRequest>("Series", bytes),
         both::<TopRequest>("Top", bytes),
+        both::<ClusterTopRequest>("ClusterTop", bytes),
     ];
     for (number, request) in (1..).zip(requests.as_flattened()) {
         let connection = ConnectionId(2 * number);

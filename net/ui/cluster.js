@@ -1,6 +1,6 @@
 // The first page: one sentence, the picture of the members, and the three things that matter.
 
-import { bytes, clock, copies, count, every, h, many, mark, name, s, visible } from './dom.js';
+import { bytes, clock, copies, count, every, h, many, mark, name, s, visible, when } from './dom.js';
 import { memberButton } from './edits.js';
 import { address } from './places.js';
 import { call } from './server.js';
@@ -124,6 +124,9 @@ function table(now, page) {
   return { node, live };
 }
 
+/** The times to which the continuous backup can be restored. */
+export const restorable = ({ from, until }) => (until ? `${from ? `from ${when(Number(from))} ` : ''}until ${when(Number(until))}` : 'unknown');
+
 const words = { bad: 'Critical', warn: 'Warning', note: 'Info' };
 export const urgency = (one) => h('span.level', mark(one.level), words[one.level]);
 
@@ -157,6 +160,7 @@ export async function cluster(page) {
   const frame = h('figure.picture');
   const verdict = h('h1.verdict');
   const then = h('p.then');
+  const backup = h('p.soft.backup');
   let now = whole(page.now);
   let silent = null;
   let lastLed = '';
@@ -178,6 +182,7 @@ export async function cluster(page) {
       frame.replaceChildren(picture.node, figures.node);
       if (page.edit && now.leader && now.leader !== now.answers) frame.append(h('p.more.small', 'To transfer leadership, open the dashboard of the leader, ', visible(now.leader), '.'));
     }
+    backup.textContent = now.backup ? `Continuous backup: ${now.backup.until ? `restorable ${restorable(now.backup)}` : 'no restorable point is known yet'}.` : '';
     drawn = wanted;
     live.forEach((update) => update(now));
   };
@@ -205,6 +210,7 @@ export async function cluster(page) {
   return [
     h('div.top.first', verdict, copies(() => 'etcdctl endpoint status -w table', 'overview')),
     then,
+    backup,
     frame,
     worth,
   ];

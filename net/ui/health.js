@@ -1,11 +1,12 @@
 // What is wrong and what mends it; how the last quarter of an hour went; who led, and why that changed.
 
 import { axisTop, nearest, path, points, timeTicks } from './chart.js';
-import { findings, urgency } from './cluster.js';
-import { bytes, choice, clock, command, copies, count, every, h, name, s, set, visible, when } from './dom.js';
+import { findings, restorable, urgency } from './cluster.js';
+import { bytes, choice, clock, command, copies, count, every, h, s, set, visible, when } from './dom.js';
+import { load } from './load.js';
 import { call } from './server.js';
 import { timeline } from './timeline.js';
-import { escaped, keyOf } from './values.js';
+import { escaped } from './values.js';
 
 /** The times that plots can span, in seconds. */
 const spans = { '5 minutes': 300, '15 minutes': 900, '2 hours': 7200, '24 hours': 86400 };
@@ -79,25 +80,6 @@ function plot() {
   return { update, node: h('figure.plot', caption, h('div.chart', h('div', { 'aria-hidden': 'true' }, values, times), area), legend) };
 }
 
-/** Where the load of this member comes from. It counts only while it is asked, so the reader has to ask. */
-function load({ signal, now }) {
-  const result = h('div', { role: 'status' });
-  const measure = async (by, title) => {
-    result.replaceChildren(h('p.soft', 'Counting requests for two seconds…'));
-    try {
-      const { rows = [] } = await call('top', { by, seconds: 2, limit: 10 }, signal);
-      result.replaceChildren(!rows.length ? h('p.soft', 'This member received no request for a key in those two seconds.') : h('table.list.load',
-        h('thead', h('tr', h('th', title), ['Writes/s', 'Reads/s', 'Denied/s', 'Bytes/s'].map((one) => h('th.number', one)))),
-        h('tbody', rows.map((row) => h('tr', h('td', name(keyOf(row.name))),
-          [count(row.writes ?? 0), count(row.reads ?? 0), count(row.denied ?? 0), bytes(Math.round(row.bytes ?? 0))].map((one) => h('td.number', one)))))));
-    } catch (error) {
-      result.replaceChildren(h('p.soft', error.kind === 'denied' ? 'This needs the root role.' : escaped(error.message)));
-    }
-  };
-  return h('section', h('div.top', h('h2', 'Load on ', visible(now.answers)), ['Prefix', 'Key', 'Client'].map((title) =>
-    h('button', { type: 'button', onclick: () => measure(title.toLowerCase(), title) }, `Count by ${title.toLowerCase()}`))), result);
-}
-
 export async function health(page) {
   const { signal, now, given } = page;
   const item = (one) => {
@@ -136,7 +118,7 @@ export async function health(page) {
     const { disk, memory, memory_limit: limit } = members.find((one) => one.name === answers) ?? {};
     facts.replaceChildren(...[['Leader', visible(leader || 'none')], ['Term', count(term)], ['Revision', count(revision)], ['Storage quota', disk !== undefined && `${Math.floor(disk)} % used`],
       ['Memory', memory !== undefined && `${bytes(memory)} of ${bytes(limit)}`],
-      ['Restorable', backup && (backup.until ? `${backup.from ? `${when(Number(backup.from))} to` : 'until'} ${when(Number(backup.until))}` : 'unknown')],
+      ['Restorable', backup && restorable(backup)],
       ['Backup verified', backup && (backup.verified ? when(Number(backup.verified)) : 'not yet')]]
       .flatMap(([what, is]) => (is ? h('div', h('dt', what), h('dd', is)) : [])));
   };
@@ -145,8 +127,8 @@ export async function health(page) {
     h('div.top', h('h1', 'Health'), copies(() => 'quorractl doctor', 'findings')),
     facts,
     wrong,
+    load(page),
     h('section', h('div.top', h('h2', 'Metrics of ', visible(now.answers)), choice('Time range', Object.keys(spans).map((one) => [one, one]), chosen(), choose)), plots),
     led,
-    load(page),
   ];
 }

@@ -75,8 +75,14 @@ export async function instead(error, page) {
   }
   if (error.kind === 'denied' && user()) {
     const ranges = await mine().catch(() => []);
+    // A view that was opened without a prefix starts at what the user can read.
+    const isStart = ['keys', 'watch'].includes(page.name) && !page.given.prefix && !page.given.find && ranges.length > 0;
+    if (isStart && ranges.length === 1 && ranges[0].folder) {
+      location.replace(address(page.name, { ...page.given, prefix: ranges[0].folder }));
+      return loading();
+    }
     const change = h('button', { type: 'button', onclick: () => change.replaceWith(form(again)) }, 'Log in as another user');
-    return say('Permission denied', ['You are logged in as ', visible(user()), '. ', ranges.length ? ['This user can read ', links(ranges, page.name), '.'] : 'This user has no read permission on any key.'], change);
+    return say(isStart ? 'Choose where to start' : 'Permission denied', ['You are logged in as ', visible(user()), '. ', ranges.length ? ['This user can read ', links(ranges, page.name), '.'] : 'This user has no read permission on any key.'], change);
   }
   return say('The request failed', visible(error.message), h('button', { type: 'button', onclick: again }, 'Retry'));
 }

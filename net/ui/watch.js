@@ -59,24 +59,26 @@ export async function watch(page) {
   /** The watch does not say who it was; one question for all new rows does. */
   async function authors(rows) {
     const open = rows.filter((one) => one.live);
+    if (open.length > fast) open.forEach((one) => (one.live = false));
     if (!open.length || open.length > fast) return;
     const { changes = [] } = await call('changes', { prefix: base64(prefix), from: open[0].revision, to: open.at(-1).revision, limit: open.length }, signal).catch(() => ({}));
     const known = new Map(changes.map(fromChange).map((one) => [`${one.revision} ${one.key}`, one]));
     for (const one of open) Object.assign(one, known.get(`${one.revision} ${one.key}`), { live: false });
   }
+  /** Rows that still wait for their authors stay held. */
   function release() {
-    if (!held.length) return;
+    const ready = rate() > fast ? held.splice(0) : held.splice(0, held.findLastIndex((one) => !one.live) + 1);
+    if (!ready.length) return;
     const stop = body.querySelector('[tabindex="0"]');
-    listed = [...held.reverse(), ...listed].slice(0, kept);
+    listed = [...ready.reverse(), ...listed].slice(0, kept);
     body.parentNode?.classList.toggle('anonymous', isAnonymous());
-    body.prepend(...pages.cut(listed).slice(0, held.length).map(line));
+    body.prepend(...pages.cut(listed).slice(0, ready.length).map(line));
     while (body.children.length > shown) body.lastChild.remove();
     if (!stop?.isConnected) body.querySelector('[tabindex]')?.setAttribute('tabindex', 0);
-    held = [];
   }
   function tell() {
     pause.textContent = paused ? 'Resume' : 'Pause';
-    const words = trouble || (held.length ? `Paused while you read: ${held.length === kept ? 'at least ' : ''}${many(held.length, 'new change')}.`
+    const words = trouble || (held.length && reading() ? `Paused while you read: ${held.length === kept ? 'at least ' : ''}${many(held.length, 'new change')}.`
       : rate() > fast ? `${count(rate())} writes/s. Only the newest are listed, but all are counted.` : body.children.length ? 'Watching v3 keys.' : 'Watching v3 keys. Nothing has changed yet.');
     if (state.textContent !== words) state.textContent = words;
     if (announced.textContent !== trouble) announced.textContent = trouble;
@@ -174,7 +176,7 @@ export async function watch(page) {
   walk(body, (row) => (location.hash = row.dataset.to));
 
   const field = h('input.path', { type: 'text', value: prefix, placeholder: 'Prefix to watch (empty for all keys)', 'aria-label': 'Prefix', spellcheck: 'false' });
-  const start = h('input', { type: 'text', value: given.from ?? '', placeholder: 'now', 'aria-label': 'From revision', size: 10, inputmode: 'numeric', pattern: '[0-9]*' });
+  const start = h('input', { type: 'text', value: given.from ?? '', placeholder: 'last 300', 'aria-label': 'From revision', size: 10, inputmode: 'numeric', pattern: '[0-9]*' });
   return [
     h('h1.hidden', 'Watch'),
     h('form.top', { onsubmit: (submitted) => {

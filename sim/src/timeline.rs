@@ -108,7 +108,9 @@ impl Timeline {
         }
         let new = story.count - std::mem::replace(&mut known.copied, story.count);
         for event in story.events.iter().rev().take(new as usize).rev() {
-            let Some(about) = self.members.get(&event.member).copied() else { continue };
+            let member =
+                if matches!(event.kind, Happening::Members(_)) { me } else { event.member };
+            let Some(about) = self.members.get(&member).copied() else { continue };
             let (kind, mut text) = event.words(&name(about));
             if event.kind == Happening::Away && self.seats[&about].down.is_none() {
                 text = format!("{text} to {}", name(seat));

@@ -40,6 +40,7 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "key.js": "text/javascript; charset=utf-8",
     "keys.js": "text/javascript; charset=utf-8",
     "leases.js": "text/javascript; charset=utf-8",
+    "load.js": "text/javascript; charset=utf-8",
     "places.js": "text/javascript; charset=utf-8",
     "rights.js": "text/javascript; charset=utf-8",
     "rows.js": "text/javascript; charset=utf-8",

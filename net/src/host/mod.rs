@@ -52,6 +52,7 @@ mod key;
 mod leaving;
 mod long_compares;
 mod observing;
+mod peer_top;
 mod publish;
 mod shortage;
 mod slow_log;
@@ -78,6 +79,7 @@ use self::debut::Debut;
 use self::ending::Ending;
 use self::event_log::EventLog;
 use self::observing::Observer;
+use self::peer_top::PeerTop;
 use self::publish::Publish;
 use self::shortage::Shortage;
 pub use self::slow_log::SlowThresholds;
@@ -131,6 +133,7 @@ pub struct Host {
     slow: Option<SlowThresholds>,
     complaints: Complaints,
     observer: Observer,
+    peer_top: PeerTop,
     event_log: EventLog,
     /// `--enable-v2` was not given, so the replicated state may close the v2 API.
     is_v2_implicit: bool,
@@ -200,6 +203,7 @@ impl Host {
             slow: None,
             complaints: Complaints::default(),
             observer: Observer::new(now.monotonic),
+            peer_top: PeerTop::default(),
             event_log: EventLog::default(),
             is_v2_implicit: false,
             key_is_asked: false,
@@ -383,6 +387,7 @@ impl Host {
             self.debut.deadline(),
             self.admission.deadline(),
             self.ending.deadline(),
+            self.peer_top.deadline(),
         ])
     }
 
@@ -508,6 +513,7 @@ impl Host {
             log.flush(now.wall);
             self.statistics.audited = log.totals;
         }
+        self.advance_peer_top(now.monotonic);
         self.name_writable();
         if let Some(spans) = self.statistics.requests.tracer.as_ref().and_then(Tracer::take_ended) {
             self.actions.push_back(Action::Trace(spans));

@@ -13,6 +13,7 @@ use super::*;
 mod access;
 mod clients;
 mod cluster;
+mod cluster_views;
 mod contests;
 mod findings;
 mod greed;

@@ -43,7 +43,7 @@ pub use self::order::Order;
 use self::versions::Versions;
 use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Signed};
-use super::message;
+use super::{TopMessage, message};
 use crate::machine::{ConnectionId, Level};
 use crate::statistics::{DiskHang, Vitals};
 
@@ -66,6 +66,7 @@ pub struct Links {
     peers: BTreeMap<MemberId, Peer>,
     connections: BTreeMap<ConnectionId, Connection>,
     orders: VecDeque<Order>,
+    tops: VecDeque<(MemberId, TopMessage)>,
     disk_hangs: BTreeMap<MemberId, DiskHang>,
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
@@ -113,6 +114,7 @@ impl Links {
             peers: BTreeMap::new(),
             connections: BTreeMap::new(),
             orders: VecDeque::new(),
+            tops: VecDeque::new(),
             disk_hangs: BTreeMap::new(),
             writable: Vec::new(),
             keys: Keys::default(),
@@ -412,6 +414,7 @@ impl Links {
                     }
                 }
                 (Role::Incoming(id, _), _) => {
+                    self.tops.extend(TopMessage::decode(&frame)?.map(|top| (id, top)));
                     let message = message::decode(frame)?;
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
@@ -485,6 +488,25 @@ impl Links {
         if self.output(connection).len() < OUTPUT_BYTES_MAX {
             self.put(now, connection, |out| message::put_vitals(out, vitals, hang));
         }
+    }
+
+    /// Returns whether the message was queued. A response can be long, so it avoids the heartbeats' lane.
+    pub(crate) fn send_top(&mut self, now: Instant, to: MemberId, message: &TopMessage) -> bool {
+        let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
+            self.outgoing(to, Lane::Bulk).as_deref()
+        else {
+            return false;
+        };
+        let may_send = !self.is_unchecked(to) && self.output(connection).len() < OUTPUT_BYTES_MAX;
+        if may_send {
+            self.put(now, connection, |out| message.encode(out));
+        }
+        may_send
+    }
+
+    /// The next such message that a peer has sent.
+    pub(crate) fn next_top(&mut self) -> Option<(MemberId, TopMessage)> {
+        self.tops.pop_front()
     }
 
     fn put(&mut self, now: Instant, connection: ConnectionId, put: impl FnOnce(&mut BytesMut)) {

@@ -29,9 +29,11 @@ mod golden;
 mod handshake;
 mod links;
 mod message;
+mod top;
 
 pub use frame::{FRAME_HEADER_BYTES, Frame, Kind, next as next_frame, reseal};
 pub use frame::{MAGIC, is_magic_so_far};
 pub use handshake::{Hello, Lane, Rejection, Welcome};
 pub use links::{Links, Marks, Order};
 pub use message::{decode, encode};
+pub(crate) use top::TopMessage;

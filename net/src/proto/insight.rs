@@ -380,6 +380,25 @@ messages! {
         4 rows: Vec<Load>,
     }
 
+    /// The fields are the same as in TopRequest, except that `by` cannot be "size".
+    ClusterTopRequest {
+        1 by: String,
+        2 depth: i64,
+        3 seconds: i64,
+        4 limit: i64,
+    }
+
+    /// The sum of the members' TopResponses.
+    ClusterTopResponse {
+        1 member: String,
+        2 total: f64,
+        3 error: f64,
+        /// Highest load first. By client, highest cost first.
+        4 rows: Vec<Load>,
+        /// The names of the members that are not counted: unreachable, busy, or older than 0.3.0.
+        5 missing: Vec<String>,
+    }
+
     /// The load on a prefix, key or client. Except by size, bytes, writes and reads are per second.
     Load {
         /// Truncated to 512 bytes.

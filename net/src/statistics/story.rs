@@ -13,6 +13,7 @@ use quorra_core::store::membership::Membership;
 use quorra_core::time::{Duration, WallTime};
 
 use super::ring::push;
+use super::roster::Roster;
 
 const REIGNS_MAX: usize = 256;
 const EVENTS_MAX: usize = 4_096;
@@ -131,8 +132,7 @@ pub struct Story {
     reason: Option<&'static str>,
     /// The last term for which somebody was heard to ask for votes.
     election: Option<Term>,
-    /// How many members there were at the last look, and how many of them voted.
-    members: Option<(usize, usize)>,
+    roster: Roster,
 }
 
 impl Story {
@@ -243,18 +243,41 @@ impl Story {
         }
     }
 
-    /// These are the members, as `me` knows them. It is kept if their number has changed, or the voters'.
-    pub fn counted(&mut self, now: WallTime, me: MemberId, membership: &Membership) {
+    /// These are the members. Each one that was added, promoted or removed is kept.
+    pub fn counted(&mut self, now: WallTime, _me: MemberId, membership: &Membership) {
         let members = &membership.members;
         let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
-        if self.members.replace((all, voters)).is_some_and(|was| was != (all, voters)) {
-            self.happened(now, me, (Happening::Members(voters), all as u64));
+        for member in self.roster.update(now, membership) {
+            if !members.contains_key(&member) {
+                // Its outage ends with its membership.
+                self.returned(now, member);
+            }
+            self.happened(now, member, (Happening::Members(voters), all as u64));
         }
     }
 
     /// A member is not connected any more.
     pub fn lost(&mut self, now: WallTime, member: MemberId) {
-        self.happened(now, member, (Happening::Away, 0));
+        if self.roster.former_name(member).is_none() {
+            self.happened(now, member, (Happening::Away, 0));
+        }
+    }
+
+    /// What to call a removed member. Its replacement may have the same name.
+    pub(crate) fn former_name(&self, member: MemberId) -> Option<String> {
+        let name = self.roster.former_name(member).filter(|name| !name.is_empty())?;
+        Some(format!("former {name}"))
+    }
+
+    /// [`Event::words`], and for a membership change also what it was.
+    pub(crate) fn words(&self, event: &Event, name: &str) -> (&'static str, String) {
+        let (kind, mut text) = event.words(name);
+        if matches!(event.kind, Happening::Members(_))
+            && let Some(change) = self.roster.describe(event.time, event.member, name)
+        {
+            text = format!("{change} {text}");
+        }
+        (kind, text)
     }
 
     fn campaigned(&mut self, now: WallTime, member: MemberId, term: Term) {

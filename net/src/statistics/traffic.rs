@@ -13,6 +13,8 @@ use quorra_core::replica::RequestId;
 use quorra_core::store::v3::Watcher;
 use quorra_core::time::Instant;
 
+use super::survey::Surveys;
+
 const COUNTERS: usize = 256;
 /// Longer names are cut, so that all counters fit one answer.
 const NAME_BYTES_MAX: usize = 512;
@@ -33,6 +35,7 @@ pub struct Measurements {
     /// No answer to a request before this one is waited for.
     first_read: Cell<Option<RequestId>>,
     permits: Rc<()>,
+    pub(crate) surveys: Surveys,
 }
 
 impl Measurements {

@@ -38,6 +38,7 @@ mod upgrade;
 mod watch;
 
 pub(super) use format::Format;
+pub(crate) use insight::Top;
 pub use parse::logged_write;
 pub(super) use rights::are_open;
 pub(crate) use services::methods;

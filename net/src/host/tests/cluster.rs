@@ -92,19 +92,28 @@ impl Cluster {
 
     /// Asks the gateway, and lets time pass until it answers.
     pub(super) fn post(&mut self, place: usize, path: &str, body: &Value) -> Value {
+        let call = self.send(place, path, body);
+        self.response(call)
+    }
+
+    pub(super) fn send(&mut self, place: usize, path: &str, body: &Value) -> End {
         let (id, body) = (self.accept(place, Listener::Client), body.to_string());
         let length = body.len();
         let text = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
         self.turn(place, Input::Received(id, text.as_bytes()));
+        (place, id)
+    }
+
+    pub(super) fn response(&mut self, call: End) -> Value {
         for _ in 0..10_000 {
-            if let Some(answer) = self.answers.remove(&(place, id)) {
+            if let Some(answer) = self.answers.remove(&call) {
                 let answer = String::from_utf8(answer).expect("text");
                 let (_, body) = answer.split_once("\r\n\r\n").expect("a head");
                 return serde_json::from_str(body).expect("JSON");
             }
             self.run(Duration::from_millis(1));
         }
-        panic!("{path} is not answered");
+        panic!("{call:?} is not answered");
     }
 
     pub(super) fn run(&mut self, duration: Duration) {

@@ -107,7 +107,9 @@ fn a_learner_that_is_never_started_is_stuck() {
     cluster.run(20 * SECOND);
     cluster.finds(0, &["learner-stuck"]);
     let timeline = cluster.post(0, "quorra/timeline", &json!({ "since": 40_000 }));
-    assert_eq!(timeline["events"][0]["text"], "The cluster has 2 members, 1 of them voting");
+    let added = timeline["events"][0]["member"].as_str().expect("a name");
+    let text = format!("{added} was added. The cluster has 2 members, 1 of them voting");
+    assert_eq!(timeline["events"][0]["text"], text);
     let later = cluster.post(0, "quorra/timeline", &json!({ "since": 600_000 }));
     assert_eq!(later["events"], json!([]));
 }

@@ -292,7 +292,9 @@ fn top_names_keys_of_v2_to_its_root_alone() {
     let mut driver = Driver::new();
     driver.guard_v2();
     for login in ["", &basic("bob", "b")] {
-        assert_eq!(driver.gateway("quorra/top", login, &json!({ "by": "key" }))["code"], 7);
+        for path in ["quorra/top", "quorra/clustertop"] {
+            assert_eq!(driver.gateway(path, login, &json!({ "by": "key" }))["code"], 7);
+        }
     }
     driver.look(C, "top", &basic("root", "r"), r#"{"by":"key"}"#);
     ask(&mut driver, "PUT /v2/keys/secret?value=1", &basic("root", "r"), "");

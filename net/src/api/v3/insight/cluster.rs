@@ -194,7 +194,8 @@ impl Query for TimelineRequest {
 
     fn step(&self, told: &mut Option<Cursor>, view: View<'_>) -> Step<TimelineResponse> {
         let (standing, story) = (Standing::of(view), &view.statistics.story);
-        let (now, name) = (millis(view.now.wall), |member| standing.name(member));
+        let now = millis(view.now.wall);
+        let name = |member| story.former_name(member).unwrap_or_else(|| standing.name(member));
         let since = WallTime(self.since.saturating_mul(MILLISECOND));
         let excerpt = match told.replace(story.cursor()) {
             Some(told) => story.since(&told, name),
@@ -209,7 +210,7 @@ impl Query for TimelineRequest {
         });
         let events = excerpt.events.iter().map(|event| {
             let member = name(event.member);
-            let (kind, text) = event.words(&member);
+            let (kind, text) = story.words(event, &member);
             let to = if event.lasts() { Some(now) } else { event.to.map(millis) };
             Event { time: millis(event.time), to, member, kind: kind.into(), text }
         });

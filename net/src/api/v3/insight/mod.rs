@@ -2,13 +2,15 @@
 //! of `quorractl` stand on it; `docs/reference/diagnostics-api.md` is the contract.
 //!
 //! Every call reads what this member knows by itself, within bounds; the replica is asked for
-//! nothing but whether the caller may. So all of them work without a leader.
+//! nothing but whether the caller may. So all of them work without a leader. Only `ClusterTop`
+//! also waits for the other members.
 //!
 //! A call goes in steps, most in one. **Its caller is judged anew before each step**, so a stream
 //! or a measurement ends with his rights. A stream's message is made when there is room for it:
 //! whoever reads slowly gets fewer, and nothing piles up.
 
 mod cluster;
+mod cluster_top;
 #[cfg(test)]
 mod contract;
 mod findings;
@@ -26,6 +28,7 @@ use quorra_core::time::{Duration, Instant, WallTime};
 
 pub(super) use self::cluster::span;
 use self::guard::{Guard, Right};
+pub(crate) use self::top::Top;
 use super::errors;
 use super::method::Flow::{self, ServerStream, Unary};
 use super::method::{Method, reads};
@@ -59,6 +62,7 @@ pub(super) const METHODS: &[Method] = &[
     method("Timeline", &handler::<TimelineRequest>(ServerStream), &["/quorra/timeline"]),
     method("Series", &handler::<SeriesRequest>(Unary), &["/quorra/series"]),
     method("Top", &handler::<TopRequest>(Unary), &["/quorra/top"]),
+    method("ClusterTop", &handler::<ClusterTopRequest>(Unary), &["/quorra/clustertop"]),
 ];
 
 const fn method(name: &'static str, handler: &'static Lasting, paths: &'static [&str]) -> Method {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-use quorra_core::replica::Need;
+use quorra_core::replica::{Need, Replica};
 use quorra_core::time::{Duration, Instant};
 
 use super::{Query, Right, Step, bounded, rows};
@@ -13,7 +13,7 @@ use crate::api::View;
 use crate::grpc::{Code, Status};
 use crate::host::KEYS_PER_REQUEST;
 use crate::proto::insight::{Load, TopRequest, TopResponse};
-use crate::statistics::{Grouping, Phase, Sizes, Traffic};
+use crate::statistics::{Grouping, Measurements, Phase, Sizes, Traffic};
 
 const DEPTH: usize = 2;
 const DEPTH_MAX: usize = 32;
@@ -34,17 +34,14 @@ impl Query for TopRequest {
 
     fn step(&self, top: &mut Option<Top>, view: View<'_>) -> Step<TopResponse> {
         let Some(top) = top else {
-            *top = Some(Top::begin(self, view)?);
+            *top = Some(Top::begin(self, &view.statistics.top, view.now.monotonic)?);
             return Ok(None);
         };
-        Ok(top.advance(rows(self.limit), view))
+        Ok(top.advance(rows(self.limit), view.replica, view.now.monotonic))
     }
 
     fn next_step(&self, top: &Option<Top>, now: Instant) -> Option<Instant> {
-        Some(match top {
-            Some(Top { subject: Subject::Traffic { to, .. }, .. }) if now < *to => *to,
-            _ => now + PAUSE,
-        })
+        Some(top.as_ref().map_or(now + PAUSE, |top| top.next_step(now)))
     }
 }
 
@@ -65,7 +62,7 @@ fn depth(asked: &TopRequest) -> usize {
 
 /// A measurement that is under way.
 #[derive(Debug)]
-pub(super) struct Top {
+pub(crate) struct Top {
     subject: Subject,
     _permit: Rc<()>,
 }
@@ -77,24 +74,38 @@ enum Subject {
 }
 
 impl Top {
-    fn begin(asked: &TopRequest, view: View<'_>) -> Result<Self, Status> {
+    pub(crate) fn begin(
+        asked: &TopRequest,
+        all: &Measurements,
+        from: Instant,
+    ) -> Result<Self, Status> {
         let text = "too many top requests are running: try again later";
         let busy = || Status::new(Code::ResourceExhausted, text);
-        let permit = view.statistics.top.permit().ok_or_else(busy)?;
-        let from = view.now.monotonic;
+        let permit = all.permit().ok_or_else(busy)?;
         let to = from + Duration::from_secs(asked.seconds.clamp(1, SECONDS_MAX).unsigned_abs());
         let subject = match grouping(asked)? {
-            Some(by) => Subject::Traffic { traffic: view.statistics.top.begin(by, from), from, to },
+            Some(by) => Subject::Traffic { traffic: all.begin(by, from), from, to },
             None => Subject::Sizes(Sizes::new(depth(asked))),
         };
         Ok(Self { subject, _permit: permit })
     }
 
-    fn advance(&mut self, rows: usize, view: View<'_>) -> Option<TopResponse> {
-        let now = view.now.monotonic;
+    pub(crate) fn next_step(&self, now: Instant) -> Instant {
+        match self.subject {
+            Subject::Traffic { to, .. } if now < to => to,
+            _ => now + PAUSE,
+        }
+    }
+
+    pub(crate) fn advance(
+        &mut self,
+        rows: usize,
+        replica: &Replica,
+        now: Instant,
+    ) -> Option<TopResponse> {
         match &mut self.subject {
             Subject::Sizes(sizes) => {
-                sizes.advance(view.replica.state().v3()).then(|| largest(sizes, rows, view))
+                sizes.advance(replica.state().v3()).then(|| largest(sizes, rows, replica))
             }
             Subject::Traffic { traffic, from, to } => {
                 let mut traffic = traffic.borrow_mut();
@@ -102,13 +113,13 @@ impl Top {
                     (traffic.phase, *to) = (Phase::Watchers(None), now);
                 }
                 let is_done = traffic.phase == Phase::Done;
-                is_done.then(|| heaviest(&traffic, to.since(*from), rows, view))
+                is_done.then(|| heaviest(&traffic, to.since(*from), rows, replica))
             }
         }
     }
 }
 
-fn heaviest(traffic: &Traffic, took: Duration, rows: usize, view: View<'_>) -> TopResponse {
+fn heaviest(traffic: &Traffic, took: Duration, rows: usize, replica: &Replica) -> TopResponse {
     let rate = |count: u64| count as f64 / took.as_secs_f64();
     let mut loads: Vec<_> = traffic.loads.iter().collect();
     loads.sort_by_key(|(_, load)| Reverse((load.operations(), load.watchers)));
@@ -125,14 +136,14 @@ fn heaviest(traffic: &Traffic, took: Duration, rows: usize, view: View<'_>) -> T
         cost: traffic.is_by_client().then(|| rate(load.cost) / KEYS_PER_REQUEST as f64),
     });
     TopResponse {
-        member: view.replica.id().to_string(),
+        member: replica.id().to_string(),
         total: rate(traffic.operations),
         error: Some(rate(traffic.error(None))),
         rows: rows.collect(),
     }
 }
 
-fn largest(sizes: &Sizes, rows: usize, view: View<'_>) -> TopResponse {
+fn largest(sizes: &Sizes, rows: usize, replica: &Replica) -> TopResponse {
     let rows = sizes.largest.iter().rev().take(rows).map(|size| Load {
         name: size.prefix.clone().into(),
         share: size.bytes as f64 / sizes.bytes.max(1) as f64,
@@ -140,6 +151,6 @@ fn largest(sizes: &Sizes, rows: usize, view: View<'_>) -> TopResponse {
         keys: Some(size.keys),
         ..Load::default()
     });
-    let member = view.replica.id().to_string();
+    let member = replica.id().to_string();
     TopResponse { member, total: sizes.bytes as f64, error: None, rows: rows.collect() }
 }
