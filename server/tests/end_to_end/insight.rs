@@ -220,6 +220,17 @@ fn a_user_learns_that_nobody_leads() {
 }
 
 #[test]
+fn an_empty_history_mentions_the_compaction_that_may_have_dropped_it() {
+    let cluster = Cluster::start("insight_compacted", 1);
+    let say = |line: &str| said(&cluster.endpoints(), line, 0);
+    assert!(!say("history k").contains("compaction"));
+    for line in ["put k v", "del k", "put other v", "compaction --physical 4"] {
+        say(line);
+    }
+    assert!(say("history k").contains("deleted before the compaction at revision 4"));
+}
+
+#[test]
 fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
     let cluster = Cluster::start("insight_leases", 1);
     let say = |line: &str, code| said(&cluster.endpoints(), line, code);

@@ -46,7 +46,16 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         return Ok(writeln!(out, "{told}")?);
     }
     if versions.is_empty() {
-        return Ok(writeln!(out, "The key {} has no history.", go::quote(key.as_bytes()))?);
+        writeln!(out, "The key {} has no history.", go::quote(key.as_bytes()))?;
+        let compacted = number(&told["header"]["compact_revision"]);
+        if compacted > 0 {
+            writeln!(
+                out,
+                "It may have been deleted before the compaction at revision {compacted}. Check the \
+                 audit log, or restore it with \"quorractl undo --from-backup\"."
+            )?;
+        }
+        return Ok(());
     }
     writeln!(out, "{:>12}  {:<23}  {:<16}  {:>9}", "REVISION", "TIME (UTC)", "AUTHOR", "BYTES")?;
     for version in versions {
