@@ -13,7 +13,7 @@ use crate::snapshots::{ask, facts, fill, quorractl, read, restore};
 pub(crate) const ETCD: &str = "/usr/bin/etcd";
 
 pub(crate) fn has_etcd() -> bool {
-    is_installed() && Path::new(ETCD).exists()
+    is_installed() && crate::skipped::has_tool(ETCD, Path::new(ETCD).exists())
 }
 
 fn put(member: &Member, value: &str) {

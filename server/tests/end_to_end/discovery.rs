@@ -200,7 +200,7 @@ impl Etcd {
             .stderr(log.expect("the test's directory takes files"))
             .spawn();
         if child.is_err() {
-            eprintln!("skipped: etcd is not installed");
+            crate::skipped::missing_tool("etcd");
         }
         child.ok().map(Self)
     }

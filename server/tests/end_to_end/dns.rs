@@ -54,9 +54,7 @@ fn room() -> Option<&'static [&'static str]> {
     };
     for program in ["dnsmasq", "ip", "unshare", "curl"] {
         if !has(program) {
-            eprintln!(
-                "skipped: {program} is not installed (dnsmasq-base, iproute2, util-linux, curl)"
-            );
+            crate::skipped::missing_tool(program);
             return None;
         }
     }
@@ -67,7 +65,7 @@ fn room() -> Option<&'static [&'static str]> {
     };
     let found = ROOMS.iter().find(permitted).copied();
     if found.is_none() {
-        eprintln!("skipped: this system permits no namespaces");
+        crate::skipped::report("this system permits no namespaces");
     }
     found
 }

@@ -28,11 +28,7 @@ pub(crate) fn etcdctl(api: &str, endpoints: &str, arguments: &[&str], input: &st
 }
 
 pub(crate) fn is_installed() -> bool {
-    let version = Command::new("etcdctl").arg("--help").output().is_ok();
-    if !version {
-        eprintln!("etcdctl is not installed: its part is left out");
-    }
-    version
+    crate::skipped::has_tool("etcdctl", Command::new("etcdctl").arg("--help").output().is_ok())
 }
 
 #[test]

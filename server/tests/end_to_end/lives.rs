@@ -59,8 +59,9 @@ fn a_member_starts_again_with_all_that_it_acknowledged() {
     let mut left = lives.unwrap_or(3);
     while left > 0 {
         let directory = Directory::new("lives-volume");
-        let volume =
-            Volume::new(directory.path()).inspect_err(|why| println!("NO POWER CUTS: {why}")).ok();
+        let volume = Volume::new(directory.path())
+            .inspect_err(|why| crate::skipped::report(&format!("NO POWER CUTS: {why}")))
+            .ok();
         let data_dir = volume.as_ref().map_or_else(|| directory.path(), Volume::path).join("data");
         let mut cluster =
             Cluster::new("lives", 1).with(&["--data-dir", &data_dir.to_string_lossy()]);

@@ -35,6 +35,7 @@ mod quorractl_edges;
 mod reference;
 mod released_data;
 mod secrets;
+mod skipped;
 mod snapshots;
 mod start_up;
 mod tls;

@@ -174,7 +174,7 @@ fn etcd_itself_may_stand_behind_a_proxy() {
             let _etcd = Etcd(child);
             pass_everything(&directory, &urls[1], &urls[0]);
         }
-        Err(error) => eprintln!("etcd: {error}: it is not installed here"),
+        Err(_) => crate::skipped::missing_tool("etcd"),
     }
 }
 

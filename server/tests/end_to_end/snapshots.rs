@@ -213,7 +213,11 @@ pub(crate) struct Etcd(std::process::Child);
 impl Etcd {
     /// With its etcdctl.
     pub(crate) fn is_installed() -> bool {
-        is_installed() && Command::new("etcd").arg("--version").output().is_ok()
+        is_installed()
+            && crate::skipped::has_tool(
+                "etcd",
+                Command::new("etcd").arg("--version").output().is_ok(),
+            )
     }
 
     pub(crate) fn start(member: &Member) -> Self {

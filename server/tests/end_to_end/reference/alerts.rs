@@ -28,7 +28,7 @@ fn promtool_accepts_the_rules_where_it_is_installed() {
         let output = match promtool.args(arguments).current_dir(in_repository("packaging")).output()
         {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return eprintln!("skipped: promtool is not installed");
+                return crate::skipped::missing_tool("promtool");
             }
             output => output.expect("promtool runs"),
         };

@@ -19,11 +19,7 @@ impl<'a> Tool<'a> {
     }
 
     fn is_installed(&self) -> bool {
-        let found = Command::new(self.name).arg("--help").output().is_ok();
-        if !found {
-            eprintln!("{} is not installed: its part is left out", self.name);
-        }
-        found
+        crate::skipped::has_tool(self.name, Command::new(self.name).arg("--help").output().is_ok())
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -132,7 +128,7 @@ fn a_server_name_with_a_port_is_ignored() {
             .stdin(fs::File::open(&request).expect("it was written"))
             .output();
         let Ok(output) = output else {
-            return eprintln!("openssl is not installed: its part is left out");
+            return crate::skipped::missing_tool("openssl");
         };
         assert!(String::from_utf8_lossy(&output.stdout).contains("etcdserver"), "{output:?}");
     }
