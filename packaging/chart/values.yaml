@@ -67,6 +67,12 @@ env:
   # Scaling from 1 to 5 adds four learners at once.
   ETCD_MAX_LEARNERS: "4"
 
+# A ConfigMap with the Grafana dashboard, for Grafana's dashboard sidecar.
+grafanaDashboard:
+  enabled: false
+  # The labels that the sidecar selects. Empty means grafana_dashboard: "1".
+  labels: {}
+
 # The DNS domain of the Kubernetes cluster. It cannot be changed after the install.
 clusterDomain: cluster.local
 
