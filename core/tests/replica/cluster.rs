@@ -26,7 +26,7 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// There is no room on the disk but for what the replica keeps for itself.
     pub(crate) is_full: bool,
-    /// The disk does not read this file.
+    /// The disk does not read this file at a start.
     pub(crate) unreadable: Option<File>,
     /// The format level that its binary supports, from its next start on.
     pub(crate) level: Level,
@@ -52,6 +52,8 @@ pub(crate) struct Cluster {
     pub(crate) learners: LearnerPolicy,
     /// Parts of snapshots are lost on their way.
     pub(crate) loses_snapshots: bool,
+    /// Reads fail while a verified snapshot is loaded.
+    pub(crate) fails_loading: bool,
     /// For the members that start from now on.
     pub(crate) lease_checkpoint_interval: Option<Duration>,
     /// What operators were told.
@@ -93,6 +95,7 @@ impl Cluster {
             is_strict: true,
             learners: LearnerPolicy::default(),
             loses_snapshots: false,
+            fails_loading: false,
             lease_checkpoint_interval: None,
             notices: Vec::new(),
             members,
@@ -187,7 +190,8 @@ impl Cluster {
             .map(|(file, bytes)| Found { file: *file, length: bytes.len() as u64 })
             .collect();
         let options = self.options(id.0 * 1000 + starts, starts);
-        let mut recovery = Recovery::start(options, found, Some(bootstrap), self.now);
+        let mut recovery =
+            Recovery::start(options, found, Some(bootstrap), self.now);
         if self.alone {
             recovery = recovery.forcing_new_cluster();
         }
@@ -340,7 +344,9 @@ impl Cluster {
                 node.write(ops);
                 answer(lane, ticket, inputs);
             }
-            Effect::Read(read, place) if node.unreadable == Some(place.file) => {
+            Effect::Read(read, _)
+                if self.fails_loading && node.replica.as_ref().is_some_and(Replica::is_fenced) =>
+            {
                 inputs.push_back(Input::Read(read, Err(DiskFailure::Io)));
             }
             Effect::Read(read, place) => {

@@ -1,6 +1,5 @@
 //! The time between freeing the old state and having loaded a snapshot.
 
-use quorra_core::disk::File;
 use quorra_core::replica::{Replica, StopReason};
 use quorra_core::time::Duration;
 
@@ -8,10 +7,6 @@ use super::*;
 
 fn replica(cluster: &Cluster, id: MemberId) -> &Replica {
     cluster.nodes[&id].replica.as_ref().expect("it runs")
-}
-
-fn set_unreadable(cluster: &mut Cluster, id: MemberId, file: Option<File>) {
-    cluster.nodes.get_mut(&id).expect("it is a member").unreadable = file;
 }
 
 /// A follower that has verified a snapshot, and then cannot read it.
@@ -23,14 +18,14 @@ fn stalled_follower() -> (Cluster, MemberId) {
     cluster.kill(follower);
     put_revision(&cluster.call(leader, put("k", b"new")));
     cluster.is_checked = false;
-    for n in 0..1000 {
-        put_revision(&cluster.call(leader, put(&format!("k{n}"), &[7; 1000])));
+    for n in 0..100 {
+        put_revision(&cluster.call(leader, put(&format!("k{n}"), &[7; 10_000])));
     }
-    cluster.is_checked = true;
+    cluster.fails_loading = true;
     cluster.start(follower);
     cluster.wait(|it| replica(it, follower).is_fenced());
-    let installation = replica(&cluster, follower).installation().expect("it is not complete");
-    set_unreadable(&mut cluster, follower, Some(File::Checkpoint(installation.index.0)));
+    replica(&cluster, follower).check();
+    assert!(replica(&cluster, follower).is_installing());
     (cluster, follower)
 }
 
@@ -43,7 +38,7 @@ fn reads_wait_while_a_member_holds_neither_state() {
     assert_eq!(replica(&cluster, follower).state().v3().live_keys(), 0);
     assert_eq!(replica(&cluster, follower).state_hash(), None);
     assert!(!reads.iter().any(|id| cluster.replies.contains_key(id)));
-    set_unreadable(&mut cluster, follower, None);
+    cluster.fails_loading = false;
     for id in reads {
         cluster.wait(|it| it.replies.contains_key(&id));
         assert_eq!(value_of(&cluster.replies[&id][0]), Some(b"new".to_vec()));
@@ -54,7 +49,7 @@ fn reads_wait_while_a_member_holds_neither_state() {
 fn a_lasting_read_error_stops_the_member_and_its_next_start_loads_the_snapshot() {
     let (mut cluster, follower) = stalled_follower();
     cluster.wait(|it| matches!(it.nodes[&follower].stopped, Some(StopReason::Disk(..))));
-    set_unreadable(&mut cluster, follower, None);
+    cluster.fails_loading = false;
     cluster.loses_snapshots = true;
     cluster.start(follower);
     assert_eq!(value_of(&cluster.call(follower, range("k", true))), Some(b"new".to_vec()));

@@ -136,7 +136,9 @@ pub(super) fn reason(reason: StopReason) -> String {
         StopReason::Disk(lane, failure) => {
             let operation = match lane {
                 Lane::Log => "a write or fsync of the WAL",
-                Lane::Bulk => "a read, write or fsync of a snapshot or a new WAL segment",
+                Lane::Bulk => {
+                    "a write or fsync of a snapshot or a new WAL segment, or a read of a snapshot,"
+                }
             };
             let cause = match failure {
                 DiskFailure::Full => "no space left on device",

@@ -10,7 +10,15 @@ impl State {
     /// The first part in which two states differ. Neither may have unfinished writes.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Option<&'static str> {
-        let Self { v2, v3, particulars, expiring: _, next_work: _, slice_keys: _ } = self;
+        let Self {
+            v2,
+            v3,
+            particulars,
+            expiring: _,
+            next_work: _,
+            slice_keys: _,
+            is_placeholder: _,
+        } = self;
         let Particulars {
             membership,
             cluster_version,

@@ -84,6 +84,19 @@ impl Guard {
         })
     }
 
+    /// Fails unless the member has a state that may be shown.
+    pub(super) fn check_state(&self, view: View<'_>) -> Result<(), Status> {
+        // It may not know yet who may see what; and what it has may be wrong.
+        // The overview must still explain a bootstrap or a repair that does not end.
+        let can_explain = view.replica.knows_members() || view.replica.is_repairing();
+        let is_overview = self.right == Right::V3(Need::Name) && can_explain;
+        if !is_overview && (!view.replica.has_caught_up() || view.replica.is_fenced()) {
+            let text = "etcdserver: this member has not yet caught up with the cluster";
+            return Err(Status::new(Code::Unavailable, text));
+        }
+        Ok(())
+    }
+
     pub(super) fn judge(&mut self, reply: Option<Reply>, view: View<'_>) -> Result<(), Status> {
         let said = reply.map(|reply| reply.outcome).transpose().map_err(errors::of_replica)?;
         let is_permitted_by_v3 = matches!(said, Some(Content::Done));
@@ -94,14 +107,7 @@ impl Guard {
             }
             _ => {}
         }
-        // It may not know yet who may see what; and what it has may be wrong.
-        // The overview must still explain a bootstrap or a repair that does not end.
-        let can_explain = view.replica.knows_members() || view.replica.is_repairing();
-        let is_overview = self.right == Right::V3(Need::Name) && can_explain;
-        if !is_overview && (!view.replica.has_caught_up() || view.replica.is_fenced()) {
-            let text = "etcdserver: this member has not yet caught up with the cluster";
-            return Err(Status::new(Code::Unavailable, text));
-        }
+        self.check_state(view)?;
         let auth = view.replica.state().v2().auth();
         let is_permitted = match (&self.right, &self.said) {
             _ if self.need_of_v3(view).is_some() => is_permitted_by_v3,

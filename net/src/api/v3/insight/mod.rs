@@ -203,6 +203,9 @@ impl<Q: Query> Exchange for Call<Q> {
             return Outcome::Wait;
         }
         self.stage = Stage::Time;
+        if let Err(status) = self.guard.check_state(view) {
+            return self.stream.end(Err(status), view);
+        }
         match self.query.step(&mut self.state, view) {
             Ok(Some(response)) => {
                 let mut out = BytesMut::new();
