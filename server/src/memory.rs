@@ -18,6 +18,9 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// How often the limit of the cgroup is read.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Version 1 of cgroups reports a number above this where there is no limit.
+const UNLIMITED_BYTES: u64 = 1 << 62;
+
 /// The memory of this process.
 #[derive(Debug)]
 pub struct Memory {
@@ -91,23 +94,41 @@ pub(crate) fn field_bytes(text: &str, name: &str) -> Option<u64> {
 /// the path may be the host's; then the mounted root is the container's own group.
 fn group_bytes(groups: &str, root: &Path) -> Option<u64> {
     // Above `memory.high` the process is throttled until it is of no use.
-    least_limit(groups, root, &["memory.max", "memory.high"])
+    least_limit(groups, root, &["memory.max", "memory.high"], &["memory.limit_in_bytes"])
 }
 
-/// The limit at which the kernel kills this process.
-pub(crate) fn group_bytes_max() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    least_limit(&groups, Path::new("/sys/fs/cgroup"), &["memory.max"])
+/// The limits of a cgroup at which the kernel kills a process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct GroupLimits {
+    pub(crate) memory: Option<u64>,
+    pub(crate) swap: Option<u64>,
 }
 
-/// `files` are the limits of version 2 that count.
-fn least_limit(groups: &str, root: &Path, files: &[&str]) -> Option<u64> {
+impl GroupLimits {
+    /// Those of this process.
+    pub(crate) fn own() -> Self {
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Self::read(&groups, Path::new("/sys/fs/cgroup"))
+    }
+
+    fn read(groups: &str, root: &Path) -> Self {
+        let memory = least_limit(groups, root, &["memory.max"], &["memory.limit_in_bytes"]);
+        // Version 1 limits the sum of memory and swap.
+        let sum = least_limit(groups, root, &[], &["memory.memsw.limit_in_bytes"]);
+        let rest = sum.filter(|sum| *sum < UNLIMITED_BYTES).zip(memory);
+        let rest = rest.map(|(sum, memory)| sum.saturating_sub(memory));
+        Self { memory, swap: least_limit(groups, root, &["memory.swap.max"], &[]).or(rest) }
+    }
+}
+
+/// `files` are the limits of version 2 that count, and `v1_files` those of version 1.
+fn least_limit(groups: &str, root: &Path, files: &[&str], v1_files: &[&str]) -> Option<u64> {
     let limits = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, path) = (parts.next().unwrap_or_default(), parts.next().unwrap_or("/"));
         let (mount, names) = match controllers {
             "" => (root.to_path_buf(), files),
-            _ => (root.join("memory"), &["memory.limit_in_bytes"][..]),
+            _ => (root.join("memory"), v1_files),
         };
         let counts = controllers.is_empty() || controllers.split(',').any(|name| name == "memory");
         let around: Vec<_> = Path::new(path.trim_start_matches('/')).ancestors().collect();
@@ -173,6 +194,13 @@ mod tests {
         ];
         for (groups, expected) in rows {
             assert_eq!(group_bytes(groups, &root), expected, "{groups}");
+        }
+        group("a", "memory.swap.max", "0\n");
+        group("memory/a", "memory.memsw.limit_in_bytes", "7500\n");
+        for (groups, expected) in
+            [("0::/a/b", Some(0)), ("0::/", None), ("9:memory:/a/b", Some(500))]
+        {
+            assert_eq!(GroupLimits::read(groups, &root).swap, expected, "{groups}");
         }
         fs::remove_dir_all(&root).expect("it was made above");
     }

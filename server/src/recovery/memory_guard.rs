@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::progress::Progress;
 use crate::logging::FATAL;
-use crate::memory::{field_bytes, group_bytes_max};
+use crate::memory::{GroupLimits, field_bytes};
 
 /// Recovery allocates a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -28,7 +28,7 @@ pub(super) struct MemoryGuard {
 impl MemoryGuard {
     pub(super) fn start(progress: Arc<Progress>) -> io::Result<Self> {
         let (running, ended) = channel();
-        let group = group_bytes_max();
+        let group = GroupLimits::own();
         Builder::new().name("memory-guard".into()).spawn(move || {
             while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let read = |path| fs::read_to_string(path).unwrap_or_default();
@@ -52,15 +52,17 @@ struct Room {
 }
 
 impl Room {
-    fn of(status: &str, meminfo: &str, group: Option<u64>) -> Option<Self> {
+    fn of(status: &str, meminfo: &str, group: GroupLimits) -> Option<Self> {
         let used_bytes = field_bytes(status, "RssAnon:")?;
         let machine = used_bytes + field_bytes(meminfo, "MemAvailable:")?;
-        let (bytes, owner) = match group.filter(|group| *group < machine) {
+        let (bytes, owner) = match group.memory.filter(|group| *group < machine) {
             Some(group) => (group, "its cgroup"),
             None => (machine, "its host"),
         };
-        let swap = field_bytes(meminfo, "SwapFree:").unwrap_or(0);
-        Some(Self { used_bytes, bytes_max: bytes + swap, owner })
+        let swapped = field_bytes(status, "VmSwap:").unwrap_or(0);
+        let swap = swapped + field_bytes(meminfo, "SwapFree:").unwrap_or(0);
+        let swap = swap.min(group.swap.unwrap_or(u64::MAX));
+        Some(Self { used_bytes: used_bytes + swapped, bytes_max: bytes + swap, owner })
     }
 
     /// Why the start must end, if it must.
@@ -89,15 +91,23 @@ mod tests {
 
     #[test]
     fn a_start_is_refused_only_when_the_cgroup_or_the_host_is_nearly_full() {
-        let group = Some(1_024_000_000);
+        let none = GroupLimits::default();
+        let group = GroupLimits { memory: Some(1_024_000_000), swap: None };
+        let no_swap = GroupLimits { swap: Some(0), ..group };
         let rows = [
             ((900, 8_000, 0), group, 25, None),
             ((950, 8_000, 0), group, 25, Some("about 3888 MB, but its cgroup has only 1024 MB")),
             ((950, 8_000, 0), group, 0, Some("more than 972 MB, but its cgroup has only 1024 MB")),
             ((950, 8_000, 500), group, 25, None),
-            ((950, 8_000, 0), None, 25, None),
-            ((8_000, 200, 0), None, 50, None),
-            ((8_000, 100, 0), None, 50, Some("about 16384 MB, but its host has only 8294 MB")),
+            (
+                (950, 8_000, 500),
+                no_swap,
+                25,
+                Some("about 3888 MB, but its cgroup has only 1024 MB"),
+            ),
+            ((950, 8_000, 0), none, 25, None),
+            ((8_000, 200, 0), none, 50, None),
+            ((8_000, 100, 0), none, 50, Some("about 16384 MB, but its host has only 8294 MB")),
             ((5, 20, 0), group, 50, None),
         ];
         for ((used, available, swap), group, percent, expected) in rows {
