@@ -180,7 +180,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         data_dir.next_incarnation(clock.now().wall).map_err(|error| error.to_string())?;
     let seed = entropy.seed().map_err(|error| error.to_string())?;
     let options = replica_options(config, first.as_ref(), incarnation, seed);
-    let recovery = Recovery::start(options, found, first, clock.now());
+    let recovery = Recovery::start(options, found, first, clock.now())
+        .skipping_covered_wal(config.backup.is_none());
     let mut replica = loading.recover(forced(config, recovery), &data_dir, &mut listeners)?;
     data_dir.count(incarnation).map_err(|error| error.to_string())?;
     operations.enable(&mut replica)?;

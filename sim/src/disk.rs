@@ -141,6 +141,8 @@ pub struct Disk {
     pub condition: Condition,
     /// Whether a start was counted. The count is a file of the driver's, and durable when written.
     pub has_run: bool,
+    /// Whether the member runs with a continuous backup, so that its starts read the whole WAL.
+    pub(crate) is_backed_up: bool,
     files: BTreeMap<File, Slot>,
     log: Queue,
     bulk: Queue,
@@ -171,6 +173,7 @@ impl Disk {
         Self {
             condition,
             has_run: false,
+            is_backed_up: false,
             files,
             log,
             bulk,

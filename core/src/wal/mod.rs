@@ -47,6 +47,7 @@
 //!
 //! Deliberately absent: reads and writes themselves (drivers do them), and the content of entries.
 
+mod covered;
 mod cursor;
 mod error;
 mod hostile;

@@ -18,6 +18,7 @@ use core::mem;
 
 use bytes::Bytes;
 
+use super::covered::Covered;
 use super::cursor::{Cursor, Phase};
 use super::places::{Places, Written};
 use super::record::{
@@ -27,7 +28,7 @@ use super::record::{
 use super::replay::{End, Replay};
 use super::segments::{self, Segment, Segments};
 use super::writer::Newest;
-use super::{Found, Identity, RecoveryError, Wal};
+use super::{Found, Identity, Mark, RecoveryError, Wal};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::Incarnation;
 use crate::raft::{Entry, HardState, Index, Position};
@@ -120,6 +121,9 @@ pub struct Recovery {
     leftover: bool,
     /// See [`Self::upcoming`].
     upcoming: Option<DiskRead>,
+    /// The search for `skipped`, while it lasts.
+    covered: Option<Covered>,
+    skipped: Vec<u64>,
 }
 
 impl Recovery {
@@ -164,7 +168,15 @@ impl Recovery {
             promised: 0,
             leftover: false,
             upcoming: None,
+            covered: None,
+            skipped: Vec::new(),
         })
+    }
+
+    /// Leaves out the oldest segments, as far as the checkpoint covers them and they precede the mark.
+    pub(crate) fn skip_covered(&mut self, checkpoint: Position, mark: Mark) {
+        let durable = self.listed.iter().copied().filter(|segment| *segment < mark.segment);
+        self.covered = Some(Covered::new(checkpoint, durable.collect()));
     }
 
     /// After [`Step::Committed`]: the read that the next step asks for, if there is one.
@@ -178,8 +190,16 @@ impl Recovery {
     ///
     /// # Errors
     /// When the log cannot be used.
-    pub fn next(&mut self, bytes: Option<Bytes>) -> Result<Step, RecoveryError> {
+    pub fn next(&mut self, mut bytes: Option<Bytes>) -> Result<Step, RecoveryError> {
         self.upcoming = None;
+        if let Some(read) = self.covered.as_mut().and_then(|it| it.next(bytes.take().as_deref())) {
+            return Ok(Step::Read(read));
+        }
+        if let Some(covered) = self.covered.take() {
+            self.skipped = covered.finish();
+            self.waiting.drain(..self.skipped.len());
+            self.listed.drain(..self.skipped.len());
+        }
         if let Some(cursor) = &mut self.cursor
             && !cursor.give(bytes)
         {
@@ -450,8 +470,10 @@ impl Recovery {
             offset: stop.offset,
             reason: stop.reason,
         });
+        let mut wal = Wal::resume(segments, mem::take(&mut self.places), newest);
+        wal.skipped = mem::take(&mut self.skipped);
         Recovered {
-            wal: Wal::resume(segments, mem::take(&mut self.places), newest),
+            wal,
             hard_state: end.hard_state,
             last: end.last,
             newest: end.newest,

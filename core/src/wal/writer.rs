@@ -48,6 +48,8 @@ pub struct Wal {
     pub(super) segments: Segments,
     pub(super) places: Places,
     pub(super) newest: Newest,
+    /// Covered segments before the first one, which recovery has not read. The next cut removes them.
+    pub(super) skipped: Vec<u64>,
     /// Appends since this writer was made.
     appends: u64,
     /// The number of each append that is not durable yet, and its last record.
@@ -97,7 +99,15 @@ impl Wal {
     pub(super) fn resume(segments: Segments, places: Places, newest: Newest) -> Self {
         let (record, last) = (newest.durable, newest.last_index);
         let mark = Mark { record, segment: segments.newest(), last };
-        Self { segments, places, newest, appends: 0, in_flight: VecDeque::new(), mark }
+        Self {
+            segments,
+            places,
+            newest,
+            skipped: Vec::new(),
+            appends: 0,
+            in_flight: VecDeque::new(),
+            mark,
+        }
     }
 
     /// The newest record that is known to be durable.
@@ -330,6 +340,7 @@ impl Wal {
         if !self.may_be_cut() {
             return operations;
         }
+        operations.extend(self.skipped.drain(..).map(File::Segment).map(DiskOp::Remove));
         while let Some(segment) = self.segments.cut_one(keep_from, self.newest.durable) {
             self.places.forget(segment);
             operations.push(DiskOp::Remove(File::Segment(segment)));

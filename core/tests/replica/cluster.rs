@@ -191,7 +191,7 @@ impl Cluster {
             .collect();
         let options = self.options(id.0 * 1000 + starts, starts);
         let mut recovery =
-            Recovery::start(options, found, Some(bootstrap), self.now);
+            Recovery::start(options, found, Some(bootstrap), self.now).skipping_covered_wal(true);
         if self.alone {
             recovery = recovery.forcing_new_cluster();
         }

@@ -3,6 +3,7 @@
 
 mod agreement;
 mod cluster;
+mod covered_wal;
 mod disk;
 mod installation;
 mod joining;

@@ -152,6 +152,7 @@ impl Cluster {
             let (id, seed) = (member.bootstrap.member, self.chance.bits());
             let options = member::options(knobs, id, member.incarnation, seed);
             let how = (Some(member.bootstrap.clone()), std::mem::take(&mut member.is_forced));
+            member.disk.is_backed_up = member.flags.destination.is_some();
             let mut replica =
                 member::recover(&mut member.disk, options, how, member.clock.read(now)).map_err(
                     |error| Rule::Starts.broken(&format!("m{seat} cannot start: {error}")),

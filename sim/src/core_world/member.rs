@@ -221,6 +221,7 @@ pub(crate) fn recover(
         (!found.is_empty()).then(|| without_flags(options.raft.id))
     };
     let mut recovery = Recovery::start(options, found, bootstrap, now)
+        .skipping_covered_wal(!disk.is_backed_up)
         .with_set_aside(disk.set_aside_numbers().len());
     recovery = if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() };
     let mut bytes: Option<Bytes> = None;

@@ -33,6 +33,7 @@ impl CoreWorld {
             return Ok(());
         }
         member.incarnation += 1;
+        member.disk.is_backed_up = self.backups.is_some();
         let Some(mut replica) = processes::recover(self, seat, |_| {})? else { return Ok(()) };
         self.backups.iter().for_each(|backups| backups.enable(&mut replica));
         self.members[seat].process = Some(Process {

@@ -71,6 +71,7 @@ pub struct Recovery {
     restored: Option<Foundation>,
     alone: bool,
     repairs: bool,
+    skips_covered: bool,
     /// How many states earlier repairs have set aside.
     set_aside: usize,
     /// The damage for which a self-repair has just begun.
@@ -142,6 +143,7 @@ impl Recovery {
             restored: None,
             alone: false,
             repairs: false,
+            skips_covered: false,
             set_aside: 0,
             repair_cause: None,
             obstacle: None,
@@ -165,6 +167,14 @@ impl Recovery {
     #[must_use]
     pub fn repairing(mut self) -> Self {
         self.repairs = true;
+        self
+    }
+
+    /// Whether old WAL segments that the checkpoint covers are removed without being read. A member
+    /// with a continuous backup must read them, because it may still have to upload them.
+    #[must_use]
+    pub fn skipping_covered_wal(mut self, skips: bool) -> Self {
+        self.skips_covered = skips;
         self
     }
 
@@ -471,7 +481,7 @@ impl Recovery {
         let (recent, life) = (Recent::default(), self.life());
         let replayed = Replayed { state, applied, published, superseded, recent, life };
         let (incarnation, segment_bytes) = (self.options.incarnation, self.options.segment_bytes);
-        let log = match wal::Recovery::new(&self.found, applied, incarnation, segment_bytes) {
+        let mut log = match wal::Recovery::new(&self.found, applied, incarnation, segment_bytes) {
             Ok(log) => log,
             Err(error) => {
                 let behind = self.begins_behind().filter(|_| error == wal::RecoveryError::NoLog);
@@ -481,6 +491,9 @@ impl Recovery {
                 return self.assemble(replayed, self.log_behind(applied, identity));
             }
         };
+        if let Some(note) = self.remembered.filter(|_| self.skips_covered && !self.alone) {
+            log.skip_covered(applied, note.mark);
+        }
         let replaying = Replaying { log, replayed };
         self.replay(Box::new(replaying), None, &mut |_| {})
     }
