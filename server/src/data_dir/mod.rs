@@ -58,6 +58,8 @@ pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
 
 const REMOVED: &str = "removed";
+/// So many abandoned files are freed in the background of a start. Each takes a file descriptor.
+const DEFERRED_FILES_MAX: usize = 256;
 
 /// What a data directory was used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,12 +185,21 @@ impl DataDir {
 
     /// Removes abandoned temporary files, and undoes what a refused start of etcd has done.
     pub(crate) fn tidy(&self) -> Result<(), DataDirError> {
-        for directory in [self.paths.wal.clone(), self.paths.snap()] {
+        let mut removed = Vec::new();
+        for directory in [self.paths.snap(), self.paths.wal.clone()] {
             for name in names(&directory)? {
-                let published = name.with_extension("");
+                let deleted = name.to_str().and_then(|name| name.strip_suffix(".removed.tmp"));
+                let deleted = deleted.map(|name| name.trim_end_matches(".tmp"));
+                let published = deleted.map_or_else(|| name.with_extension(""), PathBuf::from);
                 let is_own = paths::segment(&published).or_else(|| paths::checkpoint(&published));
                 match name.extension().and_then(|it| it.to_str()).filter(|_| is_own.is_some()) {
-                    Some("tmp") => durable::remove(&directory.join(name))?,
+                    Some("tmp") => {
+                        let path = directory.join(name);
+                        if removed.len() < DEFERRED_FILES_MAX {
+                            removed.extend(crate::disk::defer_freeing(&path));
+                        }
+                        durable::remove(&path)?;
+                    }
                     // Early releases of etcd 3.4 rename the `.snap` files that they cannot read.
                     Some("broken") if !directory.join(&published).exists() => {
                         durable::rename(&directory.join(name), &directory.join(published))?;
@@ -196,6 +207,10 @@ impl DataDir {
                     _ => {}
                 }
             }
+        }
+        if !removed.is_empty() {
+            // Without a thread, they are closed here.
+            _ = std::thread::Builder::new().name("disk-delete".into()).spawn(move || drop(removed));
         }
         if self.contents != Contents::Flat {
             for name in [lock::FLAT_LOCK, "incarnation.tmp", "origin.tmp", "mark.tmp"] {

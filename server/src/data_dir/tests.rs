@@ -135,3 +135,21 @@ fn every_start_has_a_number_of_its_own() {
     let refused = directory.next_incarnation(WallTime(0)).expect_err("that is no number");
     assert!(refused.to_string().contains("incarnation is corrupt: it must hold a number"));
 }
+
+#[test]
+fn a_start_removes_the_files_that_were_being_deleted() {
+    let scratch = Scratch::new("being-deleted");
+    let directory = DataDir::open(&scratch.0).expect("a fresh directory opens");
+    directory.count(Incarnation(1)).expect("it has places for data");
+    for (name, stays) in [
+        ("wal/0000000000000001.wal.removed.tmp", false),
+        ("snap/0000000000000001.snap.removed.tmp", false),
+        ("snap/0000000000000001.snap.tmp.removed.tmp", false),
+        ("snap/notes.removed.tmp", true),
+    ] {
+        let path = scratch.0.join("member").join(name);
+        fs::File::create(&path).and_then(|file| file.set_len(64 << 20)).expect("a sparse file");
+        directory.tidy().expect("it can be removed");
+        assert_eq!(path.exists(), stays, "{name}");
+    }
+}

@@ -11,7 +11,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, Builder};
 use std::time::Duration;
@@ -24,7 +24,8 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 enum Work {
-    Delete(PathBuf),
+    /// A file and its size.
+    Delete(PathBuf, u64),
     /// Answered when everything before it is deleted.
     Confirm(Sender<()>),
 }
@@ -35,11 +36,18 @@ enum Work {
 pub(super) struct Deleter {
     queue: Sender<Work>,
     is_urgent: Arc<AtomicBool>,
+    pending_bytes: Arc<AtomicU64>,
 }
 
-fn delete(path: &Path, is_urgent: &AtomicBool) -> io::Result<()> {
-    let pieces = fs::metadata(path)?.len() / PIECE_BYTES;
-    fs::remove_file(path)?;
+fn delete(
+    path: &Path,
+    bytes: u64,
+    pending_bytes: &AtomicU64,
+    is_urgent: &AtomicBool,
+) -> io::Result<()> {
+    let (pieces, removed) = (bytes / PIECE_BYTES, fs::remove_file(path));
+    pending_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    removed?;
     // The file system's work for several files must not add up in one fsync of the WAL.
     for _ in (0..pieces).take_while(|_| !is_urgent.load(Ordering::Relaxed)) {
         thread::sleep(PAUSE);
@@ -50,11 +58,13 @@ fn delete(path: &Path, is_urgent: &AtomicBool) -> io::Result<()> {
 impl Deleter {
     pub(super) fn start() -> io::Result<Self> {
         let ((queue, works), is_urgent) = (channel(), Arc::<AtomicBool>::default());
-        let deleter = Self { queue, is_urgent: Arc::clone(&is_urgent) };
+        let deleter =
+            Self { queue, is_urgent: Arc::clone(&is_urgent), pending_bytes: Arc::default() };
+        let pending = Arc::clone(&deleter.pending_bytes);
         Builder::new().name("disk-delete".into()).spawn(move || {
             for work in works {
                 match work {
-                    Work::Delete(path) => match delete(&path, &is_urgent) {
+                    Work::Delete(path, bytes) => match delete(&path, bytes, &pending, &is_urgent) {
                         Err(error) if error.kind() != ErrorKind::NotFound => {
                             log::warn!(error:% = error; "cannot delete {}", path.display());
                         }
@@ -70,11 +80,18 @@ impl Deleter {
     /// The name is free on return. The space may be freed later.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let renamed = path.with_added_extension("removed.tmp");
+        let bytes = fs::metadata(path)?.len();
         // A full disk may have no room for the new name.
-        if fs::metadata(path)?.len() < LARGE_BYTES || fs::rename(path, &renamed).is_err() {
+        if bytes < LARGE_BYTES || fs::rename(path, &renamed).is_err() {
             return fs::remove_file(path);
         }
-        self.queue.send(Work::Delete(renamed)).map_err(io::Error::other)
+        self.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.queue.send(Work::Delete(renamed, bytes)).map_err(io::Error::other)
+    }
+
+    /// The space of removed files that is not free yet.
+    pub(super) fn pending_bytes(&self) -> u64 {
+        self.pending_bytes.load(Ordering::Relaxed)
     }
 
     /// Waits until the space of all removed files is free.
@@ -107,6 +124,7 @@ mod tests {
         assert_eq!(deleter.remove(&path).map_err(|error| error.kind()), Err(ErrorKind::NotFound));
         fs::write(&path, "new").expect("it is free");
         deleter.wait();
+        assert_eq!(deleter.pending_bytes(), 0);
         let left = fs::read_dir(&scratch.0).expect("it exists").flatten().map(|it| it.path());
         assert_eq!(Vec::from_iter(left), [path]);
     }

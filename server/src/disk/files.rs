@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf, absolute};
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskRead, File};
 use rustix::buffer::spare_capacity;
-use rustix::fs::Advice;
+use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
 use super::deleter::Deleter;
@@ -19,6 +19,8 @@ use super::slow_sync::SlowSyncs;
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
+/// With so much free, nothing has to wait for the space of files that are being deleted.
+const AMPLE_BYTES: u64 = 1 << 30;
 
 /// What the core is told of an error. Only a write that was refused outright for want of space is
 /// harmless; the same error from a sync is not.
@@ -47,6 +49,7 @@ pub(crate) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> 
     let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
     let length = usize::try_from(wanted.length.min(left)).map_err(io::Error::other)?;
+    let _only_advice = rustix::fs::fadvise(&file, 0, None, Advice::Sequential);
     bytes.reserve_exact(length);
     while bytes.len() < length {
         let offset = wanted.offset + bytes.len() as u64;
@@ -177,6 +180,16 @@ impl Files {
         Ok(())
     }
 
+    /// Extends a file by space that reads as zeros, without writing it. False if the zeros must be
+    /// written: the file has bytes there, or the file system cannot allocate them.
+    pub(super) fn allocate(&mut self, file: File, offset: u64, length: u64) -> io::Result<bool> {
+        let handle = self.handle(file)?;
+        let is_done = handle.metadata()?.len() <= offset
+            && rustix::fs::fallocate(handle, FallocateFlags::empty(), offset, length).is_ok();
+        self.dirty.insert(file);
+        Ok(is_done)
+    }
+
     /// Syncs everything that was written since the last time.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         while let Some(file) = self.dirty.pop_first() {
@@ -221,10 +234,12 @@ impl Files {
     /// system of its own.
     pub(super) fn require(&self, bytes: u64) -> io::Result<()> {
         for file in [File::Segment(0), File::Checkpoint(0)] {
-            let fits = || rustix::fs::statvfs(self.directory(file)).map(|it| has_room(&it, bytes));
-            if !fits()? {
+            let fits =
+                |bytes| rustix::fs::statvfs(self.directory(file)).map(|it| has_room(&it, bytes));
+            let pending = self.deleter.as_ref().map_or(0, Deleter::pending_bytes);
+            if !fits(bytes.saturating_sub(pending).max(bytes.min(AMPLE_BYTES)))? {
                 self.deleter.iter().for_each(Deleter::wait);
-                if !fits()? {
+                if !fits(bytes)? {
                     return Err(ErrorKind::StorageFull.into());
                 }
             }
@@ -265,6 +280,14 @@ impl Files {
         let directory = fs::File::open(self.directory(file))?;
         self.slow_syncs.time(file, || directory.sync_all())
     }
+}
+
+/// Opens a large file that is about to be removed, unless its space may be needed at once. The file
+/// system frees the space when the handle is closed, which takes up to a second for each gigabyte.
+pub(crate) fn defer_freeing(path: &Path) -> Option<fs::File> {
+    let is_large = path.symlink_metadata().ok()?.len() >= quorra_core::limits::SEGMENT_BYTES / 2;
+    let can_wait = has_room(&rustix::fs::statvfs(path).ok()?, AMPLE_BYTES);
+    (is_large && can_wait).then(|| fs::File::open(path).ok())?
 }
 
 /// A file system that reports no blocks at all (ramfs, tmpfs with `size=0`, some FUSE file systems)

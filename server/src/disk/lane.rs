@@ -19,6 +19,9 @@ const BULK_SYNC_BYTES: u64 = 1 << 20;
 const BULK_BYTES_PER_SECOND: u64 = 256 << 20;
 /// Writes are joined up to this size. Beyond it, the copy costs more than another system call.
 const JOINED_BYTES_MAX: usize = 256 << 10;
+/// When the WAL syncs this much at a time, its space is allocated and not filled with zeros. Each sync
+/// then has to update the file's metadata, which costs less than writing all bytes twice.
+const LARGE_SYNC_BYTES: u64 = 256 << 10;
 
 /// Performs the log's batches until there are no more or one fails.
 pub(super) fn run_log(mut files: Files, tray: &Tray, completions: &Completions, tally: &Tally) {
@@ -99,7 +102,14 @@ pub(super) fn run_bulk(
     tally: Tally,
 ) {
     let wanting = BTreeSet::new();
-    let mut lane = BulkLane { files, tally, wanting, unsynced: 0, paced: Instant::now() };
+    let mut lane = BulkLane {
+        files,
+        tally,
+        wanting,
+        unsynced: 0,
+        batches: BatchSizes::default(),
+        paced: Instant::now(),
+    };
     let mut is_full = false;
     let mut queue = BulkQueue { channel: queue, ahead: None };
     while let Some((tickets, operations)) = queue.gather() {
@@ -160,7 +170,27 @@ impl BulkQueue<'_> {
     }
 }
 
+/// Follows how much the WAL writes with each sync.
+#[derive(Default)]
+struct BatchSizes {
+    /// The WAL's totals at the last call.
+    bytes: u64,
+    syncs: u64,
+    are_large: bool,
+}
+
+impl BatchSizes {
+    /// Takes the present totals. Without a sync since the last call, the result stays.
+    fn are_large(&mut self, bytes: u64, syncs: u64) -> bool {
+        if let Some(mean) = (bytes - self.bytes).checked_div(syncs - self.syncs) {
+            *self = Self { bytes, syncs, are_large: mean >= LARGE_SYNC_BYTES };
+        }
+        self.are_large
+    }
+}
+
 struct BulkLane {
+    batches: BatchSizes,
     files: Files,
     tally: Tally,
     /// Files that a full disk did not let be created. What was queued for them meanwhile fails
@@ -212,6 +242,13 @@ impl BulkLane {
     }
 
     fn zero(&mut self, file: File, offset: u64, length: u64) -> Result<(), DiskFailure> {
+        let allocates = matches!(file, File::Segment(_)) && {
+            let done = self.tally.lock();
+            self.batches.are_large(done.log_bytes, done.log_syncs.total())
+        };
+        if allocates && self.files.allocate(file, offset, length).map_err(|it| failure_of(&it))? {
+            return Ok(());
+        }
         let (mut at, end) = (offset, offset + length);
         while at < end {
             let piece = (end - at).min(ZEROS.len() as u64);
@@ -257,6 +294,37 @@ mod tests {
     use bytes::Bytes;
     use quorra_core::identity::Incarnation;
 
+    #[test]
+    fn only_the_newest_syncs_decide_whether_batches_are_large() {
+        let mut sizes = BatchSizes::default();
+        for (mebibytes, syncs, expected) in
+            [(0, 0, false), (4, 900, false), (8, 904, true), (8, 904, true), (12, 990, false)]
+        {
+            assert_eq!(sizes.are_large(mebibytes << 20, syncs), expected, "after {syncs} syncs");
+        }
+    }
+
+    /// Recovery takes a segment that is shorter than its prepared length for truncated.
+    #[test]
+    fn allocated_space_counts_in_the_length_and_reads_as_zeros() {
+        let scratch = Scratch::new("lane-allocate");
+        let (paths, file) = (Paths::new(&scratch.0, None), File::Segment(1));
+        std::fs::create_dir_all(&paths.wal).expect("a directory for the test");
+        std::fs::write(paths.of(file), "headrest").expect("a file for the test");
+        let mut lane = BulkLane {
+            batches: BatchSizes { are_large: true, ..BatchSizes::default() },
+            files: Files::open(&paths, 4).expect("the directory is there"),
+            tally: Tally::new(),
+            wanting: BTreeSet::new(),
+            unsynced: 0,
+            paced: Instant::now(),
+        };
+        let zeros = [4, 5_004].map(|offset| DiskOp::Zero { file, offset, length: 5_000 });
+        assert_eq!(lane.perform_all(zeros.into()), Ok(()));
+        let expected = [&b"head"[..], &[0; 10_000]].concat();
+        assert_eq!(std::fs::read(paths.of(file)).ok(), Some(expected));
+    }
+
     /// A follower synced each 128 KiB of a snapshot: 6 MB/s where a sync takes 20 ms.
     #[test]
     fn writes_that_wait_for_one_file_share_a_sync() {
@@ -289,8 +357,14 @@ mod tests {
         let file = File::Checkpoint(7);
         let files = Files::open(&Paths::new(&scratch.0, None), 4).expect("the directory is there");
         let wanting = BTreeSet::from([file]);
-        let mut lane =
-            BulkLane { files, tally: Tally::new(), wanting, unsynced: 0, paced: Instant::now() };
+        let mut lane = BulkLane {
+            files,
+            tally: Tally::new(),
+            wanting,
+            unsynced: 0,
+            batches: BatchSizes::default(),
+            paced: Instant::now(),
+        };
         let write = || DiskOp::Write { file, offset: 0, bytes: Bytes::from_static(b"x") };
         assert_eq!(lane.perform_all(vec![write()]), Err(DiskFailure::Full));
         assert_eq!(lane.perform_all(vec![DiskOp::Publish(file)]), Err(DiskFailure::Full));

@@ -31,7 +31,7 @@ use quorra_net::host::Histogram;
 use deleter::Deleter;
 use files::Files;
 pub use files::{Syncing, read};
-pub(crate) use files::{failure_of, read_at, read_into};
+pub(crate) use files::{defer_freeing, failure_of, read_at, read_into};
 pub(crate) use lane::write;
 pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;

@@ -96,6 +96,11 @@ impl Checkpoints {
         self.published.map_or(0, |published| published.bytes)
     }
 
+    /// The part of the checkpoint being taken that is on disk, or on its way there.
+    pub(crate) fn written(&self) -> Option<Published> {
+        self.taking.as_ref().map(|taking| Published { at: taking.at, bytes: taking.offset })
+    }
+
     /// How much of the log may be kept for somebody who is sent a checkpoint, in bytes.
     pub(crate) fn kept_bytes_max(&self) -> u64 {
         KEPT_TIMES * self.log_bytes_min.max(self.disk_bytes())

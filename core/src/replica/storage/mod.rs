@@ -26,6 +26,7 @@ use super::snapshots::transfer::Transfers;
 use super::{Effect, Effects, Options, ReadId};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
 use crate::identity::MemberId;
+use crate::limits::SEGMENT_BYTES;
 use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Notice, Position, Raft, SnapshotChunk, SnapshotId};
 use crate::store::State;
@@ -161,7 +162,8 @@ impl Storage {
         effects: &mut Effects,
     ) {
         let ops = self.log.prepare(now);
-        self.space.ask(now, (!ops.is_empty(), state.bytes()), &mut self.bulk, effects);
+        let needed = state.bytes().saturating_sub(self.checkpoint_credit());
+        self.space.ask(now, (!ops.is_empty(), needed), &mut self.bulk, effects);
         self.bulk.submit(Purpose::Prepare, ops, effects);
         let standing = (raft.leader(), raft.snapshot_floor());
         self.transfers.review_inbound(now, standing, &mut self.bulk, effects);
@@ -176,6 +178,16 @@ impl Storage {
         self.read_back.advance(now, &mut self.next_read, effects);
         self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
+    }
+
+    /// The room for a checkpoint that is in use by one, and comes back when that replaces the older files.
+    /// Without this, writes would need room for a second checkpoint while the first is written.
+    fn checkpoint_credit(&self) -> u64 {
+        self.transfers.checkpoints.written().map_or(0, |written| {
+            // A partly covered segment stays, and so does the prepared space.
+            let staying = self.log.wal.bytes_since(written.at) + 2 * SEGMENT_BYTES;
+            written.bytes.min(self.disk_bytes().saturating_sub(staying))
+        })
     }
 
     /// An outvoted state is set aside once the snapshot that replaces it begins to arrive.
