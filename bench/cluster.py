@@ -18,6 +18,7 @@ from typing import Any
 FIRST_PORT = 12_000
 PATIENCE_SECONDS = 600
 MEGABYTE = 1_000_000
+SMALL_MEGABYTES, DISCARDED_MEGABYTES_PER_SECOND = 700, 1_000
 
 
 class BenchmarkError(Exception):
@@ -105,8 +106,19 @@ class Cluster:
                 raise BenchmarkError(f"{method}: {response.status} {response.read()!r}")
             return json.load(response)
 
+    def revision(self) -> int:
+        return int(self.request("kv/range", key="AA==")["header"]["revision"])
+
     def compact(self) -> None:
-        self.request("kv/compaction", revision=self.request("kv/range", key="AA==")["header"]["revision"])
+        self.request("kv/compaction", revision=self.revision())
+
+    def snapshots(self, pattern: str = "*.snap") -> dict[str, int]:
+        """The sizes of the first member's Raft snapshots, by name."""
+        sizes = {}
+        for path in (self.home / f"m{FIRST_PORT}/member/snap").glob(pattern):
+            with contextlib.suppress(FileNotFoundError):
+                sizes[path.name] = path.stat().st_size
+        return sizes
 
     def proc_files(self, name: str) -> list[str]:
         return [Path(f"/proc/{process.pid}/{name}").read_text() for process in self.processes]
@@ -135,3 +147,8 @@ def running(binary: Path, members: int = 1, tls: bool = False, flags: Sequence[s
             yield cluster
         finally:
             cluster.kill()
+            megabytes = cluster.disk_megabytes()
+    # The file system discards the freed blocks after its next commit. That would delay the next load's syncs.
+    with tempfile.TemporaryFile() as file:
+        os.fsync(file)
+    time.sleep(megabytes / DISCARDED_MEGABYTES_PER_SECOND if megabytes > SMALL_MEGABYTES else 0)

@@ -5,17 +5,19 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import FIRST_PORT, BenchmarkError, Cluster, running
+from cluster import FIRST_PORT, PATIENCE_SECONDS, BenchmarkError, Cluster, running
 
 Figures = dict[str, float]
 Rows = Iterator[tuple[str, Figures]]
 
 SECONDS = 2
+# Quorra writes a snapshot after 256 MB of WAL at the earliest. The headline loads last for several.
+LASTING_SECONDS = 40
 DEFAULTS = {"connections": 16, "clients": 256, "keys": 10_000, "value_bytes": 256}
 
 
@@ -25,6 +27,16 @@ class Bench:
     generator: Path
     # Multiplies the duration of each load and the large counts.
     scale: float
+    # The labels of the rows to measure; empty for all.
+    rows: tuple[str, ...] = ()
+    # Whether a restart takes longer late in the cycle of snapshots.
+    has_cycle: bool = False
+
+    def wants(self, label: str) -> bool:
+        return not self.rows or label in self.rows
+
+    def wanted(self, counts: Iterable[int]) -> list[int]:
+        return [count for count in sorted(set(counts)) if self.wants(f"{count:,}")]
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
@@ -49,6 +61,19 @@ class Bench:
             "certificates": str(cluster.home) if cluster.tls else None, **settings,
         }
         return self.generate({"requests": task}, cluster.cpu_seconds) | {"memory": cluster.memory_megabytes()}
+
+    def lasting(self, cluster: Cluster, operation: str, history: int, **settings: object) -> Figures:
+        """A long load. Compactions keep between `history` revisions and twice as many, on a fast or a slow server."""
+        history, compacted, compactions, snapshots = max(self.scaled(history), 10_000), 0, 0, set[str]()
+        settings = {"seconds": LASTING_SECONDS * self.scale} | settings
+        with ThreadPoolExecutor() as pool:
+            load = pool.submit(self.load, cluster, operation, **settings)
+            while wait([load], timeout=0.25).not_done:
+                snapshots.update(cluster.snapshots())
+                if (revision := cluster.revision() - history) >= compacted + history:
+                    cluster.request("kv/compaction", revision=revision)
+                    compacted, compactions = revision, compactions + 1
+        return load.result() | {"compactions": compactions, "snapshots": len(snapshots)}
 
     def fill(self, cluster: Cluster, **settings: object) -> Figures:
         filled = self.load(cluster, "fill", clients=16, seconds=None, **settings)
@@ -91,18 +116,42 @@ def machine(bench: Bench) -> Rows:
 
 
 def requests(bench: Bench) -> Rows:
-    yield "Put, one client", bench.on_new_cluster("put", connections=1, clients=1)
-    yield "Put", bench.on_new_cluster("put")
-    yield "Put, mutual TLS", bench.on_new_cluster("put", tls=True)
-    yield "Kubernetes update", bench.on_new_cluster("update")
-    yield "Linearizable read", bench.on_new_cluster("get")
+    if bench.wants("Put, one client"):
+        yield "Put, one client", bench.on_new_cluster("put", connections=1, clients=1, seconds=10 * bench.scale)
+    if bench.wants("Put"):
+        with running(bench.server) as cluster:
+            yield "Put", bench.lasting(cluster, "put", 100_000)
+    for label, operation, tls in (
+        ("Put, mutual TLS", "put", True), ("Kubernetes update", "update", False), ("Linearizable read", "get", False),
+    ):
+        if bench.wants(label):
+            yield label, bench.on_new_cluster(operation, tls=tls)
 
 
 def kubernetes(bench: Bench) -> Rows:
-    for label, operation in ("Put", "put"), ("Kubernetes update", "update"):
-        yield label, bench.on_new_cluster(
-            operation, members=3, tls=True, connections=6, clients=192, value_bytes=2048, watchers={"all_keys": 3},
-            requests=bench.scaled(40_000), seconds=None)
+    for label, operation in ("Put", "put"), ("Kubernetes update", "kubernetes"):
+        if bench.wants(label):
+            with running(bench.server, members=3, tls=True) as cluster:
+                yield label, bench.lasting(
+                    cluster, operation, 20_000, connections=6, clients=192, value_bytes=2048, watchers={"all_keys": 3})
+
+
+def reach_end_of_cycle(bench: Bench, cluster: Cluster, count: int) -> None:
+    """Rewrites keys until there is a snapshot, a WAL as large as the data, and most of the next snapshot."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    for _ in range(20):
+        while written := sum(cluster.snapshots("*.snap.tmp").values()):
+            if cluster.snapshots() and written > 0.8 * count * 4096:
+                return
+            if time.monotonic() > deadline:
+                raise BenchmarkError(f"{bench.server} does not finish its snapshot")
+            time.sleep(0.02)
+        bench.fill(cluster, keys=max(1, count // 8), value_bytes=4096)
+        cluster.compact()
+        time.sleep(0.2 * bench.scale)
+    # A trial can be too small for any snapshot.
+    if bench.scale >= 1:
+        raise BenchmarkError(f"{bench.server} has not begun a second snapshot")
 
 
 def large(bench: Bench) -> Rows:
@@ -114,33 +163,38 @@ def large(bench: Bench) -> Rows:
         for _ in range(2):
             if wait([rewriting], timeout=10).not_done:
                 cluster.compact()
-        yield f"{count * (32 + 4096) / 1e9:.2g} GB", rewriting.result() | filled | restart(cluster, count)
+        figures = rewriting.result() | filled | restart(cluster, count)
+        slowest = figures["restart"]
+        if bench.has_cycle:
+            reach_end_of_cycle(bench, cluster, count)
+            slowest = max(slowest, restart(cluster, count)["restart"])
+        yield f"{count * (32 + 4096) / 1e9:.2g} GB", figures | {"worst_restart": slowest}
 
 
 def keys(bench: Bench) -> Rows:
-    for count in map(bench.scaled, (10_000, 100_000, 1_000_000, 10_000_000)):
+    for count in bench.wanted(map(bench.scaled, (10_000, 100_000, 1_000_000, 10_000_000))):
         with running(bench.server) as cluster:
             filled = bench.fill(cluster, keys=count) | restart(cluster, count)
             yield f"{count:,}", bench.load(cluster, "put", keys=count) | filled
 
 
 def values(bench: Bench) -> Rows:
-    for size in 16, 256, 4096, 65_536, 1_048_576:
+    for size in bench.wanted((16, 256, 4096, 65_536, 1_048_576)):
         yield f"{size:,}", bench.on_new_cluster("put", value_bytes=size, clients=32)
 
 
 def connections(bench: Bench) -> Rows:
-    for count in sorted(set(map(bench.scaled, (1, 10, 100, 1_000, 10_000)))):
+    for count in bench.wanted(map(bench.scaled, (1, 10, 100, 1_000, 10_000))):
         yield f"{count:,}", bench.on_new_cluster("get", connections=count, clients=count)
 
 
 def watchers(bench: Bench) -> Rows:
-    for count in sorted(set(map(bench.scaled, (100, 1_000, 10_000, 100_000)))):
+    for count in bench.wanted(map(bench.scaled, (100, 1_000, 10_000, 100_000))):
         yield f"{count:,}", bench.on_new_cluster("put", watchers={"one_key": count})
 
 
 def members(bench: Bench) -> Rows:
-    for count in 1, 3, 5:
+    for count in bench.wanted((1, 3, 5)):
         yield str(count), bench.on_new_cluster("put", members=count, connections=15)
 
 

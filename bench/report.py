@@ -18,6 +18,7 @@ COLORS = {"etcd": "#d55e00", "Quorra": "#0072b2"}
 HEADINGS = {
     "rate": "Requests/s", "cpu": "CPU per request, µs", "p99": "p99 latency, ms", "worst": "Worst latency, ms",
     "memory": "Memory, MB", "disk": "Disk, MB", "fill": "Loading, s", "restart": "Restart, s",
+    "worst_restart": "Worst restart, s",
 }
 
 
@@ -32,7 +33,7 @@ LAYOUTS = {
     "machine": Layout("Loop", ("rate", "cpu")),
     "requests": Layout("Request"),
     "kubernetes": Layout("Request", ("rate", "cpu", "p99", "memory")),
-    "large": Layout("Data", ("fill", "memory", "disk", "p99", "worst", "restart")),
+    "large": Layout("Data", ("fill", "memory", "disk", "p99", "worst", "restart", "worst_restart")),
     "keys": Layout("Keys", ("cpu", "p99", "memory", "disk", "restart"), has_plot=True),
     "values": Layout("Value size, bytes", has_plot=True),
     "connections": Layout("Connections", ("rate", "cpu", "p99", "memory"), has_plot=True),
@@ -49,7 +50,7 @@ HEADLINES = [
     ("One member: puts/s", "requests", "Put", "rate"),
     ("One member: linearizable reads/s", "requests", "Linearizable read", "rate"),
     ("4.1 GB of data: p99 latency of puts, ms", "large", "4.1 GB", "p99"),
-    ("4.1 GB of data: restart, s", "large", "4.1 GB", "restart"),
+    ("4.1 GB of data: worst restart, s", "large", "4.1 GB", "worst_restart"),
     ("4.1 GB of data: memory, MB", "large", "4.1 GB", "memory"),
 ]
 
@@ -93,16 +94,31 @@ def plot(layout: Layout, section: Section) -> str:
     return subprocess.check_output(["gnuplot"], input="\n".join([*script, "unset multiplot\n"]), encoding="utf-8")
 
 
-def write(results: dict[str, Section], setup: str, source: Path, output: Path) -> None:
-    """Copies the pages from `source` to `output`, with new content for the parts that were measured."""
-    parts = {"setup": setup}
-    (output / "docs/pictures").mkdir(parents=True, exist_ok=True)
+def published(name: str, source: Path) -> Section:
+    """The medians in a table of the performance page, if it compares both servers in today's columns."""
+    columns, page = LAYOUTS[name].columns, (source / "docs/performance.md").read_text()
+    section: Section = {}
+    for line in page.partition(f"<!-- bench: {name} -->")[2].partition("<!-- /bench -->")[0].splitlines():
+        label, *cells = line.split(" | ")
+        pairs = [cell.replace(",", "").split(" / ") for cell in cells if " / " in cell]
+        if len(pairs) == len(columns):
+            section[label] = {
+                server: [{column: float(pair[side]) for column, pair in zip(columns, pairs, strict=True)}]
+                for side, server in enumerate(COLORS)
+            }
+    return section
+
+
+def write(results: dict[str, Section], texts: dict[str, str], source: Path, output: Path) -> None:
+    """Copies the pages from `source` to `output`, with `texts` and the sections that were measured."""
+    parts = dict(texts)
     for name, section in results.items():
         layout, picture = LAYOUTS[name], f"pictures/bench-{name}.svg"
         parts[name] = table(layout, section)
         if layout.has_plot:
             (output / "docs" / picture).write_text(plot(layout, section))
             parts[name] += f"\n\n![CPU and latency of the table above]({picture})"
+    results = {section: published(section, source) for _, section, _, _ in HEADLINES} | results
     if all(row in results.get(section, {}) for _, section, row, _ in HEADLINES):
         rows = [
             [label, *(median(results[section][row][server], figure) for server in COLORS)]

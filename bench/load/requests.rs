@@ -1,5 +1,6 @@
 //! gRPC clients that each keep one request in flight.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
@@ -11,8 +12,8 @@ use quorra::grpc::{Connection, Dialer, Endpoint};
 use quorra::tls::{ClientTls, ClientTlsOptions};
 use quorra_net::grpc::Status;
 use quorra_net::proto::{
-    Compare, CompareTarget, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
-    RequestOpKind, TxnRequest, TxnResponse,
+    Compare, CompareTarget, LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, RequestOpKind, ResponseOpKind, TxnRequest, TxnResponse,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,11 +21,17 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::Failure;
-use crate::watchers::Watchers;
+use crate::watchers::{Watchers, Watching};
 
 /// A prime. Steps of this length visit all keys in a scattered order.
 const STRIDE: usize = 2_654_435_761;
 const KEYS_PER_FILL: usize = 100;
+/// Of Kubernetes' requests, one in so many is a list, a write with a lease, and a stale update.
+const LIST_EVERY: usize = 5_000;
+const LEASED_EVERY: usize = 10;
+const STALE_EVERY: usize = 20;
+const WRITES_PER_LEASE: usize = 1_000;
+const KEYS_PER_PAGE: i64 = 500;
 /// `Compare.CompareTarget.MOD`
 const MOD_REVISION: i32 = 2;
 /// `Compare.CompareResult.GREATER`
@@ -39,6 +46,10 @@ enum Operation {
     Get,
     /// Kubernetes' write: put if `mod_revision` is unchanged, or else read. The store must start empty.
     Update,
+    /// Updates, of which some conflict or have a lease, and paged lists. The store must start empty.
+    Kubernetes,
+    /// Puts of up to `value_bytes`, of mixed sizes. Half of them go to an eighth of the keys.
+    Skewed,
     /// Reads all keys.
     List,
     /// Compares the `mod_revision` of all keys, and puts one.
@@ -77,6 +88,9 @@ struct Run {
     events: AtomicUsize,
     /// Each key's `mod_revision`, for updates.
     revisions: Vec<AtomicI64>,
+    /// The newest lease, or zero.
+    lease: AtomicI64,
+    conflicts: AtomicUsize,
 }
 
 /// A key of 32 bytes.
@@ -97,20 +111,23 @@ impl Load {
         let watching = self.watchers.create(&connections, self.keys).await?;
         let mut value = vec![0; self.value_bytes];
         getrandom::fill(&mut value).map_err(|error| error.to_string())?;
-        let updated_keys = if self.operation == Operation::Update { self.keys } else { 0 };
+        let updates = matches!(self.operation, Operation::Update | Operation::Kubernetes);
+        let updated_keys = if updates { self.keys } else { 0 };
         let run = Arc::new(Run {
             load: self,
             value: value.into(),
             revisions: (0..updated_keys).map(|_| AtomicI64::new(0)).collect(),
             next_request: AtomicUsize::new(0),
             events: AtomicUsize::new(0),
+            lease: AtomicI64::new(0),
+            conflicts: AtomicUsize::new(0),
             start: Instant::now(),
         });
         println!("ready");
         let clients = connections.iter().cycle().take(run.load.clients).enumerate();
-        let mut clients = JoinSet::from_iter(
-            clients.map(|(client, connection)| Arc::clone(&run).send(client, connection.clone())),
-        );
+        let mut clients = JoinSet::from_iter(clients.map(|(client, connection)| {
+            Arc::clone(&run).send(client, connection.clone(), watching.clone())
+        }));
         let mut latencies = Vec::new();
         while let Some(result) = clients.join_next().await {
             latencies.extend(result??);
@@ -121,7 +138,8 @@ impl Load {
         let last = count.checked_sub(1).ok_or("no request was sent")?;
         let milliseconds = |percent: usize| latencies[last * percent / 100].as_secs_f64() * 1e3;
         Ok(json!({ "requests": count, "seconds": seconds, "rate": count as f64 / seconds,
-                   "p99": milliseconds(99), "worst": milliseconds(100) }))
+                   "p99": milliseconds(99), "worst": milliseconds(100),
+                   "conflicts": run.conflicts.load(Relaxed) }))
     }
 
     async fn connect(&self) -> Result<Vec<Connection>, Failure> {
@@ -157,6 +175,7 @@ impl Run {
         self: Arc<Self>,
         client: usize,
         connection: Connection,
+        mut watching: Watching,
     ) -> Result<Vec<Duration>, Failure> {
         let Load { clients, keys, seconds, requests, rate, .. } = self.load;
         let mut latencies = Vec::new();
@@ -168,6 +187,9 @@ impl Run {
             }
             if let Some(rate) = rate {
                 sleep_until(self.start + Duration::from_secs_f64(request as f64 / rate)).await;
+            }
+            if self.load.watchers.all_keys > 0 {
+                watching.keep_up(self.events.load(Relaxed)).await?;
             }
             let (sent, scattered) = (Instant::now(), request * STRIDE);
             match self.load.operation {
@@ -184,7 +206,19 @@ impl Run {
                 Operation::Update => {
                     // Each key belongs to one client, so updates never conflict.
                     let own = scattered % (keys / clients) * clients + client;
-                    self.update(&connection, own).await?;
+                    let revision = self.revisions[own].load(Relaxed);
+                    if self.update(&connection, own, self.put(own), revision).await? > 0 {
+                        return Err("an update found another mod_revision".into());
+                    }
+                }
+                Operation::Kubernetes => self.kubernetes(&connection, request).await?,
+                Operation::Skewed => {
+                    let rank = (fraction(request, 0).powi(3) * keys as f64) as usize;
+                    let mut put = self.put(rank * STRIDE % keys);
+                    // Each doubling of the size is equally likely, from a 256th of the largest.
+                    let part = 256_f64.powf(-fraction(request, 1));
+                    put.value.truncate((self.value.len() as f64 * part) as usize);
+                    call::<PutResponse>(&connection, "etcdserverpb.KV/Put", &put).await?;
                 }
                 Operation::List => {
                     let list = RangeRequest { range_end: key(keys), ..range(0) };
@@ -219,23 +253,81 @@ impl Run {
         PutRequest { key: key(number), value: self.value.clone(), ..PutRequest::default() }
     }
 
-    async fn update(&self, connection: &Connection, number: usize) -> Result<(), Failure> {
-        let revision = &self.revisions[number];
-        let txn = TxnRequest {
-            compare: vec![Compare {
-                key: key(number),
-                target: MOD_REVISION,
-                target_union: Some(CompareTarget::ModRevision(revision.load(Relaxed))),
-                ..Compare::default()
-            }],
-            success: vec![operation(RequestOpKind::Put(self.put(number)))],
-            failure: vec![operation(RequestOpKind::Range(range(number)))],
-        };
-        let response: TxnResponse = call(connection, "etcdserverpb.KV/Txn", &txn).await?;
-        let header = response.header.filter(|_| response.succeeded);
-        revision.store(header.ok_or("an update found another mod_revision")?.revision, Relaxed);
+    async fn kubernetes(&self, connection: &Connection, request: usize) -> Result<(), Failure> {
+        if request % LIST_EVERY == 1 {
+            return self.list_pages(connection).await;
+        }
+        if request.is_multiple_of(LEASED_EVERY * WRITES_PER_LEASE) {
+            let grant = LeaseGrantRequest { ttl: 3_600, id: 0 };
+            let granted: LeaseGrantResponse =
+                call(connection, "etcdserverpb.Lease/LeaseGrant", &grant).await?;
+            self.lease.store(granted.id, Relaxed);
+        }
+        let number = request * STRIDE % self.load.keys;
+        let lease = if request.is_multiple_of(LEASED_EVERY) { self.lease.load(Relaxed) } else { 0 };
+        // As from an API server whose cache is behind.
+        let is_stale = request % STALE_EVERY == 2;
+        let revision = self.revisions[number].load(Relaxed) - i64::from(is_stale);
+        let put = PutRequest { lease, ..self.put(number) };
+        self.conflicts.fetch_add(self.update(connection, number, put, revision).await?, Relaxed);
         Ok(())
     }
+
+    /// Reads all keys at the revision of the first page, or at a newer one once that is compacted.
+    async fn list_pages(&self, connection: &Connection) -> Result<(), Failure> {
+        let mut list =
+            RangeRequest { range_end: key(self.load.keys), limit: KEYS_PER_PAGE, ..range(0) };
+        loop {
+            let page: RangeResponse = match call(connection, "etcdserverpb.KV/Range", &list).await {
+                Err(error) if list.revision > 0 && error.to_string().contains("compacted") => {
+                    list.revision = 0;
+                    continue;
+                }
+                page => page?,
+            };
+            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
+            list.key = [&last.key[..], b"\0"].concat().into();
+            if list.revision == 0 {
+                list.revision = page.header.ok_or("a page has no header")?.revision;
+            }
+        }
+    }
+
+    /// Retries with the revision that a conflict returns. Returns the number of conflicts.
+    async fn update(
+        &self,
+        connection: &Connection,
+        number: usize,
+        put: PutRequest,
+        mut revision: i64,
+    ) -> Result<usize, Failure> {
+        let mut txn = TxnRequest {
+            compare: vec![Compare { key: key(number), target: MOD_REVISION, ..Compare::default() }],
+            success: vec![operation(RequestOpKind::Put(put))],
+            failure: vec![operation(RequestOpKind::Range(range(number)))],
+        };
+        for conflicts in 0..=self.load.clients {
+            txn.compare[0].target_union = Some(CompareTarget::ModRevision(revision));
+            let mut response: TxnResponse = call(connection, "etcdserverpb.KV/Txn", &txn).await?;
+            if let Some(header) = response.header.filter(|_| response.succeeded) {
+                self.revisions[number].fetch_max(header.revision, Relaxed);
+                return Ok(conflicts);
+            }
+            let Some(ResponseOpKind::Range(found)) =
+                response.responses.pop().and_then(|it| it.response)
+            else {
+                return Err("a conflict did not return the key".into());
+            };
+            revision = found.kvs.first().map_or(0, |it| it.mod_revision);
+        }
+        Err("an update conflicts every time".into())
+    }
+}
+
+/// A number from 0 to 1 that looks random, and is the same in every run.
+fn fraction(request: usize, purpose: u8) -> f64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((request, purpose)) as f64
+        / u64::MAX as f64
 }
 
 fn range(number: usize) -> RangeRequest {

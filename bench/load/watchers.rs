@@ -11,17 +11,19 @@ use crate::Failure;
 use crate::requests::{PATIENCE, failure, key};
 
 const WATCHERS_PER_STREAM: usize = 1_000;
+const LAG_EVENTS_MAX: usize = 15_000;
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Watchers {
     /// Each watches all keys with `prev_kv` on a stream of its own, as a Kubernetes API server does.
-    all_keys: usize,
+    pub(crate) all_keys: usize,
     /// Each watches one key. They are spread evenly over the keys.
     one_key: usize,
 }
 
 /// The number of events that have arrived.
+#[derive(Clone)]
 pub(crate) struct Watching(Receiver<usize>);
 
 impl Watchers {
@@ -69,6 +71,15 @@ async fn count(mut call: Call, events: Sender<usize>) {
 }
 
 impl Watching {
+    /// Waits while the watchers lag so far that a compaction could cancel them.
+    pub(crate) async fn keep_up(&mut self, caused: usize) -> Result<(), Failure> {
+        let is_near = |count: &usize| count + LAG_EVENTS_MAX >= caused;
+        if !is_near(&self.0.borrow()) {
+            timeout(PATIENCE, self.0.wait_for(is_near)).await??;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn wait_for(mut self, expected: usize) -> Result<(), Failure> {
         _ = timeout(PATIENCE, self.0.wait_for(|count| *count >= expected)).await;
         match *self.0.borrow() {
