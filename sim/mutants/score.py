@@ -20,9 +20,9 @@ def explanations() -> dict[str, tuple[str, str]]:
     return {row[0]: (row[1], row[-1]) for row in rows}
 
 
-def interleaved(core: int, host: int) -> list[Seed]:
-    """The seeds of both worlds, in an order that takes turns between them."""
-    seeds = [("core", seed) for seed in range(core)] + [("host", seed) for seed in range(host)]
+def interleaved(counts: dict[str, int]) -> list[Seed]:
+    """The seeds of all worlds, in an order that takes turns between them."""
+    seeds = [(world, seed) for world, count in counts.items() for seed in range(count)]
     return sorted(seeds, key=lambda seed: seed[1])
 
 
@@ -61,6 +61,7 @@ def main() -> None:
     parser.add_argument("--count", type=int, default=200, help="the number of mutants, at most 4000")
     parser.add_argument("--core", type=int, default=1000, help="the number of seeds of the core world")
     parser.add_argument("--host", type=int, default=400, help="the number of seeds of the host world")
+    parser.add_argument("--api", type=int, default=400, help="the number of seeds of the API world")
     parser.add_argument("--runs", type=int, default=300, help="the most seeds for a mutant that changes traces")
     parser.add_argument("--only", nargs="+", metavar="ID", help="tries only these mutants of the sample")
     arguments = parser.parse_args()
@@ -73,7 +74,7 @@ def main() -> None:
     sample = list(built.items())[: arguments.count]
     mutants = {number: site for number, site in sample if not arguments.only or site.id in arguments.only}
     print("running each seed without mutants", flush=True)
-    trial = Trial(simulator, interleaved(arguments.core, arguments.host))
+    trial = Trial(simulator, interleaved({"api": arguments.api, "core": arguments.core, "host": arguments.host}))
     for world, seed in trial.failing:
         print(f"{world} seed {seed} fails without mutants, and is left out")
     trial.try_all(list(mutants), arguments.runs)

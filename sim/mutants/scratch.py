@@ -8,7 +8,7 @@ from pathlib import Path
 
 from sites import NUMBER, SWITCH, Site
 
-# Runs are short, so the time to build counts as much as the speed.
+# Runs are short, so the time to build counts as much as the speed. The environment overrides these.
 PROFILE = {"CARGO_PROFILE_SIM_LTO": "off", "CARGO_PROFILE_SIM_DEBUG": "false", "CARGO_PROFILE_SIM_OPT_LEVEL": "2"}
 
 
@@ -57,7 +57,7 @@ def build(root: Path, home: Path, sites: list[Site]) -> tuple[Path, dict[int, Si
         mutants = {number: site for number, site in enumerate(sites) if site.id not in rejected}
         copy(root, scratch, mutants)
         command = "cargo build --profile sim --package quorra-sim --features plants --quiet --message-format json"
-        environment = os.environ | PROFILE | {"CARGO_TARGET_DIR": str(home / "build")}
+        environment = PROFILE | dict(os.environ) | {"CARGO_TARGET_DIR": str(home / "build")}
         result = subprocess.run(command.split(), cwd=scratch, env=environment, text=True, capture_output=True)
         if result.returncode == 0:
             return home / "build/sim/quorra-sim", mutants
