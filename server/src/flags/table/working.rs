@@ -17,15 +17,15 @@ const LOGGING: Support = Support::Works("Logging");
 #[rustfmt::skip]
 pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (MEMBER, "name", "NAME", Text, "default",
-        "Human-readable name of this member. It must match this member's entry in \
+        "Name of this member, as in \
          --initial-cluster."),
     (MEMBER, "config-file", "FILE", Text, "",
-        "Read all settings from this YAML file, which has the format of etcd's config file. All \
+        "Read all settings from this YAML file in etcd's format. All \
          other flags and ETCD_* variables are then ignored."),
     (MEMBER, "data-dir", "DIR", Text, "",
-        "Directory in which this member stores its data. The default is NAME.quorra in the \
-         working directory, where NAME is the value of --name. If the binary is named etcd and \
-         NAME.quorra does not exist, it is NAME.etcd, and NAME.quorra becomes a link to it."),
+        "Data directory. The default is ./NAME.quorra, with the member's --name. If the binary \
+         is named etcd and NAME.quorra does not exist, it is NAME.etcd, and NAME.quorra becomes a \
+         link to it."),
     (MEMBER, "wal-dir", "DIR", Text, "",
         "Directory for the write-ahead log (WAL), for example on a disk of its own. It must be given \
          at every start. The default is member/wal in the data directory."),
@@ -34,8 +34,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          catch up without a snapshot transfer. At most 64 MiB of entries are kept. 0 means the \
          default."),
     (MEMBER, "heartbeat-interval", "MS", Number, "100",
-        "Time between the leader's heartbeats, in milliseconds. It must be at most a fifth of \
-         --election-timeout."),
+        "Time between the leader's heartbeats, in milliseconds."),
     (MEMBER, "election-timeout", "MS", Number, "1000",
         "Time that a follower waits without hearing from the leader before it starts an election, \
          in milliseconds. It must be at least 5 times --heartbeat-interval and at most 50000."),
@@ -46,7 +45,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          you set this flag, also set --advertise-client-urls."),
     (MEMBER, "listen-client-http-urls", "URLS", Urls, "",
         "Separate URLs on which to listen for HTTP clients. If this is set, --listen-client-urls \
-         serves only gRPC. By default, --listen-client-urls serves both."),
+         serves only gRPC."),
     (MEMBER, "socket-reuse-port", "BOOL", Bool, "false",
         "Set SO_REUSEPORT on all TCP listeners, so that a port can be bound while another process \
          still uses it. Never give two members the same address, because connections would be \
@@ -58,9 +57,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "How to interpret --auto-compaction-retention: 'periodic' keeps history for a time, and \
          'revision' keeps a number of revisions."),
     (MEMBER, "auto-compaction-retention", "RETENTION", Text, "0",
-        "How much v3 history automatic compaction keeps. In periodic mode, give a number of hours \
-         such as 8 or a duration such as 30m. In revision mode, give a number of revisions. 0 \
-         disables automatic compaction."),
+        "How much v3 history automatic compaction keeps. Give hours such as 8, a duration such \
+         as 30m, or in revision mode a number of revisions. 0 disables it."),
     (MEMBER, "memory-limit", "SIZE", Size, "0",
         "Memory use above which the cluster rejects writes that add data; reads and deletes still work. \
          Give bytes or a size such as 2GiB or 512M (M and MiB count in 1024s, MB in 1000s). 0 \
@@ -71,8 +69,8 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (MEMBER, "max-txn-ops", "COUNT", Number, "128",
         "Maximum number of operations in one transaction."),
     (MEMBER, "max-concurrent-streams", "COUNT", Number, "4294967295",
-        "Maximum number of concurrent streams on one client connection. The default, 0 and any \
-         value above 16384 all mean 16384."),
+        "Maximum number of concurrent streams on one client connection. 0 and any value above \
+         16384 mean 16384."),
     (MEMBER, "grpc-keepalive-min-time", "DURATION", Duration, "5s",
         "Minimum time that a gRPC client must wait between keepalive pings. It is not enforced on \
          TLS connections. 0 means 5m."),
@@ -80,8 +78,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Time after which the member pings an idle gRPC client. The minimum is 1s, and 0 means \
          the default."),
     (MEMBER, "grpc-keepalive-timeout", "DURATION", Duration, "20s",
-        "Time that the member waits for a gRPC client to respond to a ping before it closes the \
-         connection. 0 means the default."),
+        "Time after which an unanswered gRPC ping closes the connection. 0 means the default."),
     (MEMBER, "watch-progress-notify-interval", "DURATION", Duration, "10m",
         "Time between progress notifications on an idle watch that requested them. The minimum is \
          100ms, and 0 means the default."),
@@ -90,13 +87,12 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (MEMBER, "enable-grpc-gateway", "BOOL", Bool, "true",
         "Also serve the v3 API as JSON over HTTP, under /v3/."),
     (MEMBER, "ui", "MODE", OneOf(&["read", "edit", "off"]), "read",
-        "What the dashboard at /ui/ allows: 'read' shows the cluster and its keys, 'edit' also \
-         allows changing keys, and 'off' disables the dashboard."),
+        "What the dashboard at /ui/ allows: 'read', 'edit' or 'off'."),
     (MEMBER, "pre-vote", "BOOL", Bool, "true",
         "Use Raft's pre-vote phase, so that a member that rejoins after a network partition does \
          not disrupt the leader."),
     (MEMBER, "enable-v2", "BOOL", Bool, "true",
-        "Serve the v2 API in addition to the v3 API. The v2 API has its own keys and users, so \
+        "Also serve the v2 API. It has its own keys and users, so \
          enabling v3 authentication does not protect it. If the data came from an etcd with v3 \
          authentication and no v2 keys, the v2 API is served only if this flag is given."),
     (CLUSTERING, "initial-advertise-peer-urls", "URLS", Urls, "http://localhost:2380",
@@ -108,13 +104,13 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          SetMemberLocalAddr connects to peers from the advertised IP address. Both are off by \
          default, and other gates have no effect."),
     (CLUSTERING, "experimental-set-member-localaddr", "BOOL", Bool, "false",
-        "Connect to other members from the first IP address in --initial-advertise-peer-urls that \
-         is not loopback. This is the same as --feature-gates=SetMemberLocalAddr=true."),
+        "Connect to peers from the first advertised IP address that is not loopback. \
+         Same as --feature-gates=SetMemberLocalAddr=true."),
     (CLUSTERING, "experimental-enable-lease-checkpoint", "BOOL", Bool, "false",
         "Replicate the remaining TTL of long leases every 5 minutes, so that a new leader does \
-         not reset them. This is the same as --feature-gates=LeaseCheckpoint=true."),
+         not reset them. Same as --feature-gates=LeaseCheckpoint=true."),
     (CLUSTERING, "experimental-enable-lease-checkpoint-persist", "BOOL", Bool, "false",
-        "This flag changes nothing: when lease checkpoints are enabled, they are always stored on \
+        "No effect: lease checkpoints are always stored on \
          disk."),
     (CLUSTERING, "initial-cluster", "MEMBERS", Text, "",
         "Initial members of the cluster, as a list of NAME=PEER-URL. It is used only at the first \
@@ -134,7 +130,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "What to do if the cluster at the --discovery URL is already full: 'proxy' starts a v2 \
          proxy, and 'exit' exits with an error."),
     (CLUSTERING, "discovery-proxy", "URL", Text, "",
-        "HTTP proxy through which to reach the --discovery URL. By default, no proxy is used."),
+        "HTTP proxy through which to reach the --discovery URL."),
     (CLUSTERING, "discovery-srv", "DOMAIN", Text, "",
         "DNS domain whose SRV records _etcd-server-ssl._tcp and _etcd-server._tcp list the \
          initial members. Use it instead of --initial-cluster."),
@@ -146,7 +142,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          --discovery-endpoints."),
     (CLUSTERING, "discovery-endpoints", "ENDPOINTS", Text, "",
         "Client endpoints of the cluster that provides v3 discovery, as a list of URLs or \
-         HOST:PORT. It requires --discovery-token. Use both instead of --initial-cluster."),
+         HOST:PORT. Use it with --discovery-token, instead of --initial-cluster."),
     (CLUSTERING, "discovery-dial-timeout", "DURATION", Duration, "2s",
         "Timeout for connecting to one of the --discovery-endpoints."),
     (CLUSTERING, "discovery-request-timeout", "DURATION", Duration, "5s",
@@ -162,12 +158,12 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Do not verify the TLS certificates of the --discovery-endpoints. Use this only for \
          testing."),
     (CLUSTERING, "discovery-cacert", "FILE", Text, "",
-        "PEM file with the CA certificates that verify the --discovery-endpoints. The default is \
+        "PEM CA certificates that verify the --discovery-endpoints. The default is \
          the system's CAs."),
     (CLUSTERING, "discovery-cert", "FILE", Text, "",
-        "PEM file with the client certificate to present to the --discovery-endpoints."),
+        "PEM certificate to present to the --discovery-endpoints."),
     (CLUSTERING, "discovery-key", "FILE", Text, "",
-        "PEM file with the private key for --discovery-cert."),
+        "PEM private key for --discovery-cert."),
     (CLUSTERING, "enable-discovery-service", "BOOL", Bool, "false",
         "Also act as a v2 discovery service: a request to /new?size=N returns a URL for \
          --discovery. It requires --enable-v2."),
@@ -223,7 +219,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Encrypt the backup with the first key in this file, which 'age-keygen -o FILE' creates. \
          Its public key is enough. Without the private key, the backup cannot be restored."),
     (IMPORT, "import-from", "URLS", Text, "",
-        "Client URLs of a running etcd cluster, separated by commas. A new cluster copies its v3 \
+        "Client URLs of a running etcd cluster. A new cluster copies its v3 \
          data and follows it, and rejects writes until 'quorractl import finish'. Give every member \
          the same import flags."),
     (IMPORT, "import-cacert", "FILE", Text, "",
@@ -260,54 +256,54 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Host names that are accepted in the Host header of HTTP requests without TLS, as a \
          defense against DNS rebinding. '*' accepts all."),
     (SECURITY, "cert-file", "FILE", Text, "",
-        "PEM file with the TLS certificate that this member presents to clients. An https client \
+        "PEM certificate that this member presents to clients. An https client \
          URL requires it or --auto-tls."),
     (SECURITY, "key-file", "FILE", Text, "",
-        "PEM file with the private key for --cert-file."),
+        "PEM private key for --cert-file."),
     (SECURITY, "client-cert-auth", "BOOL", Bool, "false",
         "Require clients to present a certificate signed by a CA in --trusted-ca-file. When \
          authentication is enabled, the certificate's common name is the user name."),
     (SECURITY, "trusted-ca-file", "FILE", Text, "",
-        "PEM file with the CA certificates that verify client certificates. If it is set, every \
+        "PEM CA certificates that verify client certificates. If it is set, every \
          TLS client must present a certificate."),
     (SECURITY, "client-crl-file", "FILE", Text, "",
         "Certificate revocation list for client certificates, in PEM or DER format."),
     (SECURITY, "client-cert-allowed-cn", "NAMES", Text, "",
-        "Accept only client certificates that have one of these common names. By default, any \
-         name is accepted. It cannot be combined with --client-cert-allowed-hostname."),
+        "Accept only client certificates that have one of these common names. It cannot be \
+         combined with --client-cert-allowed-hostname."),
     (SECURITY, "client-cert-allowed-hostname", "HOSTS", Text, "",
         "Accept only client certificates that are valid for one of these host names or IP \
-         addresses. By default, any name is accepted."),
+         addresses."),
     (SECURITY, "client-cert-file", "FILE", Text, "",
-        "PEM file with the certificate that etcd's JSON gateway presents to its own member. \
+        "PEM certificate that etcd's JSON gateway presents to its own member. \
          Quorra presents it only to other members, for --rejoin-wiped."),
     (SECURITY, "client-key-file", "FILE", Text, "",
-        "PEM file with the private key for --client-cert-file."),
+        "PEM private key for --client-cert-file."),
     (SECURITY, "auto-tls", "BOOL", Bool, "false",
         "Generate a self-signed certificate for https client URLs, unless --cert-file is set."),
     (SECURITY, "peer-cert-file", "FILE", Text, "",
-        "PEM file with the TLS certificate that this member presents to other members. An https \
+        "PEM certificate that this member presents to other members. An https \
          peer URL requires it or --peer-auto-tls."),
     (SECURITY, "peer-key-file", "FILE", Text, "",
-        "PEM file with the private key for --peer-cert-file."),
+        "PEM private key for --peer-cert-file."),
     (SECURITY, "peer-client-cert-file", "FILE", Text, "",
-        "PEM file with the certificate that this member presents when it connects to other \
+        "PEM certificate that this member presents when it connects to other \
          members. The default is --peer-cert-file."),
     (SECURITY, "peer-client-key-file", "FILE", Text, "",
-        "PEM file with the private key for --peer-client-cert-file."),
+        "PEM private key for --peer-client-cert-file."),
     (SECURITY, "peer-client-cert-auth", "BOOL", Bool, "false",
         "Require other members to present a certificate signed by a CA in --peer-trusted-ca-file."),
     (SECURITY, "peer-trusted-ca-file", "FILE", Text, "",
-        "PEM file with the CA certificates that verify other members. If it is set, every member \
+        "PEM CA certificates that verify other members. If it is set, every member \
          that connects over TLS must present a certificate. The default is the system's CAs."),
     (SECURITY, "peer-crl-file", "FILE", Text, "",
         "Certificate revocation list for the certificates of other members, in PEM or DER format."),
     (SECURITY, "peer-cert-allowed-cn", "NAMES", Text, "",
-        "Accept only peer certificates that have one of these common names. By default, any name \
-         is accepted. It cannot be combined with --peer-cert-allowed-hostname."),
+        "Accept only peer certificates that have one of these common names. It cannot be \
+         combined with --peer-cert-allowed-hostname."),
     (SECURITY, "peer-cert-allowed-hostname", "HOSTS", Text, "",
         "Accept only peer certificates that are valid for one of these host names or IP \
-         addresses. By default, any name is accepted."),
+         addresses."),
     (SECURITY, "peer-skip-client-san-verification", "BOOL", Bool, "false",
         "Accept a peer's certificate even if its subject alternative names do not match the \
          address from which the peer connects."),
@@ -361,12 +357,11 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (PROFILING, "experimental-distributed-tracing-service-name", "NAME", Text, "etcd",
         "Deprecated name of --distributed-tracing-service-name."),
     (PROFILING, "distributed-tracing-instance-id", "ID", Text, "",
-        "Service instance ID in traces. Give each member its own. By default, there is none."),
+        "Service instance ID in traces. Give each member its own."),
     (PROFILING, "experimental-distributed-tracing-instance-id", "ID", Text, "",
         "Deprecated name of --distributed-tracing-instance-id."),
     (PROFILING, "distributed-tracing-sampling-rate", "RATE", Number, "0",
-        "Number of requests per million that start a new trace, from 0 to 1000000. It applies \
-         only to requests that are not already part of a trace."),
+        "Number of untraced requests per million that start a new trace."),
     (PROFILING, "experimental-distributed-tracing-sampling-rate", "RATE", Number, "0",
         "Deprecated name of --distributed-tracing-sampling-rate."),
     (UNSAFE, "unsafe-no-fsync", "BOOL", Bool, "false",
@@ -375,7 +370,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (LOGGING, "log-level", "LEVEL", Text, "info",
         "Minimum level of the messages to log: debug, info, warn or error."),
     (LOGGING, "debug", "BOOL", Bool, "false",
-        "Log debug messages. This is the same as --log-level=debug."),
+        "Same as --log-level=debug."),
     (LOGGING, "log-format", "FORMAT", OneOf(&["", "json", "console"]), "json",
         "Format of log lines: 'json', or 'console' for tab-separated fields."),
     (LOGGING, "log-outputs", "OUTPUTS", Text, "default",

@@ -14,13 +14,12 @@ fn row(limit: &'static str, value: impl Into<String>, beyond: impl Into<String>)
 }
 
 const INTRODUCTION: &str = "\
-These are the limits that a client or an operator can reach. A limit applies to each member, and is fixed unless a
-flag is named. The [configuration reference](configuration.md) gives the valid range of each flag.
+A limit applies to each member, and is fixed unless a [flag](configuration.md) is named. A message in the last
+column is the error that the request gets. After `too many requests`, retry later.
 ";
 
-const TOO_MANY_REQUESTS: &str = "Requests fail with `etcdserver: too many requests`. Retry later.";
-const TOO_MANY_OPERATIONS: &str =
-    "The request fails with `etcdserver: too many operations in txn request`.";
+const TOO_MANY_REQUESTS: &str = "`etcdserver: too many requests`.";
+const TOO_MANY_OPERATIONS: &str = "`etcdserver: too many operations in txn request`.";
 
 fn storage() -> Vec<Row> {
     vec![
@@ -28,20 +27,16 @@ fn storage() -> Vec<Row> {
             "Resident memory (`--memory-limit`)",
             "80% of the memory of the host or cgroup",
             format!(
-                "All data is kept in memory. While any voting member is at its limit, the cluster \
-                 reports NOSPACE, and writes that add data fail with `database space exceeded` \
-                 and the ID of that member. Reads, deletes and compactions still work. The member \
+                "The cluster [rejects writes that add data](../runbooks/memory-limit.md). The member \
                  at its limit also rejects new watches, and accepts at most {} client \
-                 connections. It recovers by itself when memory is freed: delete keys and compact.",
+                 connections.",
                 count(integer("net/src/host/anteroom.rs", "CONNECTIONS_WHEN_SHORT"))
             ),
         ),
         row(
             "Size of the v3 data, including history (`--quota-backend-bytes`)",
             size(QUOTA_BYTES_DEFAULT),
-            "The NOSPACE alarm is raised, and writes that add data fail with `etcdserver: mvcc: \
-             database space exceeded`. Delete keys, compact, and run `quorractl alarm disarm`. \
-             Compaction frees the space at once, so `defrag` is not needed.",
+            "The [NOSPACE alarm](../runbooks/nospace.md) is raised, and writes that add data fail.",
         ),
         row(
             "Free disk space",
@@ -88,12 +83,12 @@ fn requests() -> Vec<Row> {
                 size(REQUEST_BYTES_DEFAULT),
                 size(REQUEST_BYTES_MAX)
             ),
-            "The request fails with `etcdserver: request is too large`.",
+            "`etcdserver: request is too large`.",
         ),
         row(
             "Size of any gRPC request",
             format!("`--max-request-bytes` plus {}", size(REQUEST_OVERHEAD_BYTES)),
-            "The request fails with `grpc: received message larger than max`. The body of a JSON \
+            "`grpc: received message larger than max`. The body of a JSON \
              request may be half as large again.",
         ),
         row(
@@ -102,7 +97,7 @@ fn requests() -> Vec<Row> {
                 "{} plus twice `--election-timeout`",
                 duration("core/src/replica/clients/proposals.rs", "REQUEST_TIME")
             ),
-            "The request fails with `etcdserver: request timed out`. A write may still be applied \
+            "`etcdserver: request timed out`. A write may still be applied \
              later.",
         ),
         row(
@@ -128,7 +123,7 @@ fn requests() -> Vec<Row> {
         row(
             "TTL of a lease",
             format!("{} s", count(integer("net/src/api/v3/lease.rs", "TTL_MAX"))),
-            "The request fails with `etcdserver: too large lease TTL`. A TTL below 1.5 times \
+            "`etcdserver: too large lease TTL`. A TTL below 1.5 times \
              `--election-timeout` is raised to that time, rounded up to seconds.",
         ),
         row(
@@ -204,8 +199,7 @@ fn load() -> Vec<Row> {
             format!(
                 "All other requests wait. `quorra_steps_slow_total` counts such stalls, \
                  `quorra_step_longest_seconds` has the longest, and those of {} or more are \
-                 logged. A request is decoded in one step, so a very large one causes a stall: a \
-                 v2 form of 10 MB took 19 ms on a slow core.",
+                 logged. A request is decoded in one step, so a very large one causes a stall.",
                 duration("server/src/reactor/meter.rs", "WARNING_DURATION")
             ),
         ),
@@ -255,7 +249,7 @@ fn connections() -> Vec<Row> {
                 size(Limits::new(REQUEST_BYTES_DEFAULT).head_bytes),
                 count(integer("net/src/http1/head.rs", "FIELDS_MAX"))
             ),
-            "The request fails with status 431.",
+            "Status 431.",
         ),
         row(
             "Time to send an HTTP/1 request",
@@ -265,7 +259,7 @@ fn connections() -> Vec<Row> {
                 http1("BODY_TIMEOUT"),
                 http1("BODY_PAUSE_MAX")
             ),
-            "The request fails with status 408.",
+            "Status 408.",
         ),
         row(
             "Work to verify a certificate chain",
@@ -331,7 +325,7 @@ fn watches() -> Vec<Row> {
         row(
             "v2 events that the member has not sent yet, when writes outpace it",
             format!(
-                "{} per watch, and more while all take less than {}",
+                "{} per watch, but only once all such events together take {}",
                 count(V2_WATCHER_EVENTS),
                 size(V2_QUEUED_BYTES_MAX)
             ),
@@ -364,13 +358,9 @@ fn v2() -> Vec<Row> {
         row(
             "Fields of a query or form",
             count(integer("net/src/api/v2/form.rs", "FIELDS_MAX")),
-            "The request fails with `number of URL query parameters exceeded limit`.",
+            "`number of URL query parameters exceeded limit`.",
         ),
-        row(
-            "Components of a key",
-            count(V2_PATH_DEPTH_MAX),
-            "The request fails with `key has too many components`.",
-        ),
+        row("Components of a key", count(V2_PATH_DEPTH_MAX), "`key has too many components`."),
         row(
             "Keys that change while clients read large directory listings",
             size(V2_PREIMAGES_BYTES_MAX),
@@ -395,12 +385,12 @@ fn v2() -> Vec<Row> {
         row(
             "Requests in flight at a v2 proxy",
             format!("{}, and as many as it may have client connections", size(WAITING_BYTES_MAX)),
-            "Requests fail with status 503.",
+            "Status 503.",
         ),
         row(
             "v2 proxies that one request passes",
             count(integer("net/src/proxy/front.rs", "HOPS_MAX")),
-            "The request fails with status 502, `forwarding loop`.",
+            "Status 502, `forwarding loop`.",
         ),
     ]
 }
@@ -422,7 +412,7 @@ fn authentication() -> Vec<Row> {
         row(
             "List of all v2 users with their roles",
             size(integer("net/src/api/v2/auth/print.rs", "LISTING_BYTES_MAX")),
-            "The request fails with status 500. Get the users one at a time.",
+            "Status 500. Get the users one at a time.",
         ),
         row(
             "Length of a v3 password",

@@ -8,28 +8,20 @@ use super::scrape::{Family, families};
 const ETCD_METRICS: &str = include_str!("etcd_metrics.txt");
 
 const INTRODUCTION: &str = "\
-Each member serves Prometheus metrics at `/metrics` on its client URLs and on `--listen-metrics-urls`. The endpoint
-needs no login. Most names are those of etcd 3.7.4, so etcd's dashboards and alert rules work, except for the metrics
-that are listed below as constant or absent. [`packaging/alerts.yaml`](../../packaging/alerts.yaml) has additional
-alert rules for Quorra's own metrics.
-
+[Monitoring](../monitoring.md) explains how to scrape `/metrics`, which needs no login. Labels are in braces.
 A metric with labels can be missing until its first event. For example, `etcd_debugging_server_alarms` exists only
 while an alarm is active. `grpc_server_handling_seconds` needs `--metrics=extensive`, as in etcd.
 ";
 
 const OWN: &str = "\
-One thread, the event loop, serves all requests, so a long step of that loop delays every client. The label `step`
-gives the type of work: `members` (peer traffic and completed disk work), `tick` (timers and new connections),
-`client` (one client connection), `flush` (applying entries and serving reads) or `actions` (output and requests to
+The label `step` is the type of work in the event loop: `members` (peer traffic and completed disk work),
+`tick` (timers and new connections), `client` (one client connection), `flush` (applying entries and serving reads) or `actions` (output and requests to
 the disk threads).
 
 ";
 
 const SHARED: &str = "\
-These have the same names as in etcd 3.7.4. Two differ in a way that matters for alerts.
-`etcd_mvcc_db_total_size_in_bytes` is the size of the v3 data, not of a file; disk use is
-`quorra_disk_size_in_bytes`. `etcd_disk_backend_commit_duration_seconds` measures snapshot files, which no write waits
-for; write latency depends on `etcd_disk_wal_fsync_duration_seconds`.
+These have the same names as in etcd 3.7.4. Some [move differently](../compatibility.md#metrics).
 
 ";
 
@@ -74,12 +66,33 @@ const ABSENT: [(&[&str], &str); 9] = [
 
 /// The families whose name and help match, as a table.
 fn table(matches: impl Fn(&str, &Family) -> bool) -> String {
-    let mut table = String::from("Metric | Type | Labels | Description\n---|---|---|---\n");
+    let mut table = String::from("Metric | Type | Description\n---|---|---\n");
     for (name, family) in families().iter().filter(|(name, family)| matches(name, family)) {
-        let (kind, labels) = (&family.kind, code_list(&family.labels));
-        table += &format!("`{name}` | {kind} | {labels} | {}\n", family.help);
+        let labels = Vec::from_iter(family.labels.iter().map(String::as_str)).join(",");
+        let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
+        table += &format!("`{name}{labels}` | {} | {}\n", family.kind, description(&family.help));
     }
     table
+}
+
+/// The help text without an opening that only repeats the type.
+fn description(help: &str) -> String {
+    const OPENINGS: [(&str, &str); 10] = [
+        ("The total number of ", ""),
+        ("Total number of ", ""),
+        ("The current number of ", ""),
+        ("The number of ", ""),
+        ("Counter of ", ""),
+        ("Bucketed histogram of ", ""),
+        ("The latency distributions ", "latency "),
+        ("The latency distribution ", "latency "),
+        ("Whether or not ", "whether "),
+        ("The ", ""),
+    ];
+    let short =
+        OPENINGS.iter().find_map(|(long, short)| Some([short, help.strip_prefix(long)?].concat()));
+    let (first, rest) = short.as_deref().unwrap_or(help).split_at(1);
+    first.to_uppercase() + rest
 }
 
 fn code_list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
