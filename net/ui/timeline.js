@@ -38,10 +38,11 @@ function lanes(told, width, open) {
   const thing = (time, words, ...forms) => s('g', { onclick: () => open(time) }, s('title', `${moment(told, time)} ${escaped(words)}`), forms);
   // Of equal signs that would cover each other the last is drawn.
   const apart = new Map(events.map((one) => [`${one.kind} ${y(one.member)} ${Math.round(x(one.time) / 8)}`, one]));
+  const changed = (name, how) => events.find((one) => one.kind === 'members' && one.member === name && one.text.includes(` was ${how}. `))?.time;
   return s('svg.lanes', { viewBox: `0 0 ${width} ${bottom}`, height: bottom, 'aria-hidden': 'true' },
     ticks(from, to).filter((time, i) => (wide || i % 2 === 0) && x(time) < width - 28).map((time) => [s('path.axis', { d: `M${x(time)} 8V${bottom - 24}` }),
       s('text', { x: x(time), y: bottom - 8, 'text-anchor': 'middle' }, label(time))]),
-    members.map((name) => [s('text.who', { x: 0, y: y(name) + 5 }, cut(name)), s('path.lane', { d: `M${left} ${y(name)}H${x(to)}` })]),
+    members.map((name) => [s('text.who', { x: 0, y: y(name) + 5 }, cut(name)), s('path.lane', { d: `M${x(changed(name, 'added') ?? from)} ${y(name)}H${x(changed(name, 'removed') ?? to)}` })]),
     s('path.away', { d: events.filter((one) => one.to).map((one) => `M${x(one.time)} ${y(one.member)}H${x(one.to)}`).join('') }),
     terms.map((one) => thing(one.from, `Term ${one.term}: ${one.why}`,
       s('rect.term', { x: x(one.from), y: y(one.leader) - 9, width: Math.max(1, x(one.to) - x(one.from)), height: 18, rx: 3 }),
