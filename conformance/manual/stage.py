@@ -17,7 +17,7 @@ PATIENCE_SECONDS = 30
 CLIENT = re.compile(r"(\w+=\$\()?(\S*quorractl|etcdctl|curl|journalctl) ")
 # Stands in for cargo in the README. Each binary exists only once cargo would have built it.
 CARGO = """case "$*" in
-  "run --release") {ln} -s {built}/quorra target/release && target/release/quorra ;;
+  "run --release -- dev") {ln} -s {built}/quorra target/release && target/release/quorra dev ;;
   "build --release") {ln} -s {built}/quorractl target/release ;;
   *) false ;;
 esac"""
