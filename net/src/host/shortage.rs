@@ -50,7 +50,11 @@ impl Host {
     /// The process was measured. While memory is short, nothing grows.
     pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
         let stored_bytes = self.replica.state().bytes();
-        let is_short = self.shortage.is_there(resident_bytes, bytes_max, stored_bytes);
+        // While a snapshot is loaded, the stores look empty although memory grows.
+        let is_short = match self.replica.is_fenced() && self.replica.state().is_blocked() {
+            true => self.clients.budget.is_short,
+            false => self.shortage.is_there(resident_bytes, bytes_max, stored_bytes),
+        };
         let memory = MemoryUse { resident_bytes, limit_bytes: bytes_max, is_short };
         self.statistics.vitals.memory = Some(memory);
         if is_short == self.clients.budget.is_short {
