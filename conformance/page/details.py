@@ -83,8 +83,9 @@ def client_load(visitor, cluster, user):
     def is_counted():
         visitor.choose("Count by client")
         until("the count", is_over)
-        rows = visitor.run("[...document.querySelectorAll('.load tr')].map(row => [...row.cells].map(it => it.textContent))")
-        return any((name, writes) == (user, "0") and "0" not in (reads, denied) for name, writes, reads, denied, _ in rows)
+        cells = "[...row.cells].map(it => it.textContent)"
+        rows = visitor.run(f"[...document.querySelectorAll('.load tr')].map(row => {cells})")
+        return any(row[:2] == [user, "0"] and "0" not in row[2:4] for row in rows)
 
     cluster.log_in(user)
     visitor.turn_to("Health")
