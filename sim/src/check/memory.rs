@@ -49,7 +49,10 @@ pub fn bound(
     // Entries before the base leave the tail only as new ones come (`raft::log`), within its bound.
     let surplus = sizes.iter().sum::<u64>().min(knobs.tail_bytes_max as u64) - tail;
     let buffers = 2 * (found + peers as u64 * sizes.iter().sum::<u64>());
-    BASE_BYTES + surplus + buffers + WASTE * (replica.status().state_bytes + tail + events)
+    // Two blocks of records are being filled. `compaction::kept_blocks` limits the dead bytes.
+    let footprint = replica.state().v3().footprint();
+    let blocks = (2 * footprint.block_bytes + footprint.held_bytes - footprint.live_bytes) as u64;
+    BASE_BYTES + blocks + surplus + buffers + WASTE * (replica.status().state_bytes + tail + events)
 }
 
 /// Drops a member, and weighs it by that.
