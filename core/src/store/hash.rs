@@ -13,7 +13,7 @@ pub(crate) fn of_block(block: &[u8]) -> u64 {
 }
 
 /// The hash of the block that two parts would make.
-#[inline]
+#[inline(always)]
 pub(crate) fn of_joined(front: &[u8], back: &[u8]) -> u64 {
     let (pairs, rest) = front.as_chunks();
     let state = pairs.iter().fold(KEYS[2] ^ (front.len() + back.len()) as u64, absorb);

@@ -113,14 +113,11 @@ impl Record {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn fields(&self) -> Fields<'_> {
         match &self.0 {
             Layout::Inline(inline) if inline.is_empty() => Fields::default(),
-            Layout::Inline(it) => {
-                let numbers = [it.create_revision(), it.mod_revision(), it.version(), it.lease()];
-                Fields { authorship: it.authorship(), ..Fields::new(numbers, it.key(), it.value()) }
-            }
+            Layout::Inline(inline) => inline.fields(),
             Layout::Large(large) => large.fields(),
         }
     }
@@ -155,7 +152,7 @@ impl Record {
     pub(crate) fn hash(&self) -> u64 {
         match &self.0 {
             Layout::Inline(inline) => {
-                hash::of_joined(&self.fields().header()[AUTHORSHIP_BYTES..], inline.pair())
+                hash::of_joined(&inline.fields().header()[AUTHORSHIP_BYTES..], inline.pair())
             }
             Layout::Large(large) => large.hash(),
         }
@@ -169,62 +166,44 @@ impl Record {
 
     /// The revision that created the key.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn create_revision(&self) -> i64 {
-        match &self.0 {
-            Layout::Inline(inline) => inline.create_revision(),
-            Layout::Large(large) => large.fields().create_revision,
-        }
+        self.fields().create_revision
     }
 
     /// The revision of this version.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn mod_revision(&self) -> i64 {
-        match &self.0 {
-            Layout::Inline(inline) => inline.mod_revision(),
-            Layout::Large(large) => large.fields().mod_revision,
-        }
+        self.fields().mod_revision
     }
 
     /// How often the key was put since its creation.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn version(&self) -> i64 {
-        match &self.0 {
-            Layout::Inline(inline) => inline.version(),
-            Layout::Large(large) => large.fields().version,
-        }
+        self.fields().version
     }
 
     /// The attached lease, or zero.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn lease(&self) -> i64 {
-        match &self.0 {
-            Layout::Inline(inline) => inline.lease(),
-            Layout::Large(large) => large.fields().lease,
-        }
+        self.fields().lease
     }
 
     /// The key.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn key(&self) -> &[u8] {
-        match &self.0 {
-            Layout::Inline(inline) => inline.key(),
-            Layout::Large(large) => large.fields().key,
-        }
+        self.fields().key
     }
 
     /// The value.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn value(&self) -> &[u8] {
-        match &self.0 {
-            Layout::Inline(inline) => inline.value(),
-            Layout::Large(large) => large.fields().value,
-        }
+        self.fields().value
     }
 }
 

@@ -33,8 +33,8 @@ pub struct Records {
 impl Records {
     /// Adds a version behind the others.
     pub fn push(&mut self, record: Record) {
-        for detail in [Detail::Whole, Detail::Valueless, Detail::Indexed] {
-            self.message_bytes[detail as usize] += delimited_bytes(record.message_bytes(detail));
+        for (sum, bytes) in self.message_bytes.iter_mut().zip(record.message_sizes()) {
+            *sum += delimited_bytes(bytes);
         }
         self.keys_bytes += delimited_bytes(record.key().len());
         self.list.push(record);
@@ -58,17 +58,22 @@ impl Record {
     /// How long it is as a `mvccpb.KeyValue`: fields that are zero or empty are left out.
     #[must_use]
     pub fn message_bytes(&self, detail: Detail) -> usize {
+        self.message_sizes()[detail as usize]
+    }
+
+    /// The same for each [`Detail`].
+    fn message_sizes(&self) -> [usize; 3] {
         let number = |number: i64| match number.cast_unsigned() {
             0 => 0,
             number => 1 + varint_bytes(number),
         };
         let text = |text: &[u8]| if text.is_empty() { 0 } else { delimited_bytes(text.len()) };
-        text(self.key())
+        let indexed = text(self.key())
             + number(self.create_revision())
             + number(self.mod_revision())
-            + number(self.version())
-            + if detail == Detail::Whole { text(self.value()) } else { 0 }
-            + if detail == Detail::Indexed { 0 } else { number(self.lease()) }
+            + number(self.version());
+        let valueless = indexed + number(self.lease());
+        [valueless + text(self.value()), valueless, indexed]
     }
 }
 

@@ -46,8 +46,9 @@ impl<'a> Fields<'a> {
 
     /// Sets the author and the time, in whole milliseconds and not before 1970.
     pub(in crate::store::v3) fn by(mut self, Authorship { time, author }: Authorship) -> Self {
-        self.authorship = (time.0 / NANOSECONDS).max(0).to_le_bytes();
-        self.authorship[TIME_BYTES..].copy_from_slice(&author.0.to_le_bytes());
+        // Every time fits, because 63 bits of nanoseconds are 44 bits of milliseconds.
+        let milliseconds = (time.0 / NANOSECONDS).max(0).cast_unsigned();
+        self.authorship = (milliseconds | u64::from(author.0) << (8 * TIME_BYTES)).to_le_bytes();
         self
     }
 
@@ -59,7 +60,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an encoding that is known to be valid.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store::v3) fn of(encoded: &'a [u8]) -> Self {
         let (header, pair) = encoded.split_at(HEADER_BYTES);
         let number = |at: usize| i64::from_le_bytes(array(header, AUTHORSHIP_BYTES + 8 * at));
@@ -69,14 +70,13 @@ impl<'a> Fields<'a> {
     }
 
     /// What precedes the key in the encoding.
-    #[inline]
+    #[inline(always)]
     pub(super) fn header(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
         header[..AUTHORSHIP_BYTES].copy_from_slice(&self.authorship);
         let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
-        for (place, number) in header[AUTHORSHIP_BYTES..].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
+        header[AUTHORSHIP_BYTES..KEY_LENGTH_AT]
+            .copy_from_slice(numbers.map(i64::to_le_bytes).as_flattened());
         let key_bytes = u32::try_from(self.key.len()).expect("a key is smaller than an entry");
         header[KEY_LENGTH_AT..].copy_from_slice(&key_bytes.to_le_bytes());
         header

@@ -62,41 +62,25 @@ impl Inline {
         u64::from_le_bytes(array(&self.0, AUTHORSHIP_BYTES))
     }
 
-    #[inline]
-    fn trailer_at(&self) -> usize {
-        self.0.len() - trailer_bytes(self.word())
-    }
-
-    /// The number at an offset of the trailer, if a flag says that it is there.
-    #[inline]
-    fn optional(&self, flag: u64, at: usize) -> Option<i64> {
-        let read = || i64::from_le_bytes(array(&self.0, self.trailer_at() + at));
-        (self.word() & flag != 0).then(read)
-    }
-
-    #[inline]
-    pub(super) fn authorship(&self) -> [u8; AUTHORSHIP_BYTES] {
-        array(&self.0, 0)
-    }
-
-    #[inline]
-    pub(super) fn create_revision(&self) -> i64 {
-        self.optional(IS_REWRITE, 0).unwrap_or_else(|| self.mod_revision())
-    }
-
-    #[inline]
-    pub(super) fn mod_revision(&self) -> i64 {
-        (self.word() & ((1 << REVISION_BITS) - 1)).cast_signed()
-    }
-
-    #[inline]
-    pub(super) fn version(&self) -> i64 {
-        self.optional(IS_REWRITE, 8).unwrap_or(1)
-    }
-
-    #[inline]
-    pub(super) fn lease(&self) -> i64 {
-        self.optional(HAS_LEASE, trailer_bytes(self.word() & IS_REWRITE)).unwrap_or(0)
+    /// Always inlined, so that a caller pays only for the fields that it uses.
+    #[inline(always)]
+    pub(super) fn fields(&self) -> Fields<'_> {
+        let word = self.word();
+        let mod_revision = (word & ((1 << REVISION_BITS) - 1)).cast_signed();
+        let mut pair = &self.0[HEADER_BYTES..];
+        let mut take_last = |flag: u64, default: i64| match pair.split_last_chunk() {
+            Some((rest, number)) if word & flag != 0 => {
+                pair = rest;
+                i64::from_le_bytes(*number)
+            }
+            _ => default,
+        };
+        let lease = take_last(HAS_LEASE, 0);
+        let version = take_last(IS_REWRITE, 1);
+        let create_revision = take_last(IS_REWRITE, mod_revision);
+        let key = self.key();
+        let (authorship, value) = (array(&self.0, 0), pair.get(key.len()..).unwrap_or_default());
+        Fields { authorship, create_revision, mod_revision, version, lease, key, value }
     }
 
     #[inline]
@@ -104,15 +88,10 @@ impl Inline {
         &self.0[HEADER_BYTES..][..(self.word() >> REVISION_BITS) as usize & KEY_BYTES_MAX]
     }
 
-    #[inline]
-    pub(super) fn value(&self) -> &[u8] {
-        &self.pair()[self.key().len()..]
-    }
-
     /// The key, followed by the value.
     #[inline]
     pub(super) fn pair(&self) -> &[u8] {
-        &self.0[HEADER_BYTES..self.trailer_at()]
+        &self.0[HEADER_BYTES..self.0.len() - trailer_bytes(self.word())]
     }
 }
 

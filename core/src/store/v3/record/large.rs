@@ -71,7 +71,7 @@ impl Large {
         self.block.as_ref()
     }
 
-    #[inline]
+    #[inline(always)]
     pub(in crate::store::v3) fn fields(&self) -> Fields<'_> {
         Fields::of(&self.encoded)
     }
