@@ -55,18 +55,30 @@ pub(super) fn time_to_live(
     _: Context<'_>,
 ) -> Next<proto::LeaseTimeToLiveResponse> {
     let proto::LeaseTimeToLiveRequest { id, keys } = request.read()?;
+    read_lease(id, keys)
+}
+
+fn read_lease(id: i64, keys: bool) -> Next<proto::LeaseTimeToLiveResponse> {
     let lease = LeaseId(id);
+    let grant = move |call: &Context<'_>| {
+        call.view.replica.state().v3().lease(lease).map(|found| found.granted_at)
+    };
     ask(Question::LeaseTime { lease, renews: false }, move |reply, call| {
         let Content::Lease(time) = reply? else { unasked() };
         let Some(time) = time else { return answer(missing(id), call) };
         if !keys {
             return answer(told(time), call);
         }
+        let timed = grant(&call);
         ask(Question::Read(Read::LeaseKeys(lease)), move |reply, call| {
             if reply.as_ref().err() == Some(&errors::of_store(Error::LeaseNotFound)) {
                 return answer(missing(id), call);
             }
             let Content::V3(Ok(Answer::Range(range))) = reply? else { unasked() };
+            // The ID may have been granted again, so that the keys are those of another lease.
+            if timed.is_some() && grant(&call) != timed {
+                return read_lease(id, keys);
+            }
             answer(Lease { keys: range.records, ..told(time) }, call)
         })
     })
