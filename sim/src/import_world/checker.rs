@@ -88,7 +88,7 @@ impl Checker {
     pub(super) fn observe(&mut self, now: u64, cluster: Deployment, replica: &Replica) -> Verdict {
         let (status, state) = (replica.status(), replica.state());
         let view = self.views.entry(cluster).or_default();
-        if status.applied_index.0 <= view.applied || state.v3().is_blocked() {
+        if status.applied_index.0 <= view.applied || state.is_blocked() {
             return Ok(());
         }
         (view.applied, view.revision) = (status.applied_index.0, state.revision());

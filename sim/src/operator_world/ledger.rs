@@ -189,6 +189,10 @@ impl Ledger {
         seen: &mut usize,
     ) -> Verdict {
         self.note_members(state, *seen);
+        // A member that loads a snapshot has no keys yet, and shows none to clients.
+        if state.is_blocked() {
+            return Ok(());
+        }
         let count = writes_at(state.revision());
         if count < *seen {
             return Err(self.replaced(at, count));
