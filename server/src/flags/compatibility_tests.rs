@@ -20,7 +20,9 @@ fn read(line: &str) -> Result<Asked, UsageError> {
 
 fn started(line: &str) -> (Config, String) {
     match read(line) {
-        Ok(Asked::Member(config, warnings)) => (*config, warnings.join("\n")),
+        Ok(Asked::Member(config, warnings)) => {
+            (Config { given: Vec::new(), ..*config }, warnings.join("\n"))
+        }
         other => panic!("{line}: {other:?}"),
     }
 }
