@@ -69,6 +69,8 @@ pub(super) struct Progress {
     pub(super) read_up_to: Option<Position>,
     /// How long it takes to store an entry.
     pub(super) latency: Latency,
+    /// It was sent a snapshot in this term. It cannot campaign until it has loaded that.
+    pub(super) was_sent_snapshot: bool,
     flow: Flow,
     /// It has reconnected in this term. An acknowledgement does not clear this, because one from before
     /// a restart may arrive late.
@@ -92,6 +94,7 @@ impl Progress {
             latency: Latency::default(),
             flow: Flow::Probe { paused: false },
             returned: false,
+            was_sent_snapshot: false,
             match_at_beat: Index(0),
             next_at_beat: Index(0),
         }
@@ -207,6 +210,7 @@ impl Progress {
     /// A snapshot is to be sent.
     pub(super) fn install(&mut self) {
         self.flow = Flow::Install;
+        self.was_sent_snapshot = true;
     }
 
     /// A heartbeat goes out: retries what was paused. True if acknowledgements are overdue:

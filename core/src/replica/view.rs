@@ -197,7 +197,13 @@ impl Replica {
     /// Whether nobody is shown the state, because it is wrong or a snapshot is being loaded.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
-        self.raft.fenced_at().is_some() || self.state().is_placeholder()
+        self.raft.fenced_at().is_some() || self.is_loading_snapshot()
+    }
+
+    /// Whether the old state is freed, and the keys of a received snapshot are not loaded yet.
+    #[must_use]
+    pub fn is_loading_snapshot(&self) -> bool {
+        self.state().is_placeholder()
     }
 
     /// The consensus state, read only: for the simulator's checkers.

@@ -67,7 +67,7 @@ impl Leader {
             state.configuration.is_voter(member) && self.is_active(state, now, member)
         });
         voters
-            .max_by_key(|(_, to)| (!to.is_disconnected, to.match_index))
+            .max_by_key(|(_, to)| (!to.is_disconnected, to.match_index, !to.was_sent_snapshot))
             .map(|(&member, _)| member)
     }
 

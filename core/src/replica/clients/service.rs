@@ -300,6 +300,7 @@ impl Replica {
 
     /// Answers a read from the applied state.
     fn answer(&mut self, id: RequestId, read: &Read, by: &Principal, effects: &mut Effects) {
+        assert!(!self.is_loading_snapshot(), "reads wait until the state has its keys");
         if let Err(refusal) = self.judge_read(read, by.caller()) {
             return self.refuse_read(id, read, refusal, effects);
         }

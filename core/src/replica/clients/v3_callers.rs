@@ -63,6 +63,10 @@ impl Replica {
         let is_known = matches!(credential, Credential::Known(_));
         let is_local = match &request {
             Request::Permission(need) => *need == Need::Name || self.has_joined(),
+            // A load can take longer than a lease lasts.
+            Request::LeaseTime { renews: true, .. } => {
+                self.is_loading_snapshot() && self.has_caught_up()
+            }
             _ => false,
         };
         if !self.shows_state() && !is_known && !is_local {
@@ -155,6 +159,9 @@ impl Replica {
         request: Request,
         effects: &mut Effects,
     ) {
+        if self.cannot_authorize_renewal(&caller, &request) {
+            return self.reply(id, Err(Failure::Timeout), effects);
+        }
         let judged = self.judge_early(&caller, &request);
         if judged.is_err()
             && is_judged_in_log(&request)
@@ -167,6 +174,16 @@ impl Replica {
             Ok(()) => self.admit(id, request, Some(caller), effects),
             Err(refusal) => self.refuse(id, &request, refusal, effects),
         }
+    }
+
+    /// While a snapshot is loaded, the keys of a lease are unknown. A client that may not write all keys
+    /// gets an error at once, so that it has the time to renew at another member.
+    fn cannot_authorize_renewal(&self, caller: &Caller, request: &Request) -> bool {
+        let (auth, all) = (self.state().v3_auth(), v3::Interval::From(Bytes::from_static(&[0])));
+        matches!(request, Request::LeaseTime { renews: true, .. })
+            && self.is_loading_snapshot()
+            && auth.is_enabled()
+            && auth.check_keys(caller, &all, Access::Write).is_err()
     }
 
     fn judge_early(&self, caller: &Caller, request: &Request) -> Result<(), Refusal> {

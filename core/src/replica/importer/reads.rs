@@ -57,7 +57,7 @@ impl Replica {
         while let Some((number, read)) = self.source_reads.waiting.front() {
             let state = self.machine.state();
             let is_served = state.source_watch().is_some_and(|it| it.reads_served >= *number);
-            let is_current = is_served || !state.is_importing();
+            let is_current = !self.is_fenced() && (is_served || !state.is_importing());
             let has_failed = read.deadline <= now
                 || self.import_obstacle().is_some()
                 || self.stopping_since.is_some();

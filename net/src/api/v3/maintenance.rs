@@ -30,6 +30,8 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
     let no_leader = status.leader.is_none().then(|| "etcdserver: no leader".to_string());
     let is_behind = status.leader.is_some() && !view.replica.has_joined();
     let not_joined = is_behind.then(|| format!("etcdserver: {}", crate::api::not_joined(view)));
+    let loading = view.replica.is_loading_snapshot();
+    let loading = loading.then(|| "etcdserver: this member is loading a snapshot".to_string());
     let hang = view.statistics.trends.disk_hangs.get(&status.member);
     let hang = hang.map(|hang| format!("etcdserver: the disk has hung for {} s", hang.seconds));
     let alarms = view.replica.alarms().into_iter().map(|alarm| {
@@ -46,7 +48,12 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
         raft_index: status.commit_index.0,
         raft_term: status.term.0,
         raft_applied_index: status.applied_index.0,
-        errors: no_leader.into_iter().chain(not_joined).chain(hang).chain(alarms).collect(),
+        errors: no_leader
+            .into_iter()
+            .chain(not_joined.or(loading))
+            .chain(hang)
+            .chain(alarms)
+            .collect(),
         db_size_in_use: bytes(in_use),
         is_learner: status.is_learner,
         storage_version: view.replica.spoken_version(),

@@ -4,6 +4,7 @@
 mod access;
 mod backup;
 mod disk;
+mod loading;
 mod operations;
 mod repair;
 mod upgrade;
@@ -12,6 +13,7 @@ use quorra_core::store::alarm::Kind;
 use quorra_core::time::Duration;
 
 use self::access::open_access;
+use self::loading::snapshot_loading;
 use self::repair::self_repair;
 use super::cluster::{alarm_name, reachable, span, verdict};
 use super::standing::{Role, Seen, Standing};
@@ -80,6 +82,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));
+    found.extend(snapshot_loading(&standing, view));
     found.extend(backup::all(&standing, view));
     found.extend(operations::import(view));
     found.extend(upgrade::pending(view));
