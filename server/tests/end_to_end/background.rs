@@ -29,6 +29,10 @@ impl Background {
         Self { child: child.expect("quorractl starts"), output }
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) fn output(&self) -> String {
         fs::read_to_string(&self.output).expect("it prints text")
     }

@@ -4,6 +4,8 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::background::Background;
 use crate::cluster::{Cluster, wait_for};
 use crate::insight::said;
@@ -100,6 +102,28 @@ fn a_job_and_its_children_are_killed_if_they_ignore_the_loss_of_the_lock() {
     let output = holder.output();
     assert!(output.contains("was killed"), "{output}");
     let child: u32 = output.lines().next().and_then(|it| it.parse().ok()).expect("a PID");
+    wait_for_end(child);
+}
+
+#[test]
+fn a_job_ends_if_its_holder_or_its_watchdog_is_killed_or_the_holder_is_frozen() {
+    let cluster = Cluster::start("locks-watchdog", 1);
+    let script = "echo $PPID; (sh -c \"trap '' TERM; echo \\$\\$; $0\" &); sleep 600";
+    for (name, signal) in
+        [("killed", Signal::KILL), ("frozen", Signal::STOP), ("watchdog", Signal::KILL)]
+    {
+        let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script, JOB];
+        let holder = Background::start(&cluster, name, &line);
+        holder.wait_for_text("started");
+        let pids: Vec<u32> = holder.output().lines().filter_map(|it| it.parse().ok()).collect();
+        let victim = if name == "watchdog" { pids[0] } else { holder.id() };
+        kill_process(Pid::from_raw(victim.cast_signed()).expect("a PID"), signal).expect("it runs");
+        holder.wait_for_text("was killed");
+        pids.into_iter().for_each(wait_for_end);
+    }
+}
+
+fn wait_for_end(child: u32) {
     wait_for("the end of the child", || {
         let stat = fs::read_to_string(format!("/proc/{child}/stat")).ok();
         stat.is_none_or(|it| it.contains(") Z ")).then_some(())

@@ -65,6 +65,9 @@ fn run(
 ) -> Outcome {
     let given: Vec<_> = arguments.collect();
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
+    if arguments.first().is_some_and(|it| it == v3::watchdog::ROLE) {
+        return v3::watchdog::run(&arguments[1..]);
+    }
     if arguments == ["-h"] {
         return Ok(write!(out, "{}", help::SHORT)?);
     }

@@ -5,11 +5,13 @@
 
 use std::convert::Infallible;
 use std::fs;
+use std::io::{self, Write};
 use std::time::Duration;
 
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
 };
+use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
@@ -19,6 +21,10 @@ struct Process {
     id: Pid,
     parent: Pid,
     has_exited: bool,
+}
+
+pub(super) fn pid_of(child: &Child) -> Option<Pid> {
+    Pid::from_raw(child.id()?.cast_signed())
 }
 
 /// From now on, a descendant whose parent exits becomes a child of this process, and is still found.
@@ -41,9 +47,9 @@ pub(super) async fn reap_orphans(command: Option<Pid>) -> Infallible {
 }
 
 /// Sends SIGTERM, and SIGKILL to the processes that are left after `grace`. Returns whether there were any.
-pub(super) async fn stop(command: Pid, grace: Duration) -> bool {
+pub(super) async fn stop(command: Option<Pid>, grace: Duration) -> bool {
     let deadline = Instant::now() + grace;
-    let running = || descendants().unwrap_or_else(|| vec![command]);
+    let running = || descendants().unwrap_or_else(|| Vec::from_iter(command));
     running().into_iter().for_each(|process| send(process, Signal::TERM));
     while Instant::now() < deadline && !running().is_empty() {
         sleep(POLL).await;
@@ -63,7 +69,10 @@ pub(super) async fn stop(command: Pid, grace: Duration) -> bool {
 fn send(process: Pid, signal: Signal) {
     match kill_process(process, signal) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-        Err(error) => eprintln!("Cannot stop process {}: {error}", process.as_raw_nonzero()),
+        Err(error) => {
+            let _closed =
+                writeln!(io::stderr(), "Cannot stop process {}: {error}", process.as_raw_nonzero());
+        }
     }
 }
 

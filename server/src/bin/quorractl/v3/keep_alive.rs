@@ -8,6 +8,7 @@ use quorra_net::grpc::Code;
 use quorra_net::proto::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::client::{CallError, Client, Kind};
@@ -30,10 +31,10 @@ pub(super) struct KeepAlive {
     pub(super) refusal: Option<CallError>,
     /// When the next renewal is due.
     due: Instant,
-    /// When the lease is over unless it is renewed.
-    end: Instant,
-    /// It counts as gone this long before its end.
-    pub(super) margin: Duration,
+    /// When the lease counts as gone unless it is renewed.
+    deadline: watch::Sender<Instant>,
+    /// That is this long before its end.
+    margin: Duration,
 }
 
 impl KeepAlive {
@@ -49,24 +50,32 @@ impl KeepAlive {
             needs_login: false,
             refusal: None,
             due,
-            end: due + FIRST,
+            deadline: watch::Sender::new(due + FIRST),
             margin: Duration::ZERO,
         }
     }
 
     /// The same for a lease that is known to last until `end`.
     pub(super) fn lasting_until(self, end: Instant) -> Self {
-        Self { end, ..self }
+        Self { deadline: watch::Sender::new(end), ..self }
+    }
+
+    /// Makes the lease count as gone this long before its end. Returns that time, as renewals move it.
+    pub(super) fn keep_margin(&mut self, margin: Duration) -> watch::Receiver<Instant> {
+        self.deadline.send_modify(|deadline| *deadline = *deadline + self.margin - margin);
+        self.margin = margin;
+        self.deadline.subscribe()
     }
 
     /// Waits for the next renewal; none when the lease is gone. To stop waiting loses nothing.
     pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
+        let deadline = *self.deadline.borrow();
         // The member counts the TTL from some time after the request was sent.
-        let (asked, answer) = timeout_at(self.end - self.margin, self.renew()).await.ok()?;
+        let (asked, answer) = timeout_at(deadline, self.renew()).await.ok()?;
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
         self.due = asked + time / 3;
-        self.end = asked + time;
+        self.deadline.send_replace(asked + time - self.margin);
         Some(answer)
     }
 

@@ -1,25 +1,24 @@
 //! `lock`: holds a lock until Ctrl-C, or while a command runs.
 
 use std::io::Write;
-use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Command;
-use rustix::process::Pid;
-use tokio::process::Command as Process;
+use tokio::time::timeout;
 
 use super::client::{Client, wait};
 use super::print::Style;
 use super::session::{Interrupts, KEY_GONE, Place};
-use super::{BAD_ARGUMENTS, ERROR, failed, job};
+use super::{BAD_ARGUMENTS, ERROR, failed, job, watchdog};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, verb};
-use crate::go;
 
 /// How long the lock outlives a holder that vanishes, in seconds.
 const TTL: i64 = 10;
 /// The longest time between SIGTERM and SIGKILL.
 const GRACE_MAX: Duration = Duration::from_secs(5);
+/// A watchdog that takes this much longer counts as frozen.
+const WATCHDOG_DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -39,7 +38,8 @@ pub(super) fn command() -> Command {
     .after_help(
         "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV. If \
          the lock is lost or about to expire, quorractl sends SIGTERM to COMMAND and its children, \
-         SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1.",
+         SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1. A watchdog process does the \
+         same if quorractl is killed or frozen.",
     )
 }
 
@@ -88,34 +88,42 @@ fn lost(cause: &str) -> Failure {
 
 /// Runs a command. Its exit code is ours, unless the lock is lost.
 async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
-    place.give_up_before_expiry(grace);
+    let deadlines = place.give_up_before_expiry(grace + WATCHDOG_DELAY_MAX);
     job::adopt_orphans();
-    let child = Process::new(program)
+    let (mut command, mut socket) = watchdog::command(grace)?;
+    let child = command
+        .arg(program)
         .args(arguments)
         .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
         .env("ETCD_LOCK_REV", place.reached.to_string())
-        .stdin(Stdio::null())
         .spawn();
-    let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
-    let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let status = tokio::select! {
-        never = job::reap_orphans(pid) => match never {},
-        status = child.wait() => status?,
-        cause = place.lost() => {
-            if let Some(pid) = pid {
-                eprintln!("The lock is lost. Sent SIGTERM to {program}.");
-                if job::stop(pid, grace).await {
-                    eprintln!("{program} did not stop within {grace:?}, and was killed.");
-                }
-            }
-            child.wait().await?;
-            return Err(lost(&cause));
+    let mut child = child.map_err(|error| {
+        failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))
+    })?;
+    drop(command);
+    let cause = tokio::select! {
+        biased;
+        cause = place.lost() => Some(cause),
+        _ = child.wait() => None,
+        () = watchdog::feed(&mut socket, deadlines) => None,
+    };
+    // This closes the socket, so the watchdog stops a command that still runs.
+    let pid = watchdog::reported_pid(socket);
+    let code = match timeout(grace + WATCHDOG_DELAY_MAX, child.wait()).await {
+        Ok(status) => status?.code(),
+        Err(_) => None,
+    };
+    if code.is_none() {
+        job::stop(pid, if cause.is_some() { Duration::ZERO } else { grace }).await;
+        eprintln!("The watchdog has failed, so {program} was killed.");
+    }
+    match (code, cause) {
+        (_, Some(cause)) => Err(lost(&cause)),
+        (Some(0), None) => Ok(()),
+        // It has been reported.
+        (code, None) => {
+            let code = code.and_then(|it| u8::try_from(it).ok()).unwrap_or(ERROR);
+            Err(Failure { code, message: String::new() })
         }
-    };
-    let code = match status.code() {
-        Some(0) => return Ok(()),
-        Some(code) => u8::try_from(code).unwrap_or(ERROR),
-        None => u8::MAX,
-    };
-    Err(Failure::new(code, format!("Error: {}", go::exit_reason(status))))
+    }
 }

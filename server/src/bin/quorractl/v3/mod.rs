@@ -40,6 +40,7 @@ mod upgrade;
 mod user;
 mod version;
 mod watch;
+pub(crate) mod watchdog;
 mod watches;
 
 use std::io::Write;

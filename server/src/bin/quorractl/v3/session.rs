@@ -12,6 +12,7 @@ use quorra_net::proto::{
     PutResponse, RangeRequest, RangeResponse, WatchCreateRequest,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::client::{CallError, Client, Kind};
@@ -119,9 +120,9 @@ impl Place {
         if own.kvs.is_empty() { Err(expired()) } else { Ok(own) }
     }
 
-    /// Makes the place count as lost this long before its lease can expire.
-    pub(super) fn give_up_before_expiry(&mut self, margin: Duration) {
-        self.lease.margin = margin;
+    /// Makes the place count as lost this long before its lease can expire, and returns that time.
+    pub(super) fn give_up_before_expiry(&mut self, margin: Duration) -> watch::Receiver<Instant> {
+        self.lease.keep_margin(margin)
     }
 
     /// Waits until the place is lost, and returns the cause.

@@ -1,0 +1,132 @@
+//! The process between `lock` and its command. It stops the command if quorractl is killed or frozen.
+//!
+//! After each renewal, quorractl writes to the watchdog's stdin until when the command may run. The
+//! watchdog stops the command at that time, or when that socket is closed. It answers with the command's
+//! PID: if the watchdog itself is killed or frozen, quorractl stops the command.
+
+use std::ffi::OsString;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, setsid};
+use rustix::time::{ClockId, clock_gettime};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::{ERROR, failed, job, wait};
+use crate::failure::{Failure, Outcome};
+use crate::go;
+
+/// The first argument of a watchdog.
+pub(crate) const ROLE: &str = "--internal-lock-watchdog";
+/// Not quorractl's name, so that `pkill quorractl` spares it.
+const NAME: &str = "lock-watchdog";
+
+/// Starts a watchdog that waits `grace` between SIGTERM and SIGKILL. The caller adds the command.
+pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
+    // This path also works if the binary was replaced while quorractl waited for the lock.
+    let own = std::fs::exists("/proc/self/exe").unwrap_or(false).then(|| "/proc/self/exe".into());
+    let own: OsString = own.or_else(|| std::env::args_os().next()).unwrap_or_default();
+    let mut command = Command::new(own);
+    command.arg0(NAME).args([ROLE, &grace.as_millis().to_string()]);
+    let (ours, theirs) = UnixStream::pair()?;
+    command.stdin(OwnedFd::from(theirs.into_std()?));
+    Ok((command, ours))
+}
+
+/// Tells a watchdog each new deadline, until it has exited.
+pub(super) async fn feed(socket: &mut UnixStream, mut deadlines: watch::Receiver<Instant>) {
+    loop {
+        let (now, deadline) = (clock(), *deadlines.borrow_and_update());
+        let until = now + deadline.saturating_duration_since(Instant::now());
+        if socket.write_f64(until.as_secs_f64()).await.is_err()
+            || deadlines.changed().await.is_err()
+        {
+            return;
+        }
+    }
+}
+
+/// The PID that a watchdog has reported.
+pub(super) fn reported_pid(socket: UnixStream) -> Option<Pid> {
+    let mut bytes = [0; 4];
+    socket.into_std().ok()?.read_exact(&mut bytes).ok()?;
+    Pid::from_raw(i32::from_be_bytes(bytes))
+}
+
+/// The monotonic time, in a form that another process can compare.
+fn clock() -> Duration {
+    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
+}
+
+/// How long the command may still run, by quorractl's next message. None if the socket is closed.
+async fn time_left(socket: &mut UnixStream) -> Option<Duration> {
+    let until = Duration::try_from_secs_f64(socket.read_f64().await.ok()?).ok()?;
+    Some(until.saturating_sub(clock()))
+}
+
+/// The watchdog's side. It gets the arguments after [`ROLE`], and ends as `lock` should.
+pub(crate) fn run(arguments: &[String]) -> Outcome {
+    let misused = || Failure::usage(format!("only quorractl lock can use {ROLE}"));
+    let [grace, program, arguments @ ..] = arguments else { return Err(misused()) };
+    let grace = Duration::from_millis(grace.parse().map_err(|_| misused())?);
+    let _only_a_name = std::fs::write("/proc/self/comm", NAME);
+    job::adopt_orphans();
+    wait(async {
+        let socket =
+            std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        socket.peer_addr().map_err(|_| misused())?;
+        socket.set_nonblocking(true)?;
+        let mut socket = UnixStream::from_std(socket)?;
+        let Some(mut left) = time_left(&mut socket).await.filter(|it| !it.is_zero()) else {
+            return Err(failed(ERROR, format!("the lock was lost before {program} could start")));
+        };
+        let child = Command::new(program).args(arguments).stdin(Stdio::null()).spawn();
+        let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
+        // Only now, so that the command inherits what `nohup` ignores.
+        let _caught =
+            [SignalKind::hangup, SignalKind::interrupt, SignalKind::quit, SignalKind::terminate]
+                .map(|kind| signal(kind()));
+        // Ctrl-Z and signals to the process group reach the command, but no longer this process.
+        let _is_no_group_leader = setsid();
+        let pid = job::pid_of(&child);
+        let _noticed_below = socket.write_i32(Pid::as_raw(pid)).await;
+        let lost = async {
+            while let Ok(Some(renewed)) = timeout(left, time_left(&mut socket)).await {
+                left = renewed;
+            }
+        };
+        let status = tokio::select! {
+            never = job::reap_orphans(pid) => match never {},
+            status = child.wait() => status?,
+            () = lost => {
+                // Stderr may be blocked or closed, so the report comes last.
+                let was_killed = job::stop(pid, grace).await;
+                child.wait().await?;
+                writeln!(io::stderr(), "The lock is lost. Sent SIGTERM to {program}.")?;
+                if was_killed {
+                    writeln!(io::stderr(), "{program} did not stop within {grace:?}, and was killed.")?;
+                }
+                return Err(Failure { code: ERROR, message: String::new() });
+            }
+        };
+        let code = match status.code() {
+            Some(0) => return Ok(()),
+            Some(code) => u8::try_from(code).unwrap_or(ERROR),
+            // The command had no chance to stop its children.
+            None => {
+                job::stop(None, grace).await;
+                u8::MAX
+            }
+        };
+        // The exit code must not depend on stderr.
+        let _closed = writeln!(io::stderr(), "Error: {}", go::exit_reason(status));
+        Err(Failure { code, message: String::new() })
+    })
+}
