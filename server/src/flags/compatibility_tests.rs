@@ -21,7 +21,7 @@ fn read(line: &str) -> Result<Asked, UsageError> {
 fn started(line: &str) -> (Config, String) {
     match read(line) {
         Ok(Asked::Member(config, warnings)) => {
-            (Config { given: Vec::new(), ..*config }, warnings.join("\n"))
+            (Config { given: Vec::new(), file: None, ..*config }, warnings.join("\n"))
         }
         other => panic!("{line}: {other:?}"),
     }

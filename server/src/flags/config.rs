@@ -81,10 +81,12 @@ pub struct Config {
     pub name: String,
     /// `--data-dir`
     pub data_dir: PathBuf,
+    /// `--config-file`
+    pub file: Option<PathBuf>,
     /// `--data-dir` was not given.
-    pub(crate) has_default_data_dir: bool,
+    pub has_default_data_dir: bool,
     /// The settings that were given in any way, for diagnostics. Free text is hidden.
-    pub(crate) given: Vec<String>,
+    pub given: Vec<String>,
     /// `--wal-dir`
     pub wal_dir: Option<PathBuf>,
     /// `--listen-peer-urls`
@@ -244,6 +246,7 @@ impl Config {
         let uses_client_tls = may_be_proxy || served.any(|url| url.scheme.is_secure());
         let (auth_token, issues_tokens) = auth_token(&values, source, warnings)?;
         Ok(Self {
+            file: None,
             has_default_data_dir: values.text("data-dir").is_empty(),
             given: super::summary::given(given),
             data_dir: PathBuf::from(data_dir),

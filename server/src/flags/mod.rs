@@ -113,11 +113,12 @@ pub fn read(
     let mut warnings = Vec::new();
     let environment: Vec<_> =
         environment.into_iter().filter(|(name, value)| is_ours(name, value)).collect();
-    let source = match config_file(&given, &environment) {
+    let file = config_file(&given, &environment);
+    let source = match &file {
         Some(path) => {
-            warn_of_ignored(&path, &given, &environment, &mut warnings);
-            given = file::read(&path, &mut warnings)
-                .map_err(|reason| UsageError::verifying(&reason))?;
+            warn_of_ignored(path, &given, &environment, &mut warnings);
+            given =
+                file::read(path, &mut warnings).map_err(|reason| UsageError::verifying(&reason))?;
             Source::File
         }
         None => {
@@ -134,7 +135,7 @@ pub fn read(
     warn_of_spellings(&given, &mut warnings);
     let config = Config::read(&given, source, &mut warnings)
         .map_err(|reason| UsageError::verifying(&reason))?;
-    Ok(Asked::Member(Box::new(config), warnings))
+    Ok(Asked::Member(Box::new(Config { file: file.map(Into::into), ..config }), warnings))
 }
 
 /// The value of a flag that may have been repeated. The last one counts, with etcd's exceptions:

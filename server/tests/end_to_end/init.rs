@@ -77,6 +77,18 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
         put("members/root/server").expect_err("a member is no user").contains("permission denied")
     );
 
+    admin(&format!("ctl --endpoints https://{} snapshot save saved", planned[0].1[0].address))
+        .expect("root may");
+    let restore = |place: &str| {
+        let flags = "--dry-run --config-file \"$OLDPWD/cluster/members/no/quorra.yaml\"";
+        admin(&format!("cd {place}; ctl restore \"$OLDPWD/saved\" {flags}"))
+    };
+    for place in [".", "cluster/members/007"] {
+        assert!(restore(place).expect_err(place).contains("Run the restore in"));
+    }
+    let at_home = restore("cluster/members/no").unwrap_or_else(|text| text);
+    assert!(!at_home.contains("relative"), "{at_home}");
+
     let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("cert-expiry");
     wait_for("the warning", || warns().then_some(()));
     admin("ctl cert renew root no 007 a.b").expect("all exist");

@@ -1,6 +1,7 @@
 //! `restore`: a point of a backup, or a snapshot file, becomes the data directory of a member.
 
 use std::io::Write;
+use std::path::Path;
 
 use clap::{ArgGroup, Command};
 use quorra::backup::{Member, timestamp};
@@ -76,6 +77,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     let (is_json, is_dry) = (is_json(flags)?, flags.is_set("dry-run"));
     let (mut wanted, config) =
         (restore_point::wanted(source, goal, flags)?, config(flags, member_flags)?);
+    check_working_directory(&config)?;
     if flags.is_set("if-new") && !is_new(&config)? {
         let text = "The member is not new, so nothing was restored.".to_owned();
         return Ok(writeln!(
@@ -141,6 +143,47 @@ fn config(flags: &Flags<'_>, member_flags: &[&str]) -> Result<Box<Config>, Failu
             format!("the member's flags are invalid: {}", usage.message.trim_end()),
         )),
     }
+}
+
+/// A relative data directory depends on where the member runs. A member that does not find the restored
+/// data there would bootstrap an empty cluster.
+fn check_working_directory(config: &Config) -> Outcome {
+    let file = config.file.as_deref().filter(|_| config.data_dir.is_relative());
+    let file = file.and_then(|it| it.canonicalize().ok());
+    let Some(home) = file.as_deref().and_then(Path::parent) else { return Ok(()) };
+    let differs = |path: &Path| {
+        let there = home.join(path).canonicalize();
+        there.is_ok_and(|there| path.canonicalize().ok() != Some(there))
+    };
+    let sides = [&config.security.clients, &config.security.peers];
+    let (home_text, data) = (home.display(), config.data_dir.display());
+    let mut certificates = sides.iter().filter_map(|side| side.cert_file.as_deref());
+    if certificates.clone().any(differs) {
+        let text = format!(
+            "the config file's paths are relative to {home_text}, so the member would not find the data \
+             directory {data} here. Run the restore in {home_text}"
+        );
+        return Err(failed(BAD_ARGUMENTS, text));
+    }
+    // This is a copy of what `init` has written. Other setups may install their certificates later.
+    if config.bootstrap_requires_all_members
+        && let Some(missing) = certificates.find(|it| it.is_relative() && !it.exists())
+    {
+        let text = format!(
+            "{} is not in this directory, so the member would not find the data directory {data} \
+             here either. Run the restore in the member's working directory",
+            missing.display()
+        );
+        return Err(failed(BAD_ARGUMENTS, text));
+    }
+    if differs(Path::new(".")) {
+        let here = std::env::current_dir()?;
+        eprintln!(
+            "Warning: the data directory {data} is relative. Start the member in {}.",
+            here.display()
+        );
+    }
+    Ok(())
 }
 
 /// Whether the member is empty, and has no running cluster to join. The member's log says whom it waits for.
