@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use mio::event::Event;
 use mio::{Events, Token};
+use quorra_core::limits::BACKUP_STOP_SECONDS;
 use quorra_core::replica::{JobId, JobResult, StopReason};
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Input, Listener, Machine, Measured, Step};
@@ -66,7 +67,7 @@ const LINGER: Duration = Duration::from_millis(500);
 /// How long the socket of a connection that is closed may take nothing of what is left for it. The host
 /// counts that, too, but what was encrypted it takes for written.
 const CLOSING_STALL: Duration = Duration::from_secs(60);
-/// How long a member that was asked to stop may take.
+/// How long a member that was asked to stop may take, apart from the last upload of its backup.
 const STOP_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How a reactor's run ended.
@@ -269,7 +270,9 @@ impl<M: Machine> Reactor<M> {
                 return Some(Ended::Interrupted);
             }
             operator::stopping(if signal == SIGTERM { "SIGTERM" } else { "SIGINT" });
-            self.stop_before = Some(now.monotonic + STOP_TIME_MAX);
+            let backs_up = self.workers.as_ref().is_some_and(|it| it.backups.is_some());
+            let upload = Duration::from_secs(if backs_up { BACKUP_STOP_SECONDS } else { 0 });
+            self.stop_before = Some(now.monotonic + STOP_TIME_MAX + upload);
             self.host.input(now, Input::Stop);
         }
         let late = self.stop_before.is_some_and(|deadline| deadline <= now.monotonic);
