@@ -45,7 +45,7 @@ pub use steps::{Seen, Step, Steps};
 pub(crate) use story::Cursor;
 pub use story::{Event, Excerpt, Happening, Reign, Story};
 pub(crate) use survey::Survey;
-pub(crate) use throttled::Throttled;
+pub use throttled::Throttled;
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
@@ -53,6 +53,7 @@ pub use trends::Trends;
 pub(crate) use vitals::DiskHang;
 pub use vitals::{Heard, MemoryUse, Vitals};
 pub(crate) use watch_backlog::BacklogShare;
+pub use watch_backlog::WatchBacklog;
 
 /// What a member counts since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +67,7 @@ pub struct Statistics {
     /// The commit that this binary was built from, or `unknown`.
     pub commit: &'static str,
     /// The settings from flags, variables or the config file, without secrets.
-    pub(crate) settings: Vec<String>,
+    pub settings: Vec<String>,
     /// When the host was made.
     pub started: WallTime,
     /// Who leads, or led last.
@@ -112,11 +113,12 @@ pub struct Statistics {
     pub commit_rate: u64,
     /// What `top` is measuring.
     pub top: Measurements,
-    pub(crate) throttled: Throttled,
+    /// The requests that client limits have delayed or refused.
+    pub throttled: Throttled,
     /// Audit records that were queued, and dropped.
-    pub(crate) audited: (u64, u64),
+    pub audited: (u64, u64),
     /// With an audit log: the keys that a new call of the diagnostics API reads.
-    pub(crate) browsed: Option<RefCell<Option<quorra_core::store::v3::Interval>>>,
+    pub browsed: Option<RefCell<Option<quorra_core::store::v3::Interval>>>,
     /// What shows only over time.
     pub trends: Trends,
     /// The certificate that ends first, if there is any.
@@ -124,7 +126,7 @@ pub struct Statistics {
     /// The data directory that etcd would use with these flags, if it holds data and is not in use.
     pub unused_directory: Option<String>,
     /// The oldest first.
-    pub(crate) set_aside: Vec<SetAsideState>,
+    pub set_aside: Vec<SetAsideState>,
 }
 
 /// A state that a repair has replaced, and that is still on disk.

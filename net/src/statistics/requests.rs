@@ -14,6 +14,9 @@ use crate::trace::Tracer;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counter(Cell<u64>);
 
+// A panic cannot leave a single number inconsistent.
+impl std::panic::RefUnwindSafe for Counter {}
+
 impl Counter {
     /// Once more.
     pub fn count(&self) {
@@ -68,11 +71,12 @@ pub struct Requests {
     pub lease_times: Histogram,
     /// Events that v3's watches were told.
     pub events: Counter,
-    pub(crate) watch_backlog: WatchBacklog,
+    /// The watches with unsent events.
+    pub watch_backlog: WatchBacklog,
     /// The size of all v3 request messages.
-    pub(crate) received_bytes: Counter,
+    pub received_bytes: Counter,
     /// The size of all v3 response messages. Bodies that are encoded while they are sent share it.
-    pub(crate) sent_bytes: Rc<Counter>,
+    pub sent_bytes: Rc<Counter>,
     /// None unless calls are traced.
     pub tracer: Option<Tracer>,
 }

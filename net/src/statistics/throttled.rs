@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// Each pair counts the delayed requests and the refused ones. A request can be both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Throttled {
+pub struct Throttled {
     by_limit: BTreeMap<Box<str>, (u64, u64)>,
     pub(crate) total: (u64, u64),
 }

@@ -10,7 +10,7 @@ const SLOW: Duration = Duration::from_millis(100);
 
 /// The number of waiting watches, by the time since which their stream has been behind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct WatchBacklog(RefCell<BTreeMap<Instant, usize>>);
+pub struct WatchBacklog(RefCell<BTreeMap<Instant, usize>>);
 
 /// What one stream has added to the [`WatchBacklog`].
 #[derive(Debug, Default)]
