@@ -209,6 +209,9 @@ impl HostWorld {
                 }
                 _ => {}
             }
+            // With fixed members, this only makes the administrator's errands meet the check.
+            let changes_members = [Fault::Membership, Fault::Succession].map(|it| swarm.draws(it));
+            swarm.knobs.strict_reconfig_check |= seed % 2 == 1 && !changes_members.contains(&true);
             tenants = Tenants::of(seed, swarm);
         });
         let callers = Callers::of(seed).filter(|_| tenants.is_none() && swarm.has(Part::V2Users));
