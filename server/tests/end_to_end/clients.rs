@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use std::sync::mpsc::{TryRecvError, channel};
 
 use serde_json::{Value, json};
 
+use crate::binaries;
 use crate::cluster::{Cluster, Member, wait_for};
 use crate::insight::quorractl;
 use crate::v3_auth::{call, log_in, set_up};
@@ -83,4 +85,33 @@ fn a_flooding_user_is_found_and_limited_and_the_audit_log_names_readers() {
     assert!(records.iter().any(|it| it["claimed_user"] == "ann" && it["outcome"] == "denied"));
     assert_eq!(records.iter().filter(|it| it["event"] == "stop").count(), 4);
     assert_eq!(fs::metadata(&logs[0]).expect("it exists").permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn top_counts_the_lease_grants_of_a_client() {
+    let cluster = Cluster::start("clients-leases", 1);
+    std::thread::scope(|scope| {
+        let (_running, stop) = channel::<()>();
+        let member = &cluster.members[0];
+        scope.spawn(move || {
+            while stop.try_recv() == Err(TryRecvError::Empty) {
+                _ = call(member, "", "lease/grant", &json!({ "TTL": 600 }));
+            }
+        });
+        wait_for("top to count them", || {
+            let (text, _) = quorractl(&cluster.endpoints(), &["top", "--by=client", "-w=json"]);
+            let top: Value = serde_json::from_str(&text).ok()?;
+            top["top"]["rows"][0]["writes"].as_f64().filter(|it| *it > 0.0)
+        });
+    });
+}
+
+#[test]
+fn the_audit_log_cannot_share_a_pipe_with_the_log() {
+    // The data directory is invalid too, so that no member starts if the pipe is accepted.
+    let script = "\"$0\" --audit-log=stdout --data-dir=/dev/null/data 2>&1";
+    let output = Command::new("sh").args(["-c", script, &binaries::quorra()]).output();
+    let output = output.expect("there is a shell");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(1) && text.contains("the same pipe"), "{text}");
 }

@@ -200,6 +200,20 @@ fn v2_authentication_guards_limits_and_its_denials_are_audited() {
 }
 
 #[test]
+fn the_audit_log_names_leases_created_keys_and_v2_roles() {
+    let (mut driver, queue) = audited(AuditLevel::Writes);
+    call(&mut driver, "lease/grant", r#"{"ID":7,"TTL":60}"#);
+    let lease = queue.take(&["lease"])[0][0].clone();
+    call(&mut driver, "kv/put", r#"{"key":"YQ==","lease":7}"#);
+    assert_eq!(queue.take(&["ranges"]), json!([[[{ "op": "put", "key": "a", "lease": lease }]]]));
+    let created = ask(&mut driver, "POST /v2/keys/queue?value=1", "", "");
+    let key = queue.take(&["ranges"])[0][0][0]["key"].to_string();
+    assert!(key.starts_with("\"/queue/0") && created.contains(&key), "{key} {created}");
+    ask(&mut driver, "PUT /v2/auth/roles/web", "", r#"{"role":"web"}"#);
+    assert_eq!(queue.take(&["role"]), json!([["web"]]));
+}
+
+#[test]
 fn a_full_audit_queue_leaves_a_counted_gap() {
     let (mut driver, queue) = audited(AuditLevel::Writes);
     queue.is_full.set(true);
