@@ -117,7 +117,7 @@ pub(in crate::api::v3) fn span(nanos: i64) -> String {
     match seconds {
         0..100 => told(seconds, "second"),
         100..5_400 => told(seconds / 60, "minute"),
-        5_400..129_600 => told(seconds / 3_600, "hour"),
+        5_400..345_600 => told(seconds / 3_600, "hour"),
         _ => told(seconds / 86_400, "day"),
     }
 }
