@@ -188,6 +188,8 @@ bugs! {
     EarlyPhysical,
     /// An automatic watch ID may be one that the client has chosen for another watch.
     TakenWatchId,
+    /// A leader without the import's flags accepts writes until the import begins.
+    UnannouncedImport,
 }
 
 impl Bug {

@@ -170,6 +170,8 @@ pub enum Message {
     Readiness(super::Readiness),
     /// The sender's part in the backup. Sent only to peers that support level 3.
     Backup(Box<backup::Report>),
+    /// The sender waits for an import to begin. A peer that supports only level 2 skips it.
+    ImportPending,
 }
 
 impl Message {
@@ -178,7 +180,7 @@ impl Message {
     pub fn level(&self) -> Level {
         match self {
             Self::Refuse { failure, .. } => failure.level(),
-            Self::Readiness(_) | Self::Backup(_) => Level::Three,
+            Self::Readiness(_) | Self::Backup(_) | Self::ImportPending => Level::Three,
             Self::Raft(_)
             | Self::Forward(_)
             | Self::Report(_)
@@ -281,6 +283,8 @@ pub enum StopReason {
     /// The cluster has committed another entry at this index than this member: too many members
     /// have lost what they had acknowledged.
     Overruled(raft::Index),
+    /// It was started to import, but its cluster has data of its own.
+    ImportTooLate,
 }
 
 /// The effects of one or more inputs, in the order in which they came about.

@@ -34,6 +34,7 @@
 mod backups;
 mod clients;
 mod door;
+mod flush;
 mod importer;
 mod life;
 mod long_reads;
@@ -393,6 +394,7 @@ impl Replica {
     fn on_peer(&mut self, from: MemberId, message: Message, effects: &mut Effects) {
         match message {
             Message::Raft(message) => {
+                self.forget_withdrawn_import();
                 if let raft::Message::Appended { term, match_index } = message {
                     self.remember_acknowledgement(from, term, match_index);
                 }
@@ -421,6 +423,7 @@ impl Replica {
             }
             Message::Readiness(readiness) => self.levels.report_readiness(from, readiness),
             Message::Backup(report) => self.on_backup_report(from, *report),
+            Message::ImportPending => self.peers.import_announced_at = Some(self.now.monotonic),
             Message::Published(incarnation) => self.on_published(incarnation),
             Message::LeaseQuestion { number, lease, renews } => {
                 self.on_lease_question(from, number, Purpose::LeaseTime { lease, renews });
@@ -513,131 +516,6 @@ impl Replica {
         let (now, state) = (self.now.monotonic, self.machine.state_mut());
         if !self.storage.failed(now, (lane, ticket), failure, (&self.raft, state), effects) {
             self.stop(StopReason::Disk(lane, failure), effects);
-        }
-    }
-
-    /// The turn has no more inputs: what was gathered leaves, what is committed is applied.
-    fn on_flush(&mut self, effects: &mut Effects) {
-        self.load_snapshot(effects);
-        if self.stopped {
-            return;
-        }
-        if self.proposals.have_waiting(self.now.monotonic, self.raft.leader()) {
-            let (proposals, mut way) = self.way(effects);
-            for (request, failure) in proposals.retry(&mut way) {
-                self.reply(request, Err(failure), effects);
-            }
-        }
-        self.send_lease_questions(effects);
-        if self.reads.has_gathered()
-            && self.raft.leader().is_some()
-            && let Some(context) = self.reads.begin_round()
-        {
-            self.raft.read_index(context);
-        }
-        self.storage.complete_inbound(&mut self.raft, &mut self.out, effects);
-        self.submit(effects);
-        self.drain_raft(effects);
-        self.apply(effects);
-        self.advance_upgrade(effects);
-        self.keep_leases(effects);
-        let leads_in = self.leads_in();
-        self.advance_import(leads_in, effects);
-        self.advance_backups(effects);
-        self.submit(effects);
-        self.drain_raft(effects);
-        if self.reads.len() > 0 && !self.is_fenced() {
-            let last = self.raft.last();
-            self.answer_reads(effects);
-            // Some waited for a round to know who asks, and write something now.
-            if self.raft.last() != last {
-                self.submit(effects);
-                self.drain_raft(effects);
-            }
-        }
-        if self.source_reads.len() > 0 {
-            self.advance_source_reads(effects);
-            self.submit(effects);
-            self.drain_raft(effects);
-        }
-        self.deliver_watches(effects);
-        let (now, applied) = (self.now.monotonic, self.machine.applied());
-        self.machine.state_mut().v3_mut().revoke_pins(now);
-        self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
-    }
-
-    /// Answers the reads that the applied state is new enough for, as far as a turn's time goes.
-    fn answer_reads(&mut self, effects: &mut Effects) {
-        let mut reads = self.reads.release(self.machine.readable_index()).into_iter();
-        let until = self.machine.state().v3().visited() + limits::READ_KEYS_PER_TURN;
-        while self.machine.state().v3().visited() < until
-            && let Some(read) = reads.next()
-        {
-            self.answer_read(read, effects);
-        }
-        self.reads.put_back(reads);
-        self.answer_renewals(effects);
-    }
-
-    /// Hands Raft's batch to the log lane.
-    fn submit(&mut self, effects: &mut Effects) {
-        if let Some(batch) = self.raft.flush(self.now.monotonic, &mut self.out) {
-            let ticket = self.storage.submit(batch, effects);
-            self.raft.submitted(ticket);
-        }
-    }
-
-    fn apply(&mut self, effects: &mut Effects) {
-        let mut settled = Vec::new();
-        let applied = self.machine.apply(
-            self.now.monotonic,
-            &mut self.raft,
-            &mut self.proposals.writes,
-            &mut settled,
-        );
-        for session in self.machine.take_sessions() {
-            self.sessions.change(self.now.monotonic, session);
-        }
-        let header = self.header();
-        for (request, outcome) in settled {
-            match &mut self.importer {
-                Some(importer) if request == importer::HASH_REQUEST => importer.on_hash(outcome),
-                _ => effects.push(Effect::Reply(request, Reply { header, outcome })),
-            }
-        }
-        self.tell_no_space(effects);
-        match applied {
-            Ok(false) => {}
-            Ok(true) => {
-                effects.push(Effect::Members);
-                if self.machine.state().membership().removed.contains(&self.member) {
-                    self.raft.removed();
-                }
-            }
-            Err(index) => self.stop(StopReason::UnknownCommand(index), effects),
-        }
-        if self.proposals.writes.has_applied() && self.life.take().is_some() {
-            self.raft.has_everything();
-            self.storage.forget_origin(effects);
-        }
-        self.advance_repair(effects);
-        self.advance_joining(effects);
-        if self.early.len() > 0 && self.shows_state() {
-            for read in self.early.release() {
-                self.answer_read(read, effects);
-            }
-        }
-    }
-
-    fn deliver_watches(&mut self, effects: &mut Effects) {
-        let header = self.header();
-        let is_fenced = self.is_fenced();
-        let mut tell = |id, response| {
-            effects.push(Effect::Reply(id, Reply { header, outcome: Ok(response) }));
-        };
-        self.watches.deliver(self.machine.state_mut(), &mut tell);
-        if !is_fenced && self.watches.review(self.machine.state_mut(), &mut tell) {
-            clients::watches::tell_hits(self.machine.state_mut(), &mut tell);
         }
     }
 

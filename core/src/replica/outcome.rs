@@ -21,6 +21,7 @@ impl Replica {
             {
                 effects.push(Effect::Send(to, Message::Published(incarnation)));
             }
+            self.announce_import(to, effects);
             effects.push(Effect::Send(to, Message::Raft(message)));
         }
         for ready in out.reads.drain(..) {

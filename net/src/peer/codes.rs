@@ -31,6 +31,7 @@ pub(super) mod message {
     pub(crate) const LEASE_ANSWER: u32 = 14;
     pub(crate) const READINESS: u32 = 20;
     pub(crate) const BACKUP: u32 = 21;
+    pub(crate) const IMPORT_PENDING: u32 = 22;
     pub(crate) const TOP_REQUEST: u32 = 30;
     pub(crate) const TOP_RESPONSE: u32 = 31;
 }

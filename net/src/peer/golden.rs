@@ -126,6 +126,7 @@ fn messages() -> Vec<(String, Message)> {
         ("Report", Message::Report(report)),
         ("Readiness", Message::Readiness(quorra_core::replica::Readiness::default())),
         ("Backup", Message::Backup(Box::default())),
+        ("ImportPending", Message::ImportPending),
         ("Published", Message::Published(incarnation)),
         ("LeaseQuestion", Message::LeaseQuestion { number: 5, lease, renews: true }),
         ("LeaseAnswer", Message::LeaseAnswer { number: 5, time }),

@@ -30,6 +30,7 @@ pub fn encode(message: Message, out: &mut BytesMut) {
         Message::Report(report) => put_control(out, code::REPORT, report),
         Message::Readiness(readiness) => put_control(out, code::READINESS, readiness),
         Message::Backup(report) => put_control(out, code::BACKUP, report),
+        Message::ImportPending => put_control(out, code::IMPORT_PENDING, ()),
         Message::Published(incarnation) => put_control(out, code::PUBLISHED, incarnation),
         Message::LeaseQuestion { number, lease, renews } => {
             put_control(out, code::LEASE_QUESTION, (number, lease, renews));
@@ -134,6 +135,7 @@ fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError>
         code::REPORT => Message::Report(fields.take()?),
         code::BACKUP => Message::Backup(fields.take()?),
         code::READINESS => Message::Readiness(fields.take()?),
+        code::IMPORT_PENDING => Message::ImportPending,
         code::PUBLISHED => Message::Published(fields.take()?),
         code::LEASE_QUESTION => {
             let (number, lease, renews) = fields.take()?;

@@ -155,6 +155,12 @@ pub(super) fn reason(reason: StopReason) -> String {
                 index.0
             )
         }
+        StopReason::ImportTooLate => {
+            "--import-from needs a new cluster, but the other members have accepted writes without \
+             that flag. To keep their data, remove the flag. To import, give it to all members, and \
+             start them with empty data directories"
+                .into()
+        }
         StopReason::Overruled(index) => format!(
             "the leader's log conflicts with entries that this member has committed, from index \
              {}, because other members have lost their data. This data directory may hold the \

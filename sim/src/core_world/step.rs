@@ -32,6 +32,7 @@ impl Summary {
             Message::Readiness(readiness) => {
                 told("Readiness", raft::Term(0), [readiness.running_time.as_secs(), 0, 0])
             }
+            Message::ImportPending => told("ImportPending", raft::Term(0), [0; 3]),
             Message::Published(start) => told("Published", raft::Term(0), [start.0, 0, 0]),
             Message::LeaseQuestion { number, lease, renews } => {
                 let numbers = [*number, lease.0.cast_unsigned(), u64::from(*renews)];

@@ -151,12 +151,27 @@ impl ImportWorld {
         if !has_password {
             return self.enable_auth_without_password().await;
         }
+        if self.copy.len() > 1 && self.chance.per_mille(400) {
+            self.forget_flags().await?;
+        }
         if self.chance.per_mille(300) {
             self.act(Act::SwitchAuth)?;
         }
         if self.chance.per_mille(800) {
             self.await_phase(Phase::Following).await?;
         }
+        Ok(())
+    }
+
+    /// For some time one member lacks the flags, while another is unreachable and so delays the import.
+    async fn forget_flags(&mut self) -> Verdict {
+        self.note(&format!("m{COPY} starts without the import's flags"));
+        self.servers.set_flags(COPY, None);
+        let (time, late) = (self.chance.between(2, 8) * SECOND, self.copy.end - 1);
+        self.servers.cut(time, |network| network.separate(&[late], &Vec::from_iter(COPY..late)));
+        self.servers.trouble(time + 2 * SECOND);
+        self.wait(time + 2 * SECOND).await?;
+        self.servers.set_flags(COPY, Some(self.flags()));
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::ClusterId;
-use quorra_core::replica::{Bootstrap, ImportNext, Job, JobId, JobResult, Replica};
+use quorra_core::replica::{Bootstrap, ImportNext, Job, JobId, JobResult, Replica, StopReason};
 use quorra_net::host::{Action, Host, Input, Listener, Machine as _};
 
 use super::clients::Response;
@@ -414,6 +414,10 @@ impl Servers {
             Action::Event(event) => {
                 self.trace
                     .record(self.now, &Traffic::Logged { seat: at, line: &event.to_string() });
+            }
+            Action::Stop(StopReason::ImportTooLate) => {
+                let text = format!("the cluster of m{at} has accepted a write before its import");
+                return Err(Rule::OneWriter.broken(&text));
             }
             Action::Stop(reason) => {
                 return Err(Rule::Recovers.broken(&format!("m{at} exits: {reason:?}")));

@@ -208,6 +208,7 @@ pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -
         StopReason::UnknownCommand(index) => {
             return Err(Rule::FormatLevel.broken(&format!("m{seat} cannot read entry {index}")));
         }
+        StopReason::ImportTooLate => unreachable!("only the import world imports"),
         StopReason::Overruled(index) => {
             let text = format!("m{seat} has committed another entry {index} than its leader");
             return Err(Rule::SameEntries.broken(&text));

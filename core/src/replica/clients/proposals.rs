@@ -41,6 +41,8 @@ pub(crate) struct Way<'a> {
     pub(crate) level: Level,
     pub(crate) store: &'a v3::Store,
     pub(crate) shortage: Shortage,
+    /// An import is about to begin, so no client's write may reach the log.
+    pub(crate) awaits_import: bool,
     /// What is proposed has waited since it was admitted.
     pub(crate) has_waited: bool,
     pub(crate) effects: &'a mut Effects,
@@ -157,6 +159,12 @@ impl Proposals {
         {
             return self.refuse(counter, Failure::Membership(refusal));
         }
+        // It may have waited for a leader since before the import was known.
+        if way.awaits_import
+            && Command::decode(payload.clone()).is_ok_and(|it| it.body.is_client_write())
+        {
+            return self.refuse(counter, Failure::Importing);
+        }
         match way.raft.propose(kind, payload.clone()) {
             Ok(_) => None,
             Err(Refused::NotLeader) => {
@@ -253,7 +261,8 @@ fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_
             true => failure,
             false => Failure::TooManyRequests,
         };
-        way.shortage.refuse(&body).map(readable)
+        let importing = (way.awaits_import && body.is_client_write()).then_some(Failure::Importing);
+        importing.or_else(|| way.shortage.refuse(&body)).map(readable)
     };
     drop(body);
     let failure = match failure {

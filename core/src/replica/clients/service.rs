@@ -177,6 +177,7 @@ impl Replica {
     /// The table of waiting clients, and what proposing needs beside it.
     pub(crate) fn way<'a>(&'a mut self, effects: &'a mut Effects) -> (&'a mut Proposals, Way<'a>) {
         let (time, short_of_memory) = (self.keep_time(), self.short_of_memory().next());
+        let awaits_import = self.awaits_import();
         let Self { now, member, options, raft, peers, proposals, machine, storage, .. } = self;
         let shortage = Shortage {
             log_is_full: storage.is_full(),
@@ -196,6 +197,7 @@ impl Replica {
             level: machine.state().level(),
             store: machine.state().v3(),
             shortage,
+            awaits_import,
             has_waited,
             effects,
         };

@@ -165,6 +165,12 @@ impl Watches {
         !self.review.is_due
     }
 
+    /// Forgets all v3 watches, and returns their requests.
+    pub(crate) fn end_streams(&mut self, state: &mut State) -> Vec<RequestId> {
+        let streams = core::mem::take(&mut self.streams).into_keys();
+        streams.inspect(|id| state.v3_mut().unwatch_all(id.0)).collect()
+    }
+
     /// Forgets all v2 watches: the store that they watched is replaced.
     pub(crate) fn end_all(&mut self) -> Vec<RequestId> {
         core::mem::take(&mut self.open).into_iter().collect()

@@ -3,24 +3,21 @@
 //! Leader and driver take turns. The leader reports the applied state in a job, the driver reads from
 //! the source and returns the next step, and the leader reports again once that is applied.
 
+mod beginning;
 mod leases;
 mod reads;
 
 use alloc::boxed::Box;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use sha1::{Digest, Sha1};
-
 use self::leases::SourceLeases;
 pub(super) use self::reads::SourceReads;
-use super::{Effect, Effects, Failure, Job, JobId, Read, Replica, RequestId, Response};
+use super::{Effect, Effects, Failure, Job, JobId, Read, Replica, RequestId, Response, StopReason};
 use crate::disk::File;
 use crate::format::Level;
 use crate::identity::ClusterId;
 use crate::raft::{Index, Term};
-use crate::store::State;
 use crate::store::command::Body;
 use crate::store::live_import::{
     Command, Fences, Observation, Phase, Progress, SourceWatch, Step, Users, Witness,
@@ -32,8 +29,6 @@ use crate::time::{Duration, Instant};
 pub(super) const HASH_REQUEST: RequestId = RequestId(u64::MAX);
 /// How long the leader waits when it cannot propose.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often a follower asks for the import to begin.
-const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
 const NO_ROOM: &str = "a member has reached its memory limit, or the leader's disk is full. Raise \
                        --memory-limit or free disk space, and the import continues";
 const NO_FLAGS: &str =
@@ -155,11 +150,6 @@ impl Importer {
             (stage, _) => stage,
         };
     }
-
-    /// Whether the state lacks, or is about to lack, its clients' permission to write.
-    fn closes(importer: Option<&Self>, state: &State) -> bool {
-        state.is_importing() || importer.is_some() && state.is_unused()
-    }
 }
 
 fn reads_keys(read: &Read) -> bool {
@@ -176,7 +166,7 @@ impl Replica {
     /// Whether clients cannot write, because an import is not finished or is about to begin.
     #[must_use]
     pub fn is_importing(&self) -> bool {
-        Importer::closes(self.importer.as_ref(), self.state())
+        self.state().is_importing() || self.awaits_import()
     }
 
     /// Why an import keeps this member from serving linearizable reads, if it does.
@@ -221,33 +211,6 @@ impl Replica {
             && (self.state().live_import().is_none() || self.state().has_partial_import())
     }
 
-    /// What an import waits for that has not begun, if this member knows.
-    #[must_use]
-    pub fn import_waits_for(&self) -> Option<String> {
-        if !self.is_importing() || self.state().live_import().is_some() {
-            return None;
-        }
-        let begin = Body::Import(Box::new(Command::Begin(0)));
-        Some(match (self.raft.leader(), self.levels.refuse(&begin, self.state())) {
-            (None, _) => "it waits for a leader. Start all members of the new cluster".into(),
-            (_, Some(Failure::FormatLevel { needed, lagging: Some(member) })) => format!(
-                "it waits for member {member}, which is down or runs a version before {}. Start or \
-                 upgrade that member, or remove it",
-                needed.since()
-            ),
-            (_, Some(_)) => {
-                "it waits for format level 3. If the members were upgraded, finalize the \
-                             upgrade"
-                    .into()
-            }
-            (_, None) => {
-                "it waits for the leader to begin it. Check that every member was started \
-                          with --import-from"
-                    .into()
-            }
-        })
-    }
-
     /// Keys cannot be read while they are incomplete, nor be watched while they may be loaded again.
     pub(super) fn import_forbids(&self, read: &Read) -> bool {
         match read {
@@ -278,24 +241,12 @@ impl Replica {
         }
     }
 
-    /// A leader that was started without `--import-from` would serve as an empty, writable cluster.
-    fn ask_leader_to_begin(&mut self, effects: &mut Effects) {
-        let (now, state) = (self.now.monotonic, self.machine.state());
-        let follows = self.raft.leader().is_some_and(|leader| leader != self.member);
-        if follows
-            && state.level() >= Level::Three
-            && state.live_import().is_none()
-            && state.is_unused()
-            && let Some(importer) = self.importer.as_mut().filter(|it| it.begin_due <= now)
-        {
-            importer.begin_due = now + BEGIN_INTERVAL;
-            self.write_own(Body::Import(Box::new(Command::Begin(self.new_import_id()))), effects);
-        }
-    }
-
     /// Reports to the driver if it is its turn. `term` is that in which this member leads.
     pub(super) fn advance_import(&mut self, term: Option<Term>, effects: &mut Effects) {
         let state = self.machine.state();
+        if self.wants_import() && !state.is_unused() {
+            return self.stop(StopReason::ImportTooLate, effects);
+        }
         if term.is_some() && (state.is_importing() || state.watches_source()) {
             self.importer.get_or_insert_default();
         }
@@ -361,13 +312,6 @@ impl Replica {
         };
         effects.push(Effect::Job(id, Job::Import(Box::new(report))));
         self.set_import_stage(Stage::Reported(id, steps));
-    }
-
-    /// Random, because the seed is. The source's clients can see it, so it must not reveal the seed.
-    fn new_import_id(&self) -> u64 {
-        let hash =
-            Sha1::new().chain_update(b"import").chain_update(self.options.seed.to_le_bytes());
-        hash.finalize().iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
     }
 
     /// Records why the driver gets no report.

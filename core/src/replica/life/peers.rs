@@ -15,6 +15,8 @@ pub(crate) struct Peers {
     acknowledged: BTreeMap<MemberId, Position>,
     /// The connected peers that have reached their memory limit.
     short_of_memory: BTreeSet<MemberId>,
+    /// When a peer last said that an import is about to begin.
+    pub(crate) import_announced_at: Option<Instant>,
 }
 
 impl Peers {
