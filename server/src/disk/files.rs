@@ -45,7 +45,7 @@ pub(crate) fn read_at(paths: &Paths, wanted: DiskRead) -> io::Result<Bytes> {
 }
 
 /// The same into an empty buffer, which is not zeroed first.
-pub(crate) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> io::Result<Bytes> {
+pub(super) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> io::Result<Bytes> {
     let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
     let length = usize::try_from(wanted.length.min(left)).map_err(io::Error::other)?;

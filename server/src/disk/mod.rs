@@ -29,9 +29,9 @@ use quorra_core::replica::ReadId;
 use quorra_net::host::Histogram;
 
 use deleter::Deleter;
-use files::Files;
+use files::{Files, read_into};
 pub use files::{Syncing, read};
-pub(crate) use files::{defer_freeing, failure_of, read_at, read_into};
+pub(crate) use files::{defer_freeing, failure_of, read_at};
 pub(crate) use lane::write;
 pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;

@@ -1,6 +1,7 @@
 //! Loads a member's data at a start. With gigabytes of data this takes a while, so other threads read
 //! ahead, report the progress and watch the memory.
 
+mod file_stream;
 mod memory_guard;
 mod progress;
 mod read_ahead;
@@ -102,6 +103,7 @@ fn run(recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Result<Re
                     );
                 }
                 data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
+                reader = ReadAhead::start(data_dir.paths()).map_err(no_thread)?;
             }
             RecoveryStep::Ready(mut replica) => {
                 replica.note_set_aside(set_aside().iter().map(|state| state.number));

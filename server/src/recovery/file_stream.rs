@@ -1,0 +1,110 @@
+//! Reads one file from front to back on its own thread, a few chunks ahead of its user.
+//!
+//! Getting pages from the kernel costs more than filling them. So chunks lie in huge pages, and those
+//! that are not in the page cache bypass it. Where the system supports neither, the reads are ordinary.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread::Builder;
+
+use bytes::Bytes;
+use memmap2::MmapMut;
+use rustix::fs::{Advice, Mode, OFlags, fadvise};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
+/// Recovery reads a checkpoint in pieces of this size, so each of them is one chunk.
+pub(super) const CHUNK_BYTES: u64 = 4 << 20;
+const CHUNKS_AHEAD: usize = 2;
+
+/// The thread ends after this is dropped.
+pub(super) struct FileStream {
+    coming: Receiver<io::Result<Bytes>>,
+    /// The chunks from `start` on that have arrived.
+    window: VecDeque<Bytes>,
+    start: u64,
+    file_bytes: u64,
+}
+
+impl FileStream {
+    pub(super) fn open(path: &Path, offset: u64) -> io::Result<Self> {
+        let (source, start) = (Source::open(path)?, offset - offset % CHUNK_BYTES);
+        let (file_bytes, (done, coming)) = (source.bytes, sync_channel(CHUNKS_AHEAD));
+        Builder::new().name("file-stream".into()).spawn(move || {
+            let mut offsets = (start..file_bytes).step_by(CHUNK_BYTES as usize);
+            offsets.try_for_each(|offset| done.send(source.chunk(offset)))
+        })?;
+        Ok(Self { coming, window: VecDeque::new(), start, file_bytes })
+    }
+
+    /// Whether a read from this offset needs no chunk that was dropped, and skips none.
+    pub(super) fn continues_at(&self, offset: u64) -> bool {
+        (self.start..=self.window_end()).contains(&offset)
+    }
+
+    fn window_end(&self) -> u64 {
+        self.start + self.window.len() as u64 * CHUNK_BYTES
+    }
+
+    /// These bytes, as far as the file has them, in one slice for each chunk. Earlier chunks are dropped.
+    /// After an error the stream must not be used again.
+    pub(super) fn read(&mut self, offset: u64, length: u64) -> io::Result<Vec<Bytes>> {
+        while self.start + CHUNK_BYTES <= offset && self.window.pop_front().is_some() {
+            self.start += CHUNK_BYTES;
+        }
+        let (mut parts, mut at) = (Vec::new(), offset);
+        let end = self.file_bytes.min(offset.saturating_add(length));
+        while at < end {
+            while self.window_end() <= at {
+                self.window.push_back(self.coming.recv().map_err(io::Error::other)??);
+            }
+            let chunk = &self.window[((at - self.start) / CHUNK_BYTES) as usize];
+            let first = at % CHUNK_BYTES;
+            let count = (CHUNK_BYTES - first).min(end - at);
+            parts.push(chunk.slice(first as usize..(first + count) as usize));
+            at += count;
+        }
+        Ok(parts)
+    }
+}
+
+struct Source {
+    cached: File,
+    /// None if the file system has no direct I/O.
+    direct: Option<File>,
+    bytes: u64,
+}
+
+impl Source {
+    fn open(path: &Path) -> io::Result<Self> {
+        let cached = File::open(path)?;
+        // The kernel's own read-ahead would make every chunk look cached.
+        let _only_advice = fadvise(&cached, 0, None, Advice::Random);
+        let direct = rustix::fs::open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty());
+        Ok(Self { bytes: cached.metadata()?.len(), cached, direct: direct.ok().map(File::from) })
+    }
+
+    fn chunk(&self, offset: u64) -> io::Result<Bytes> {
+        let mut buffer = MmapMut::map_anon(CHUNK_BYTES.min(self.bytes - offset) as usize)?;
+        let _only_advice = buffer.advise(memmap2::Advice::HugePage);
+        if self.read_past_cache(&mut buffer, offset).is_err() {
+            self.cached.read_exact_at(&mut buffer, offset)?;
+        }
+        Ok(Bytes::from_owner(buffer))
+    }
+
+    /// Fails if the chunk seems to be cached, and for the end of a file that is not aligned.
+    fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let length = buffer.len() as u64;
+        let (middle, flags) = (offset + length / 2, ReadWriteFlags::NOWAIT);
+        let probe = preadv2(&self.cached, &mut [IoSliceMut::new(&mut [0])], middle, flags);
+        let direct = self.direct.as_ref().filter(|_| probe == Err(Errno::AGAIN));
+        direct.ok_or(ErrorKind::Unsupported)?.read_exact_at(buffer, offset)?;
+        // After a failed sync the cache can differ from the disk. Later reads must see what this one saw.
+        Ok(fadvise(&self.cached, offset, NonZeroU64::new(length), Advice::DontNeed)?)
+    }
+}
