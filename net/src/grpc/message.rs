@@ -7,6 +7,9 @@ use super::gzip;
 
 /// What stands in front of each message: a flag, and the length.
 pub const PREFIX_BYTES: usize = 5;
+/// The room for an incomplete message grows by this many times what has arrived. With doubling, a large
+/// message would be copied twice more.
+const GROWTH: usize = 8;
 
 /// Appends the prefix of a message of this length. One of 4 GiB or more has none that is right; but no
 /// client takes half as much, and each ends the call as soon as it reads of it.
@@ -76,6 +79,9 @@ impl MessageReader {
         }
         if bytes.is_empty() {
             return Ok(());
+        }
+        if self.pending.capacity() - self.pending.len() < bytes.len() {
+            self.pending.reserve(self.missing_bytes().min(GROWTH * self.pending.len()));
         }
         self.pending.extend_from_slice(bytes);
         let gathered = self.pending.len();
