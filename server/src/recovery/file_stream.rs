@@ -1,7 +1,7 @@
 //! Reads one file from front to back on its own thread, a few chunks ahead of its user.
 //!
-//! Getting pages from the kernel costs more than filling them. So chunks lie in huge pages, and those
-//! that are not in the page cache bypass it. Where the system supports neither, the reads are ordinary.
+//! Getting pages from the kernel costs more than filling them. So buffers lie in huge pages and are used
+//! again, and chunks that are not in the page cache bypass it, as far as the system supports that.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -10,6 +10,7 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::Builder;
 
 use bytes::Bytes;
@@ -21,6 +22,31 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 pub(super) const CHUNK_BYTES: u64 = 4 << 20;
 const CHUNKS_AHEAD: usize = 2;
 
+/// The buffers of whole chunks that were dropped.
+pub(super) type Spares = Arc<Mutex<Vec<MmapMut>>>;
+
+struct Chunk {
+    buffer: Option<MmapMut>,
+    spares: Weak<Mutex<Vec<MmapMut>>>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.as_deref().unwrap_or_default()
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        if let Some(spares) = self.spares.upgrade()
+            && let Ok(mut spares) = spares.lock()
+            && spares.len() <= CHUNKS_AHEAD
+        {
+            spares.extend(self.buffer.take_if(|it| it.len() as u64 == CHUNK_BYTES));
+        }
+    }
+}
+
 /// The thread ends after this is dropped.
 pub(super) struct FileStream {
     coming: Receiver<io::Result<Bytes>>,
@@ -31,12 +57,12 @@ pub(super) struct FileStream {
 }
 
 impl FileStream {
-    pub(super) fn open(path: &Path, offset: u64) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, offset: u64, spares: Spares) -> io::Result<Self> {
         let (source, start) = (Source::open(path)?, offset - offset % CHUNK_BYTES);
         let (file_bytes, (done, coming)) = (source.bytes, sync_channel(CHUNKS_AHEAD));
         Builder::new().name("file-stream".into()).spawn(move || {
             let mut offsets = (start..file_bytes).step_by(CHUNK_BYTES as usize);
-            offsets.try_for_each(|offset| done.send(source.chunk(offset)))
+            offsets.try_for_each(|offset| done.send(source.chunk(offset, &spares)))
         })?;
         Ok(Self { coming, window: VecDeque::new(), start, file_bytes })
     }
@@ -88,13 +114,15 @@ impl Source {
         Ok(Self { bytes: cached.metadata()?.len(), cached, direct: direct.ok().map(File::from) })
     }
 
-    fn chunk(&self, offset: u64) -> io::Result<Bytes> {
-        let mut buffer = MmapMut::map_anon(CHUNK_BYTES.min(self.bytes - offset) as usize)?;
+    fn chunk(&self, offset: u64, spares: &Spares) -> io::Result<Bytes> {
+        let length = CHUNK_BYTES.min(self.bytes - offset) as usize;
+        let spare = spares.lock().ok().and_then(|mut all| all.pop_if(|it| it.len() == length));
+        let mut buffer = spare.map_or_else(|| MmapMut::map_anon(length), Ok)?;
         let _only_advice = buffer.advise(memmap2::Advice::HugePage);
         if self.read_past_cache(&mut buffer, offset).is_err() {
             self.cached.read_exact_at(&mut buffer, offset)?;
         }
-        Ok(Bytes::from_owner(buffer))
+        Ok(Bytes::from_owner(Chunk { buffer: Some(buffer), spares: Arc::downgrade(spares) }))
     }
 
     /// Fails if the chunk seems to be cached, and for the end of a file that is not aligned.

@@ -14,7 +14,7 @@ use std::thread::Builder;
 use bytes::Bytes;
 use quorra_core::disk::{DiskRead, File};
 
-use super::file_stream::{CHUNK_BYTES, FileStream};
+use super::file_stream::{CHUNK_BYTES, FileStream, Spares};
 use crate::data_dir::Paths;
 
 /// A piece that is still in use after this many more was kept by the store.
@@ -46,9 +46,9 @@ impl ReadAhead {
         let ((requests, queue), (done, results)) = (channel(), channel());
         let paths = paths.clone();
         Builder::new().name("read-ahead".into()).spawn(move || {
-            let mut open = None;
+            let (mut open, spares) = (None, Spares::default());
             for (read, buffer) in queue {
-                _ = done.send(read_piece(&paths, &mut open, read, buffer));
+                _ = done.send(read_piece(&paths, &spares, &mut open, read, buffer));
             }
         })?;
         let (held, recent) = Default::default();
@@ -89,13 +89,14 @@ impl ReadAhead {
 /// Copies the piece into `buffer`, unless that has no room and one chunk has it all.
 fn read_piece(
     paths: &Paths,
+    spares: &Spares,
     open: &mut Option<(File, FileStream)>,
     read: DiskRead,
     mut buffer: Vec<u8>,
 ) -> io::Result<Bytes> {
     let mut stream = match open.take() {
         Some((file, stream)) if file == read.file && stream.continues_at(read.offset) => stream,
-        _ => FileStream::open(&paths.of(read.file), read.offset)?,
+        _ => FileStream::open(&paths.of(read.file), read.offset, Arc::clone(spares))?,
     };
     let parts = stream.read(read.offset, read.length)?;
     *open = Some((read.file, stream));
