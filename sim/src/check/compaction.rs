@@ -23,6 +23,10 @@ pub fn kept_value(state: &State) -> Option<String> {
 /// Describes the blocks of a member at rest if they exceed its live records by more than a tenth,
 /// beside the two blocks that were being filled at the last compaction.
 pub(crate) fn kept_blocks(state: &State) -> Option<String> {
+    // The caller asks again and again, and measuring visits every version.
+    if state.v3().has_work() {
+        return Some("the v3 store has unfinished work".into());
+    }
     let Footprint { held_bytes, live_bytes, block_bytes, .. } = state.v3().footprint();
     (held_bytes > live_bytes + live_bytes / 10 + 2 * block_bytes)
         .then(|| format!("{held_bytes} bytes of blocks are kept for {live_bytes} bytes of records"))
