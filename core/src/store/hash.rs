@@ -55,9 +55,8 @@ fn word(bytes: &[u8]) -> u64 {
 
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
-    let [low, high] = [product & u128::from(u64::MAX), product >> 64]
-        .map(|half| u64::try_from(half).expect("half of a 128-bit product"));
-    low ^ high
+    let folded = (product & u128::from(u64::MAX)) ^ (product >> 64);
+    u64::try_from(folded).expect("half of a 128-bit product")
 }
 
 #[cfg(test)]

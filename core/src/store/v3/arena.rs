@@ -9,6 +9,7 @@
 use alloc::rc::{Rc, Weak};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::panic::{RefUnwindSafe, UnwindSafe};
 
 use bytes::{Bytes, BytesMut};
 
@@ -123,6 +124,10 @@ pub(super) struct Arena {
     held: Vec<Rc<Usage>>,
     held_bytes: usize,
 }
+
+// Its shared cells are only counts, which no response depends on.
+impl RefUnwindSafe for Arena {}
+impl UnwindSafe for Arena {}
 
 impl Arena {
     pub(super) fn new(slice_keys: usize) -> Self {

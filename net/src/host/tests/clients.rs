@@ -210,7 +210,7 @@ fn the_audit_log_names_leases_created_keys_and_v2_roles() {
     let key = queue.take(&["ranges"])[0][0][0]["key"].to_string();
     assert!(key.starts_with("\"/queue/0") && created.contains(&key), "{key} {created}");
     ask(&mut driver, "PUT /v2/auth/roles/web", "", r#"{"role":"web"}"#);
-    assert_eq!(queue.take(&["role"]), json!([["web"]]));
+    assert_eq!(queue.take(&["target"]), json!([[{ "role-name": "web" }]]));
 }
 
 #[test]

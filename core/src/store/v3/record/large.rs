@@ -32,7 +32,6 @@ pub(in crate::store::v3) struct Large {
 }
 
 // The cells do not change what a record shows.
-impl RefUnwindSafe for Usage {}
 impl RefUnwindSafe for Large {}
 impl UnwindSafe for Large {}
 
