@@ -3,10 +3,12 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::background::Background;
+use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 use crate::insight::said;
 
@@ -120,6 +122,36 @@ fn a_job_ends_if_its_holder_or_its_watchdog_is_killed_or_the_holder_is_frozen() 
         kill_process(Pid::from_raw(victim.cast_signed()).expect("a PID"), signal).expect("it runs");
         holder.wait_for_text("was killed");
         pids.into_iter().for_each(wait_for_end);
+    }
+}
+
+#[test]
+fn the_children_of_a_killed_command_finish_under_the_lock() {
+    let cluster = Cluster::start("locks-orphans", 1);
+    let script = "echo $$; sh -c \"$0; echo finished\" & kill $$";
+    let line = ["lock", "--ttl=60", "job", "--", "sh", "-c", script, JOB];
+    let mut holder = Background::start(&cluster, "holder", &line);
+    holder.wait_for_text("started");
+    wait_for_end(holder.output().lines().next().and_then(|it| it.parse().ok()).expect("a PID"));
+    assert!(said(&cluster.endpoints(), "get --prefix job/", 0).contains("job/"));
+    fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
+    assert_eq!(holder.exit_code(), Some(255));
+    assert!(
+        holder.output().ends_with("finished\nError: signal: terminated\n"),
+        "{}",
+        holder.output()
+    );
+}
+
+#[test]
+fn a_full_disk_under_the_output_does_not_keep_the_lock() {
+    let cluster = Cluster::start("locks-full", 1);
+    for command in [None, Some("/no/such/program")] {
+        let full = || fs::OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
+        let mut lock = Command::new(binaries::quorractl());
+        lock.args(["--endpoints", &cluster.endpoints(), "lock", "--ttl=600", "job"]).args(command);
+        assert_eq!(lock.stdout(full()).stderr(full()).status().expect("it runs").code(), Some(1));
+        assert_eq!(said(&cluster.endpoints(), "get --prefix job/", 0), "");
     }
 }
 

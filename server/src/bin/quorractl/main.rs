@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            eprint!("{}", failure.message);
+            let _unwritable = write!(io::stderr(), "{}", failure.message);
             ExitCode::from(failure.code)
         }
     }

@@ -46,10 +46,17 @@ pub(super) async fn reap_orphans(command: Option<Pid>) -> Infallible {
     std::future::pending().await
 }
 
+/// Waits until no descendant runs.
+pub(super) async fn ended() {
+    while descendants(&[]).is_some_and(|it| !it.is_empty()) {
+        sleep(POLL * 5).await;
+    }
+}
+
 /// Sends SIGTERM, and SIGKILL to the processes that are left after `grace`. Returns whether there were any.
-pub(super) async fn stop(command: Option<Pid>, grace: Duration) -> bool {
+pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) -> bool {
     let deadline = Instant::now() + grace;
-    let running = || descendants().unwrap_or_else(|| Vec::from_iter(command));
+    let running = || descendants(spared).unwrap_or_else(|| Vec::from_iter(command));
     running().into_iter().for_each(|process| send(process, Signal::TERM));
     while Instant::now() < deadline && !running().is_empty() {
         sleep(POLL).await;
@@ -91,12 +98,12 @@ fn processes() -> Option<Vec<Process>> {
     Some(fs::read_dir("/proc").ok()?.flatten().filter_map(read).collect())
 }
 
-/// The running descendants of this process, parents first.
-fn descendants() -> Option<Vec<Pid>> {
+/// The running descendants of this process, parents first, without the `spared` ones and theirs.
+pub(super) fn descendants(spared: &[Pid]) -> Option<Vec<Pid>> {
     let (mut others, mut found, mut next) = (processes()?, vec![getpid()], 0);
     while let Some(&parent) = found.get(next) {
         let children = others.extract_if(.., |it| it.parent == parent && !it.has_exited);
-        found.extend(children.map(|it| it.id));
+        found.extend(children.map(|it| it.id).filter(|id| !spared.contains(id)));
         next += 1;
     }
     Some(found.split_off(1))

@@ -39,7 +39,8 @@ pub(super) fn command() -> Command {
         "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV. If \
          the lock is lost or about to expire, quorractl sends SIGTERM to COMMAND and its children, \
          SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1. A watchdog process does the \
-         same if quorractl is killed or frozen.",
+         same if quorractl is killed or frozen. If COMMAND dies of a signal, its children get 30 s to \
+         exit before they are stopped.",
     )
 }
 
@@ -74,7 +75,10 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
             ended?;
             return if left? { Ok(()) } else { Err(lost(KEY_GONE)) };
         }
-        style.print(&held, out)?;
+        if let Err(failure) = style.print(&held, out) {
+            let _gone = place.leave().await;
+            return Err(failure);
+        }
         tokio::select! {
             () = interrupts.next() => Ok(place.leave().await.map(drop)?),
             cause = place.lost() => Err(lost(&cause)),
@@ -89,6 +93,8 @@ fn lost(cause: &str) -> Failure {
 /// Runs a command. Its exit code is ours, unless the lock is lost.
 async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
     let deadlines = place.give_up_before_expiry(grace + WATCHDOG_DELAY_MAX);
+    // A script may have started them before it executed quorractl.
+    let unrelated = job::descendants(&[]).unwrap_or_default();
     job::adopt_orphans();
     let (mut command, mut socket) = watchdog::command(grace)?;
     let child = command
@@ -114,8 +120,9 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
         Err(_) => None,
     };
     if code.is_none() {
-        job::stop(pid, if cause.is_some() { Duration::ZERO } else { grace }).await;
-        eprintln!("The watchdog has failed, so {program} was killed.");
+        job::stop(pid, &unrelated, if cause.is_some() { Duration::ZERO } else { grace }).await;
+        let _unwritable =
+            writeln!(std::io::stderr(), "The watchdog has failed, so {program} was killed.");
     }
     match (code, cause) {
         (_, Some(cause)) => Err(lost(&cause)),

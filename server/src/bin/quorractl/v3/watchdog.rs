@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ use crate::go;
 pub(crate) const ROLE: &str = "--internal-lock-watchdog";
 /// Not quorractl's name, so that `pkill quorractl` spares it.
 const NAME: &str = "lock-watchdog";
+/// How long the children of a command that died of a signal may run on under the lock.
+const ORPHANS_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Starts a watchdog that waits `grace` between SIGTERM and SIGKILL. The caller adds the command.
 pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
@@ -97,17 +100,17 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
         let _is_no_group_leader = setsid();
         let pid = job::pid_of(&child);
         let _noticed_below = socket.write_i32(Pid::as_raw(pid)).await;
-        let lost = async {
+        let mut lost = pin!(async {
             while let Ok(Some(renewed)) = timeout(left, time_left(&mut socket)).await {
                 left = renewed;
             }
-        };
+        });
         let status = tokio::select! {
             never = job::reap_orphans(pid) => match never {},
             status = child.wait() => status?,
-            () = lost => {
+            () = &mut lost => {
                 // Stderr may be blocked or closed, so the report comes last.
-                let was_killed = job::stop(pid, grace).await;
+                let was_killed = job::stop(pid, &[], grace).await;
                 child.wait().await?;
                 writeln!(io::stderr(), "The lock is lost. Sent SIGTERM to {program}.")?;
                 if was_killed {
@@ -119,14 +122,19 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
         let code = match status.code() {
             Some(0) => return Ok(()),
             Some(code) => u8::try_from(code).unwrap_or(ERROR),
-            // The command had no chance to stop its children.
+            // The command could not wait for its children, which may be cleaning up after the same signal.
             None => {
-                job::stop(None, grace).await;
+                let have_ended = tokio::select! {
+                    ended = timeout(ORPHANS_TIME_MAX, job::ended()) => ended.is_ok(),
+                    () = lost => false,
+                };
+                if !have_ended {
+                    job::stop(None, &[], grace).await;
+                    writeln!(io::stderr(), "Stopped the processes that {program} has left.")?;
+                }
                 u8::MAX
             }
         };
-        // The exit code must not depend on stderr.
-        let _closed = writeln!(io::stderr(), "Error: {}", go::exit_reason(status));
-        Err(Failure { code, message: String::new() })
+        Err(Failure::new(code, format!("Error: {}", go::exit_reason(status))))
     })
 }
