@@ -180,8 +180,8 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
         if next == "finish" && !has_asked {
             eprintln!("The source is about to be fenced. {}", way_back(status));
         }
-        if let Some(notice) =
-            delay(status, retries).filter(|it| next != "abort" && *it != last_notice)
+        if let Some(notice) = delay(status, retries)
+            .filter(|it| (next != "abort" || is_pending(status)) && *it != last_notice)
         {
             show("");
             eprintln!("{notice}");
@@ -214,6 +214,14 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
     }
 }
 
+/// Whether the import cannot begin yet.
+fn is_pending(status: &ImportResponse) -> bool {
+    status.phase == "loading"
+        && status.id == 0
+        && status.source.is_empty()
+        && !status.problem.is_empty()
+}
+
 /// Why the command takes longer than usual.
 fn delay(status: &ImportResponse, retries: bool) -> Option<String> {
     let (problem, failure) = (go::visible(&status.problem), go::visible(&status.failure));
@@ -233,6 +241,11 @@ fn way_back(status: &ImportResponse) -> String {
 
 fn state_of_source(status: &ImportResponse) -> String {
     match status.phase.as_str() {
+        _ if is_pending(status) => {
+            ". The import has not begun, and the source is unchanged. To give it up, \
+             stop the members."
+                .into()
+        }
         "loading" | "following" | "aborted" => ". This import does not fence the source.".into(),
         "finished" => String::new(),
         "releasing" => format!(
@@ -247,6 +260,7 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
     let (source, revision) = (go::visible(&status.source), status.revision);
     let lag = (status.source_revision - revision).max(0);
     match status.phase.as_str() {
+        _ if is_pending(status) => writeln!(out, "The import has not begun."),
         "loading" => writeln!(out, "The import is loading a snapshot of the source."),
         "following" if !status.problem.is_empty() => {
             writeln!(out, "The import has copied {source} up to revision {revision}.")

@@ -134,7 +134,14 @@ fn config(flags: &Flags<'_>, member_flags: &[&str]) -> Result<Box<Config>, Failu
     let asked = server_flags::environment(std::env::vars_os())
         .and_then(|it| server_flags::read(arguments, it));
     match asked {
-        Ok(Asked::Member(config, _)) => Ok(config),
+        Ok(Asked::Member(config, _)) => {
+            let is_ignored =
+                |name| config.file.is_some() && name != "config-file" && flags.text(name).is_some();
+            for (name, ..) in MEMBER_FLAGS.iter().filter(|it| is_ignored(it.0)) {
+                eprintln!("Warning: --{name} is ignored. Set {name} in the config file instead.");
+            }
+            Ok(config)
+        }
         Ok(Asked::Text(_)) => {
             Err(failed(BAD_ARGUMENTS, "the flags after -- do not describe a member"))
         }
