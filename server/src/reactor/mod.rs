@@ -270,13 +270,28 @@ impl<M: Machine> Reactor<M> {
                 return Some(Ended::Interrupted);
             }
             operator::stopping(if signal == SIGTERM { "SIGTERM" } else { "SIGINT" });
-            let backs_up = self.workers.as_ref().is_some_and(|it| it.backups.is_some());
-            let upload = Duration::from_secs(if backs_up { BACKUP_STOP_SECONDS } else { 0 });
+            let upload = Duration::from_secs(if self.backs_up() { BACKUP_STOP_SECONDS } else { 0 });
             self.stop_before = Some(now.monotonic + STOP_TIME_MAX + upload);
             self.host.input(now, Input::Stop);
         }
         let late = self.stop_before.is_some_and(|deadline| deadline <= now.monotonic);
-        late.then_some(Ended::Gracefully)
+        late.then(|| self.stopped(now))
+    }
+
+    fn backs_up(&self) -> bool {
+        self.workers.as_ref().is_some_and(|it| it.backups.is_some())
+    }
+
+    /// The end of a requested stop. Only an unfinished upload uses all the time that was added for it.
+    fn stopped(&self, now: Now) -> Ended {
+        if self.backs_up() && self.stop_before.is_some_and(|it| it <= now.monotonic + STOP_TIME_MAX)
+        {
+            log::warn!(
+                "the last upload did not finish in {BACKUP_STOP_SECONDS} s, so the backup may lack the \
+                 newest writes. Keep the data directory until a member has uploaded them"
+            );
+        }
+        Ended::Gracefully
     }
 
     /// Tells the host what the disk, the workers and the dialer have done.
@@ -394,7 +409,7 @@ impl<M: Machine> Reactor<M> {
                         exporter.export(spans);
                     }
                 }
-                Action::Stop(StopReason::Asked) => return Ok(Some(Ended::Gracefully)),
+                Action::Stop(StopReason::Asked) => return Ok(Some(self.stopped(now))),
                 // Not a failure that a service manager should mend by starting again (etcd).
                 Action::Stop(reason @ StopReason::Removed) => {
                     log::warn!("{}", operator::reason(reason));
