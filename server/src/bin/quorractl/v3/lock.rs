@@ -40,7 +40,8 @@ pub(super) fn command() -> Command {
          the lock is lost or about to expire, quorractl sends SIGTERM to COMMAND and its children, \
          SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1. A watchdog process does the \
          same if quorractl is killed or frozen. If COMMAND dies of a signal, its children get 30 s to \
-         exit before they are stopped.",
+         exit before they are stopped. No lock can stop a COMMAND that outlives both processes, \
+         or whose host was paused, so use the revision as a fencing token.",
     )
 }
 

@@ -4,7 +4,7 @@
 //! watchdog stops the command at that time, or when that socket is closed. It answers with the command's
 //! PID: if the watchdog itself is killed or frozen, quorractl stops the command.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
@@ -37,6 +37,11 @@ pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
     let own = std::fs::exists("/proc/self/exe").unwrap_or(false).then(|| "/proc/self/exe".into());
     let own: OsString = own.or_else(|| std::env::args_os().next()).unwrap_or_default();
     let mut command = Command::new(own);
+    // That is the dynamic loader, if quorractl was started through it.
+    let is_loader = |name: &OsStr| name.as_encoded_bytes().starts_with(b"ld-");
+    if std::env::current_exe().is_ok_and(|it| it.file_name().is_some_and(is_loader)) {
+        command.args(std::env::args_os().next());
+    }
     command.arg0(NAME).args([ROLE, &grace.as_millis().to_string()]);
     let (ours, theirs) = UnixStream::pair()?;
     command.stdin(OwnedFd::from(theirs.into_std()?));
@@ -90,12 +95,11 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
         let Some(mut left) = time_left(&mut socket).await.filter(|it| !it.is_zero()) else {
             return Err(failed(ERROR, format!("the lock was lost before {program} could start")));
         };
+        let _caught = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
         let child = Command::new(program).args(arguments).stdin(Stdio::null()).spawn();
         let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
         // Only now, so that the command inherits what `nohup` ignores.
-        let _caught =
-            [SignalKind::hangup, SignalKind::interrupt, SignalKind::quit, SignalKind::terminate]
-                .map(|kind| signal(kind()));
+        let _caught = [SignalKind::hangup(), SignalKind::quit()].map(signal);
         // Ctrl-Z and signals to the process group reach the command, but no longer this process.
         let _is_no_group_leader = setsid();
         let pid = job::pid_of(&child);
