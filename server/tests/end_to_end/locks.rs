@@ -126,6 +126,49 @@ fn a_job_ends_if_its_holder_or_its_watchdog_is_killed_or_the_holder_is_frozen() 
 }
 
 #[test]
+fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
+    let cluster = Cluster::start("locks-sentinel", 1);
+    let line = ["lock", "--ttl=60", "other", "--", "sh", "-c", JOB];
+    let mut other = Background::start(&cluster, "other", &line);
+    other.wait_for_text("started");
+    // One child is an orphan in its own session, and one has no environment.
+    let script = "echo $PPID; echo $$; (setsid sleep 600 & echo $!); env -i sleep 600 & echo $!; \
+                  echo started; wait";
+    for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
+        let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script];
+        let holder = Background::start(&cluster, name, &line);
+        holder.wait_for_text("started");
+        let pids: Vec<u32> = holder.output().lines().filter_map(|it| it.parse().ok()).collect();
+        assert_eq!(pids.len(), 4);
+        // Both are stopped first, so that neither reacts to the death of the other.
+        for signal in [Signal::STOP, signal] {
+            for victim in [pids[0], holder.id()] {
+                let victim = Pid::from_raw(victim.cast_signed()).expect("a PID");
+                kill_process(victim, signal).expect("it runs");
+            }
+        }
+        holder.wait_for_text("has died, so its command was killed");
+        pids.into_iter().for_each(wait_for_end);
+    }
+    fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
+    assert_eq!(other.exit_code(), Some(0), "{}", other.output());
+}
+
+#[test]
+fn a_suspended_job_can_clean_up_after_the_loss_of_its_lock() {
+    let cluster = Cluster::start("locks-suspended", 1);
+    let script = "trap 'echo cleaned up; exit' TERM; echo $$; kill -STOP $$";
+    let line = ["lock", "--ttl=60", "job", "--", "sh", "-c", script];
+    let mut holder = Background::start(&cluster, "holder", &line);
+    holder.wait_for_text("\n");
+    let stat = format!("/proc/{}/stat", holder.output().trim());
+    wait_for("a suspended job", || fs::read_to_string(&stat).ok().filter(|it| it.contains(") T ")));
+    said(&cluster.endpoints(), "del --prefix job/", 0);
+    assert_eq!(holder.exit_code(), Some(1));
+    assert!(holder.output().contains("cleaned up"), "{}", holder.output());
+}
+
+#[test]
 fn the_children_of_a_killed_command_finish_under_the_lock() {
     let cluster = Cluster::start("locks-orphans", 1);
     let script = "echo $$; sh -c \"$0; echo finished\" & kill $$";

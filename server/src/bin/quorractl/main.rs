@@ -65,8 +65,10 @@ fn run(
 ) -> Outcome {
     let given: Vec<_> = arguments.collect();
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
-    if arguments.first().is_some_and(|it| it == v3::watchdog::ROLE) {
-        return v3::watchdog::run(&arguments[1..]);
+    match arguments.first().map(String::as_str) {
+        Some(v3::watchdog::ROLE) => return v3::watchdog::run(&arguments[1..]),
+        Some(v3::sentinel::ROLE) => return v3::sentinel::run(&arguments[1..]),
+        _ => {}
     }
     if arguments == ["-h"] {
         return Ok(write!(out, "{}", help::SHORT)?);

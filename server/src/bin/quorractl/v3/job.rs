@@ -4,9 +4,9 @@
 //! processes are therefore found by their parents, in `/proc`.
 
 use std::convert::Infallible;
-use std::fs;
 use std::io::{self, Write};
 use std::time::Duration;
+use std::{env, fs};
 
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
@@ -15,6 +15,8 @@ use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+pub(super) const KEY_VARIABLE: &str = "ETCD_LOCK_KEY";
+pub(super) const REVISION_VARIABLE: &str = "ETCD_LOCK_REV";
 const POLL: Duration = Duration::from_millis(10);
 
 struct Process {
@@ -33,11 +35,14 @@ pub(super) fn adopt_orphans() {
 }
 
 /// Collects the adopted processes that have exited.
-pub(super) async fn reap_orphans(command: Option<Pid>) -> Infallible {
+pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         while exits.recv().await.is_some() {
             for process in processes().unwrap_or_default() {
-                if process.has_exited && process.parent == getpid() && Some(process.id) != command {
+                if process.has_exited
+                    && process.parent == getpid()
+                    && !own_children.contains(&process.id)
+                {
                     let _gone = waitpid(Some(process.id), WaitOptions::NOHANG);
                 }
             }
@@ -46,9 +51,9 @@ pub(super) async fn reap_orphans(command: Option<Pid>) -> Infallible {
     std::future::pending().await
 }
 
-/// Waits until no descendant runs.
-pub(super) async fn ended() {
-    while descendants(&[]).is_some_and(|it| !it.is_empty()) {
+/// Waits until no descendant runs, apart from the `spared` ones.
+pub(super) async fn ended(spared: &[Pid]) {
+    while descendants(spared).is_some_and(|it| !it.is_empty()) {
         sleep(POLL * 5).await;
     }
 }
@@ -57,19 +62,52 @@ pub(super) async fn ended() {
 pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) -> bool {
     let deadline = Instant::now() + grace;
     let running = || descendants(spared).unwrap_or_else(|| Vec::from_iter(command));
-    running().into_iter().for_each(|process| send(process, Signal::TERM));
+    // After Ctrl-Z, a process must be resumed to handle SIGTERM.
+    for signal in [Signal::TERM, Signal::CONT] {
+        running().into_iter().for_each(|process| send(process, signal));
+    }
     while Instant::now() < deadline && !running().is_empty() {
         sleep(POLL).await;
     }
-    // A process can start another one just before it is killed.
-    let mut killed = Vec::new();
+    !send_to_all(running, Signal::KILL).is_empty()
+}
+
+/// The variables that name the lock under which this process runs.
+pub(super) fn lock_variables() -> Vec<(&'static str, String)> {
+    let read = |name| Some((name, env::var(name).ok()?));
+    [KEY_VARIABLE, REVISION_VARIABLE].into_iter().filter_map(read).collect()
+}
+
+/// Kills a job whose ancestors have died: the command, each process that has inherited the same
+/// [`lock_variables`] as this one, and their descendants.
+pub(super) fn kill_abandoned(command: Option<Pid>) {
+    let marks = Vec::from_iter(lock_variables().iter().map(|(name, it)| format!("{name}={it}")));
+    let is_marked = |id: Pid| {
+        let environment = fs::read(format!("/proc/{}/environ", id.as_raw_nonzero()));
+        let environment = environment.unwrap_or_default();
+        let has = |mark: &&String| environment.split(|it| *it == 0).any(|it| it == mark.as_bytes());
+        marks.iter().filter(has).count() == 2
+    };
+    let running = || {
+        let mut others = processes().unwrap_or_default();
+        others.retain(|it| it.id != getpid());
+        let marked = others.extract_if(.., |it| is_marked(it.id)).map(|it| it.id);
+        with_descendants(command.into_iter().chain(marked).collect(), others)
+    };
+    // Nothing adopts orphans now, so each parent stays alive until all its children are found.
+    send_to_all(running, Signal::STOP).into_iter().for_each(|it| send(it, Signal::KILL));
+}
+
+/// Returns the receivers. It looks again, since a process can start another just before the signal.
+fn send_to_all(running: impl Fn() -> Vec<Pid>, signal: Signal) -> Vec<Pid> {
+    let mut receivers = Vec::new();
     loop {
-        let left = Vec::from_iter(running().into_iter().filter(|it| !killed.contains(it)));
+        let left = Vec::from_iter(running().into_iter().filter(|it| !receivers.contains(it)));
         if left.is_empty() {
-            return !killed.is_empty();
+            return receivers;
         }
-        left.iter().for_each(|process| send(*process, Signal::KILL));
-        killed.extend(left);
+        left.iter().for_each(|process| send(*process, signal));
+        receivers.extend(left);
     }
 }
 
@@ -100,11 +138,17 @@ fn processes() -> Option<Vec<Process>> {
 
 /// The running descendants of this process, parents first, without the `spared` ones and theirs.
 pub(super) fn descendants(spared: &[Pid]) -> Option<Vec<Pid>> {
-    let (mut others, mut found, mut next) = (processes()?, vec![getpid()], 0);
+    let mut others = processes()?;
+    others.retain(|it| !spared.contains(&it.id));
+    Some(with_descendants(vec![getpid()], others).split_off(1))
+}
+
+fn with_descendants(mut found: Vec<Pid>, mut others: Vec<Process>) -> Vec<Pid> {
+    let mut next = 0;
     while let Some(&parent) = found.get(next) {
         let children = others.extract_if(.., |it| it.parent == parent && !it.has_exited);
-        found.extend(children.map(|it| it.id).filter(|id| !spared.contains(id)));
+        found.extend(children.map(|it| it.id));
         next += 1;
     }
-    Some(found.split_off(1))
+    found
 }

@@ -17,8 +17,6 @@ use crate::flags::{Flags, number, verb};
 const TTL: i64 = 10;
 /// The longest time between SIGTERM and SIGKILL.
 const GRACE_MAX: Duration = Duration::from_secs(5);
-/// A watchdog that takes this much longer counts as frozen.
-const WATCHDOG_DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// The verb.
 pub(super) fn command() -> Command {
@@ -39,9 +37,10 @@ pub(super) fn command() -> Command {
         "COMMAND gets the key and revision of the lock in $ETCD_LOCK_KEY and $ETCD_LOCK_REV. If \
          the lock is lost or about to expire, quorractl sends SIGTERM to COMMAND and its children, \
          SIGKILL after a tenth of the TTL (at most 5 s), and exits with 1. A watchdog process does the \
-         same if quorractl is killed or frozen. If COMMAND dies of a signal, its children get 30 s to \
-         exit before they are stopped. No lock can stop a COMMAND that outlives both processes, \
-         or whose host was paused, so use the revision as a fencing token.",
+         same if quorractl is killed or frozen, and a waiting /bin/sh kills them if both are. If \
+         COMMAND dies of a signal, its children get 30 s to exit before they are stopped. No lock can \
+         stop a request that is already sent or a host that was paused, so use the revision as a \
+         fencing token.",
     )
 }
 
@@ -93,7 +92,7 @@ fn lost(cause: &str) -> Failure {
 
 /// Runs a command. Its exit code is ours, unless the lock is lost.
 async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
-    let deadlines = place.give_up_before_expiry(grace + WATCHDOG_DELAY_MAX);
+    let deadlines = place.give_up_before_expiry(grace + watchdog::DELAY_MAX);
     // A script may have started them before it executed quorractl.
     let unrelated = job::descendants(&[]).unwrap_or_default();
     job::adopt_orphans();
@@ -101,8 +100,8 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
     let child = command
         .arg(program)
         .args(arguments)
-        .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
-        .env("ETCD_LOCK_REV", place.reached.to_string())
+        .env(job::KEY_VARIABLE, String::from_utf8_lossy(&place.key).as_ref())
+        .env(job::REVISION_VARIABLE, place.reached.to_string())
         .spawn();
     let mut child = child.map_err(|error| {
         failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))
@@ -116,7 +115,7 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
     };
     // This closes the socket, so the watchdog stops a command that still runs.
     let pid = watchdog::reported_pid(socket);
-    let code = match timeout(grace + WATCHDOG_DELAY_MAX, child.wait()).await {
+    let code = match timeout(grace + watchdog::DELAY_MAX, child.wait()).await {
         Ok(status) => status?.code(),
         Err(_) => None,
     };

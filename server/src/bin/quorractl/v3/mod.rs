@@ -33,6 +33,7 @@ mod range;
 mod replace;
 mod restore;
 mod role;
+pub(crate) mod sentinel;
 mod session;
 mod snapshot;
 mod txn;

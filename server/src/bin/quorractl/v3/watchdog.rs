@@ -2,9 +2,10 @@
 //!
 //! After each renewal, quorractl writes to the watchdog's stdin until when the command may run. The
 //! watchdog stops the command at that time, or when that socket is closed. It answers with the command's
-//! PID: if the watchdog itself is killed or frozen, quorractl stops the command.
+//! PID: if the watchdog itself is killed or frozen, quorractl stops the command. If both are, the
+//! [`Sentinel`] does.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
@@ -20,6 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::sentinel::Sentinel;
 use super::{ERROR, failed, job, wait};
 use crate::failure::{Failure, Outcome};
 use crate::go;
@@ -28,6 +30,8 @@ use crate::go;
 pub(crate) const ROLE: &str = "--internal-lock-watchdog";
 /// Not quorractl's name, so that `pkill quorractl` spares it.
 const NAME: &str = "lock-watchdog";
+/// A watchdog that has not stopped its command this long after the grace period counts as frozen.
+pub(super) const DELAY_MAX: Duration = Duration::from_millis(250);
 /// How long the children of a command that died of a signal may run on under the lock.
 const ORPHANS_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -37,15 +41,17 @@ pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
     let own = std::fs::exists("/proc/self/exe").unwrap_or(false).then(|| "/proc/self/exe".into());
     let own: OsString = own.or_else(|| std::env::args_os().next()).unwrap_or_default();
     let mut command = Command::new(own);
-    // That is the dynamic loader, if quorractl was started through it.
-    let is_loader = |name: &OsStr| name.as_encoded_bytes().starts_with(b"ld-");
-    if std::env::current_exe().is_ok_and(|it| it.file_name().is_some_and(is_loader)) {
-        command.args(std::env::args_os().next());
-    }
-    command.arg0(NAME).args([ROLE, &grace.as_millis().to_string()]);
+    command.arg0(NAME).args(loader_argument()).args([ROLE, &grace.as_millis().to_string()]);
     let (ours, theirs) = UnixStream::pair()?;
     command.stdin(OwnedFd::from(theirs.into_std()?));
     Ok((command, ours))
+}
+
+/// If quorractl was started through the dynamic loader, `/proc/self/exe` is the loader and needs this path.
+pub(super) fn loader_argument() -> Option<OsString> {
+    let own = std::env::current_exe().ok()?;
+    let is_loader = own.file_name()?.as_encoded_bytes().starts_with(b"ld-");
+    std::env::args_os().next().filter(|_| is_loader)
 }
 
 /// Tells a watchdog each new deadline, until it has exited.
@@ -96,6 +102,14 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
             return Err(failed(ERROR, format!("the lock was lost before {program} could start")));
         };
         let _caught = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
+        let sentinel = Sentinel::start().map_err(|error| {
+            failed(ERROR, format!("cannot start the shell that supervises {program}: {error}"))
+        })?;
+        // The sentinel needs the other half of the delay.
+        let expect_renewal =
+            |left: Duration| sentinel.take_over_after(left + grace + DELAY_MAX / 2);
+        expect_renewal(left);
+        let spared = Vec::from_iter(sentinel.pid());
         let child = Command::new(program).args(arguments).stdin(Stdio::null()).spawn();
         let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
         // Only now, so that the command inherits what `nohup` ignores.
@@ -103,18 +117,22 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
         // Ctrl-Z and signals to the process group reach the command, but no longer this process.
         let _is_no_group_leader = setsid();
         let pid = job::pid_of(&child);
+        sentinel.set_command(pid);
+        let own_children = [&spared, pid.as_slice()].concat();
         let _noticed_below = socket.write_i32(Pid::as_raw(pid)).await;
         let mut lost = pin!(async {
             while let Ok(Some(renewed)) = timeout(left, time_left(&mut socket)).await {
                 left = renewed;
+                expect_renewal(left);
             }
         });
         let status = tokio::select! {
-            never = job::reap_orphans(pid) => match never {},
+            never = job::reap_orphans(&own_children) => match never {},
             status = child.wait() => status?,
             () = &mut lost => {
                 // Stderr may be blocked or closed, so the report comes last.
-                let was_killed = job::stop(pid, &[], grace).await;
+                let was_killed = job::stop(pid, &spared, grace).await;
+                sentinel.set_command(None);
                 child.wait().await?;
                 writeln!(io::stderr(), "The lock is lost. Sent SIGTERM to {program}.")?;
                 if was_killed {
@@ -123,17 +141,18 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
                 return Err(Failure { code: ERROR, message: String::new() });
             }
         };
+        sentinel.set_command(None);
         let code = match status.code() {
             Some(0) => return Ok(()),
             Some(code) => u8::try_from(code).unwrap_or(ERROR),
             // The command could not wait for its children, which may be cleaning up after the same signal.
             None => {
                 let have_ended = tokio::select! {
-                    ended = timeout(ORPHANS_TIME_MAX, job::ended()) => ended.is_ok(),
+                    ended = timeout(ORPHANS_TIME_MAX, job::ended(&spared)) => ended.is_ok(),
                     () = lost => false,
                 };
                 if !have_ended {
-                    job::stop(None, &[], grace).await;
+                    job::stop(None, &spared, grace).await;
                     writeln!(io::stderr(), "Stopped the processes that {program} has left.")?;
                 }
                 u8::MAX
