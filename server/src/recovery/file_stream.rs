@@ -1,7 +1,7 @@
 //! Reads one file from front to back on its own thread, a few chunks ahead of its user.
 //!
 //! Getting pages from the kernel costs more than filling them. So buffers lie in huge pages and are used
-//! again, and chunks that are not in the page cache bypass it, as far as the system supports that.
+//! again, and chunks that are not in the page cache bypass it, if the system supports that.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -76,7 +76,7 @@ impl FileStream {
         self.start + self.window.len() as u64 * CHUNK_BYTES
     }
 
-    /// These bytes, as far as the file has them, in one slice for each chunk. Earlier chunks are dropped.
+    /// These bytes, up to the end of the file, in one slice for each chunk. Earlier chunks are dropped.
     /// After an error the stream must not be used again.
     pub(super) fn read(&mut self, offset: u64, length: u64) -> io::Result<Vec<Bytes>> {
         while self.start + CHUNK_BYTES <= offset && self.window.pop_front().is_some() {

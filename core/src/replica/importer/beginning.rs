@@ -1,7 +1,7 @@
 //! Keeps a new cluster from accepting writes until its import has begun.
 //!
 //! The import can only begin once all members are up, and some may lack `--import-from`. So a member
-//! with that flag sends [`Message::ImportPending`] before each Raft message. Whoever is elected with its
+//! with that flag sends [`Message::ImportPending`] before each Raft message. A leader that has its
 //! vote has therefore heard of the import, and proposes no client's write. If a quorum without the flag
 //! has accepted a write by itself, the members with the flag exit.
 
