@@ -1,6 +1,7 @@
 //! `limit set`, `limit list` and `limit delete`.
 
 use std::io::Write;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use clap::Command;
@@ -79,6 +80,13 @@ fn identity<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
     only(flags, "one identity, as \"quorractl top --by client\" shows it")
 }
 
+/// The identity of a client at this address, which may have brackets or a port.
+fn address_as_shown(text: &str) -> Option<String> {
+    let with_port = text.parse::<SocketAddr>().map(|it| it.ip());
+    let address = with_port.or_else(|_| text.trim_matches(['[', ']']).parse::<IpAddr>());
+    Some(address.ok()?.to_canonical().to_string())
+}
+
 fn has_limit(limits: &Value, identity: &str) -> bool {
     list(&limits["limits"]).iter().any(|limit| limit["identity"] == identity)
 }
@@ -87,6 +95,11 @@ fn set(flags: &Flags<'_>, out: &mut dyn Write, silent: &mut Silent) -> Report {
     let (identity, given) = (identity(flags)?, PARTS.map(|(flag, ..)| flags.given_number(flag)));
     if given == [None; 3] || given.iter().flatten().any(|number| *number < 0) {
         return Err(Failure::usage("give --requests, --bytes or --watches a number from 0 up"));
+    }
+    if let Some(shown) = address_as_shown(identity).filter(|shown| shown != identity) {
+        return Err(Failure::usage(format!(
+            "{identity} would match no client. Write it as {shown}"
+        )));
     }
     let [requests, bytes, watches] = given.map(Option::unwrap_or_default);
     let mut limit =
@@ -189,5 +202,21 @@ fn amount(part: &Value) -> String {
     match source::number(part) {
         0 => "unlimited".into(),
         number => number.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::address_as_shown;
+
+    #[test]
+    fn every_spelling_of_an_address_gives_the_identity() {
+        for text in ["::1", "[::1]", "[::1]:4000", "0:0:0:0:0:0:0:1"] {
+            assert_eq!(address_as_shown(text).as_deref(), Some("::1"));
+        }
+        for text in ["10.0.0.1", "10.0.0.1:4000", "::ffff:10.0.0.1"] {
+            assert_eq!(address_as_shown(text).as_deref(), Some("10.0.0.1"));
+        }
+        assert_eq!(address_as_shown("batch"), None);
     }
 }
