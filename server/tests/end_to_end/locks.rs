@@ -11,6 +11,7 @@ use crate::background::Background;
 use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 use crate::insight::said;
+use crate::skipped;
 
 /// Runs until the file `busy` or the test's directory is deleted.
 const JOB: &str = "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
@@ -131,8 +132,8 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
     let line = ["lock", "--ttl=60", "other", "--", "sh", "-c", JOB];
     let mut other = Background::start(&cluster, "other", &line);
     other.wait_for_text("started");
-    // One child is an orphan in its own session, and one has no environment.
-    let script = "echo $PPID; echo $$; (setsid sleep 600 & echo $!); env -i sleep 600 & echo $!; \
+    // One child is an orphan with its own session and no environment.
+    let script = "echo $PPID; echo $$; (env -i setsid sleep 600 & echo $!); sleep 600 & echo $!; \
                   echo started; wait";
     for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
         let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script];
@@ -152,6 +153,38 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
     }
     fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
     assert_eq!(other.exit_code(), Some(0), "{}", other.output());
+}
+
+#[test]
+fn a_job_whose_main_thread_has_exited_is_stopped() {
+    if !skipped::has_tool("python3", Command::new("python3").arg("-V").output().is_ok()) {
+        return;
+    }
+    let cluster = Cluster::start("locks-threads", 1);
+    let script = "import ctypes, os, threading, time; print(os.getpid(), flush=True); \
+                  threading.Thread(target=time.sleep, args=[600]).start(); \
+                  ctypes.CDLL(None).pthread_exit(None)";
+    let line = ["lock", "--ttl=60", "job", "--", "python3", "-c", script];
+    let mut holder = Background::start(&cluster, "holder", &line);
+    holder.wait_for_text("\n");
+    let job: u32 = holder.output().trim().parse().expect("a PID");
+    wait_for_end(job);
+    said(&cluster.endpoints(), "del --prefix job/", 0);
+    assert_eq!(holder.exit_code(), Some(1));
+    assert!(fs::metadata(format!("/proc/{job}")).is_err(), "{}", holder.output());
+}
+
+#[test]
+fn a_limit_that_delays_the_release_does_not_fail_the_job() {
+    let cluster = Cluster::start("locks-limited", 1);
+    let line = ["--command-timeout=60s", "lock", "--ttl=4", "job", "--", "sh", "-c", JOB];
+    let mut holder = Background::start(&cluster, "holder", &line);
+    holder.wait_for_text("started");
+    said(&cluster.endpoints(), "limit set 127.0.0.1 --bytes 1000", 0);
+    // The client's next request waits until this one is paid for.
+    said(&cluster.endpoints(), &format!("put large {}", "v".repeat(10_000)), 0);
+    fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
+    assert_eq!(holder.exit_code(), Some(0), "{}", holder.output());
 }
 
 #[test]

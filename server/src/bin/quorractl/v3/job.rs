@@ -4,9 +4,9 @@
 //! processes are therefore found by their parents, in `/proc`.
 
 use std::convert::Infallible;
+use std::fs;
 use std::io::{self, Write};
 use std::time::Duration;
-use std::{env, fs};
 
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
@@ -15,8 +15,6 @@ use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-pub(super) const KEY_VARIABLE: &str = "ETCD_LOCK_KEY";
-pub(super) const REVISION_VARIABLE: &str = "ETCD_LOCK_REV";
 const POLL: Duration = Duration::from_millis(10);
 
 struct Process {
@@ -64,7 +62,7 @@ pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) 
     let running = || descendants(spared).unwrap_or_else(|| Vec::from_iter(command));
     // After Ctrl-Z, a process must be resumed to handle SIGTERM.
     for signal in [Signal::TERM, Signal::CONT] {
-        running().into_iter().for_each(|process| send(process, signal));
+        send(&running(), signal);
     }
     while Instant::now() < deadline && !running().is_empty() {
         sleep(POLL).await;
@@ -72,22 +70,8 @@ pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) 
     !send_to_all(running, Signal::KILL).is_empty()
 }
 
-/// The variables that name the lock under which this process runs.
-pub(super) fn lock_variables() -> Vec<(&'static str, String)> {
-    let read = |name| Some((name, env::var(name).ok()?));
-    [KEY_VARIABLE, REVISION_VARIABLE].into_iter().filter_map(read).collect()
-}
-
-/// Kills a job whose ancestors have died: the command, each process that has inherited the same
-/// [`lock_variables`] as this one, and their descendants.
-pub(super) fn kill_abandoned(command: Option<Pid>) {
-    let marks = Vec::from_iter(lock_variables().iter().map(|(name, it)| format!("{name}={it}")));
-    let is_marked = |id: Pid| {
-        let environment = fs::read(format!("/proc/{}/environ", id.as_raw_nonzero()));
-        let environment = environment.unwrap_or_default();
-        let has = |mark: &&String| environment.split(|it| *it == 0).any(|it| it == mark.as_bytes());
-        marks.iter().filter(has).count() == 2
-    };
+/// Kills a job whose ancestors have died: the command, the marked processes, and their descendants.
+pub(super) fn kill_abandoned(command: Option<Pid>, is_marked: impl Fn(Pid) -> bool) {
     let running = || {
         let mut others = processes().unwrap_or_default();
         others.retain(|it| it.id != getpid());
@@ -95,7 +79,8 @@ pub(super) fn kill_abandoned(command: Option<Pid>) {
         with_descendants(command.into_iter().chain(marked).collect(), others)
     };
     // Nothing adopts orphans now, so each parent stays alive until all its children are found.
-    send_to_all(running, Signal::STOP).into_iter().for_each(|it| send(it, Signal::KILL));
+    send(command.as_slice(), Signal::STOP);
+    send(&send_to_all(running, Signal::STOP), Signal::KILL);
 }
 
 /// Returns the receivers. It looks again, since a process can start another just before the signal.
@@ -106,15 +91,16 @@ fn send_to_all(running: impl Fn() -> Vec<Pid>, signal: Signal) -> Vec<Pid> {
         if left.is_empty() {
             return receivers;
         }
-        left.iter().for_each(|process| send(*process, signal));
+        send(&left, signal);
         receivers.extend(left);
     }
 }
 
-fn send(process: Pid, signal: Signal) {
-    match kill_process(process, signal) {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-        Err(error) => {
+fn send(processes: &[Pid], signal: Signal) {
+    let failure = |process: &Pid| Some((*process, kill_process(*process, signal).err()?));
+    // Stderr may block, so the reports come last.
+    for (process, error) in Vec::from_iter(processes.iter().filter_map(failure)) {
+        if signal == Signal::KILL && error != rustix::io::Errno::SRCH {
             let _closed =
                 writeln!(io::stderr(), "Cannot stop process {}: {error}", process.as_raw_nonzero());
         }
@@ -131,7 +117,9 @@ fn processes() -> Option<Vec<Process>> {
         let stat = String::from_utf8_lossy(&stat);
         // The state and the parent follow the name, which is in parentheses.
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        Some(Process { id, has_exited: fields.next()? == "Z", parent: pid(fields.next()?)? })
+        let (state, parent, threads) = (fields.next()?, pid(fields.next()?)?, fields.nth(15)?);
+        // The state is that of the main thread, which can exit before the others.
+        Some(Process { id, parent, has_exited: state == "Z" && matches!(threads, "0" | "1") })
     };
     Some(fs::read_dir("/proc").ok()?.flatten().filter_map(read).collect())
 }

@@ -100,8 +100,8 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
     let child = command
         .arg(program)
         .args(arguments)
-        .env(job::KEY_VARIABLE, String::from_utf8_lossy(&place.key).as_ref())
-        .env(job::REVISION_VARIABLE, place.reached.to_string())
+        .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
+        .env("ETCD_LOCK_REV", place.reached.to_string())
         .spawn();
     let mut child = child.map_err(|error| {
         failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))

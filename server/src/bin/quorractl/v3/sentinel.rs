@@ -3,18 +3,24 @@
 //! Both run the same binary and have the command in their arguments, so one `pidof` or `pkill -f` selects
 //! both. The sentinel is a shell that shares neither with them. It waits on a pipe from the watchdog, and
 //! executes quorractl again if the watchdog dies. A kernel timer kills a watchdog that is frozen.
+//!
+//! By then the job's processes have lost their common ancestor, so they are found by a mark: a unique value
+//! of `RLIMIT_LOCKS`. Linux ignores that limit, and children inherit it even if they clear their
+//! environment and close their files.
 
 use std::cell::RefCell;
-use std::fs::File;
+use std::io::ErrorKind::{NotFound, PermissionDenied};
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use std::{env, fs};
 
 use nix::sys::signal::{SigEvent, SigevNotify, Signal};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
-use rustix::process::Pid;
+use rustix::fs::{Mode, OFlags, open};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{job, watchdog};
 use crate::failure::{Failure, Outcome};
@@ -22,8 +28,12 @@ use crate::failure::{Failure, Outcome};
 /// The first argument of the quorractl that a sentinel executes.
 pub(crate) const ROLE: &str = "--internal-lock-sentinel";
 /// Stdout is the open binary, which an upgrade cannot replace. The last line of stdin is the command's PID.
-const SCRIPT: &str =
-    r#"while read -r line; do pid=$line; done; exec /proc/self/fd/1 "$@" "$ROLE" "$pid""#;
+const SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; while read -r line; do pid=$line; done
+exec /proc/self/fd/1 "$@" "$ROLE" "$MARK" "$pid""#;
+/// No configured limit is as high as a mark.
+const MARK_MIN: u64 = 1 << 62;
+/// A process that forks and exits at once can escape one search of `/proc`.
+const SEARCHES: usize = 10;
 
 /// The watchdog's side. Dropping it ends the shell, and leaves the job alone.
 pub(super) struct Sentinel {
@@ -33,22 +43,28 @@ pub(super) struct Sentinel {
 }
 
 impl Sentinel {
-    pub(super) fn start() -> io::Result<Self> {
+    /// Marks this process, and so the command that it starts afterwards.
+    pub(super) fn start() -> Result<Self, String> {
         let kill = SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 };
-        let timer = Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))?.into();
+        let timer = Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))
+            .map_err(|error| format!("cannot create a timer ({error}). Raise ulimit -i"))?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", SCRIPT, "sentinel"]).args(watchdog::loader_argument());
-        shell.env_clear().envs(job::lock_variables()).env("ROLE", ROLE);
+        // Variables such as TMOUT would change what the shell does.
+        shell.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
+        shell.env("ROLE", ROLE).env("MARK", set_mark().to_string());
         shell.process_group(0).stdin(Stdio::piped());
-        match File::open("/proc/self/exe").and_then(|own| shell.stdout(own).spawn()) {
-            Ok(shell) => Ok(Self { shell: Some(shell), timer }),
-            Err(error) => match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied => {
-                    Ok(Self { shell: None, timer })
-                }
-                _ => Err(error),
-            },
-        }
+        let own = open("/proc/self/exe", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+        let shell = match own.map_err(io::Error::from).and_then(|own| shell.stdout(own).spawn()) {
+            Ok(shell) => Some(shell),
+            Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => {
+                let text = "without /proc or /bin/sh, quorractl cannot always stop the command";
+                let _closed = writeln!(io::stderr(), "Warning: {text} if the lock is lost.");
+                None
+            }
+            Err(error) => return Err(format!("cannot start /bin/sh to supervise it: {error}")),
+        };
+        Ok(Self { shell, timer: timer.into() })
     }
 
     pub(super) fn pid(&self) -> Option<Pid> {
@@ -79,12 +95,29 @@ impl Drop for Sentinel {
     }
 }
 
+fn set_mark() -> u64 {
+    let time = watchdog::clock();
+    let mark = MARK_MIN | u64::from(std::process::id()) << 32 | u64::from(time.subsec_nanos());
+    // Under a hard limit, only the command and its descendants are found.
+    let _exceeds_hard_limit =
+        setrlimit(Resource::Locks, Rlimit { current: Some(mark), ..getrlimit(Resource::Locks) });
+    mark
+}
+
+fn mark_of(process: Pid) -> Option<u64> {
+    let limits = fs::read_to_string(format!("/proc/{}/limits", process.as_raw_nonzero())).ok()?;
+    limits.split_once("Max file locks")?.1.split_whitespace().next()?.parse().ok()
+}
+
 /// The sentinel's side, after the watchdog has died. The lock may be about to expire, so there is no SIGTERM.
 pub(crate) fn run(arguments: &[String]) -> Outcome {
-    let ([command], [_, _]) = (arguments, job::lock_variables().as_slice()) else {
-        return Err(Failure::usage(format!("only quorractl lock can use {ROLE}")));
-    };
-    job::kill_abandoned(command.parse().ok().filter(|it| *it > 0).and_then(Pid::from_raw));
+    let misused = || Failure::usage(format!("only quorractl lock can use {ROLE}"));
+    let [mark, command] = arguments else { return Err(misused()) };
+    let mark = mark.parse().ok().filter(|it| *it >= MARK_MIN).ok_or_else(misused)?;
+    let mut command = command.parse().ok().filter(|it| *it > 0).and_then(Pid::from_raw);
+    for _ in 0..SEARCHES {
+        job::kill_abandoned(command.take(), |process| mark_of(process) == Some(mark));
+    }
     Ok(writeln!(
         io::stderr(),
         "The watchdog of quorractl lock has died, so its command was killed."

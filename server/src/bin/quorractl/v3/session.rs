@@ -4,6 +4,7 @@
 //! before stands in its revision. This is the layout of etcd's own clients, so that all of them
 //! stand in one queue.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -138,11 +139,17 @@ impl Place {
     }
 
     /// Leaves the queue. Returns whether the key still existed.
-    pub(super) async fn leave(&self) -> Result<bool, CallError> {
+    pub(super) async fn leave(&mut self) -> Result<bool, CallError> {
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
         let method = "etcdserverpb.KV/DeleteRange";
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
-        match self.client.within(self.client.command_timeout(), left).await {
+        let mut left = pin!(self.client.within(self.client.command_timeout(), left));
+        // A client's limit can delay the deletion for longer than the TTL, so the renewals go on.
+        let left = tokio::select! {
+            left = &mut left => left,
+            () = self.lease.ended() => left.await,
+        };
+        match left {
             Ok(left) => Ok(left.deleted > 0),
             // A client's limit can refuse the deletion, but not a revocation.
             Err(error) => self.lease.revoke().await.map(|()| true).or(Err(error)),

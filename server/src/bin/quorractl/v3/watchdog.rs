@@ -75,7 +75,7 @@ pub(super) fn reported_pid(socket: UnixStream) -> Option<Pid> {
 }
 
 /// The monotonic time, in a form that another process can compare.
-fn clock() -> Duration {
+pub(super) fn clock() -> Duration {
     clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }
 
@@ -102,9 +102,8 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
             return Err(failed(ERROR, format!("the lock was lost before {program} could start")));
         };
         let _caught = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-        let sentinel = Sentinel::start().map_err(|error| {
-            failed(ERROR, format!("cannot start the shell that supervises {program}: {error}"))
-        })?;
+        let sentinel = Sentinel::start()
+            .map_err(|error| failed(ERROR, format!("{program} was not started: {error}")))?;
         // The sentinel needs the other half of the delay.
         let expect_renewal =
             |left: Duration| sentinel.take_over_after(left + grace + DELAY_MAX / 2);
