@@ -1,7 +1,8 @@
-//! Reads one file from front to back on its own thread, a few chunks ahead of its user.
+//! Reads one file from front to back on other threads, a few chunks ahead of its user.
 //!
 //! Getting pages from the kernel costs more than filling them. So buffers lie in huge pages and are used
-//! again, and chunks that are not in the page cache bypass it, if the system supports that.
+//! again, and chunks that are not in the page cache bypass it, if the system supports that. The threads
+//! take the chunks in turn, so that one gets pages while another waits for the disk.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,7 +21,9 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 /// Recovery reads a checkpoint in pieces of this size, so each of them is one chunk.
 pub(super) const CHUNK_BYTES: u64 = 4 << 20;
-const CHUNKS_AHEAD: usize = 2;
+const THREADS: u64 = 3;
+/// Each thread has one chunk ready, and reads another.
+const CHUNKS_AHEAD: usize = 2 * THREADS as usize;
 
 /// The buffers of whole chunks that were dropped.
 pub(super) type Spares = Arc<Mutex<Vec<MmapMut>>>;
@@ -47,9 +50,10 @@ impl Drop for Chunk {
     }
 }
 
-/// The thread ends after this is dropped.
+/// The threads end after this is dropped.
 pub(super) struct FileStream {
-    coming: Receiver<io::Result<Bytes>>,
+    /// One for each thread. The first has the next chunk.
+    coming: VecDeque<Receiver<io::Result<Bytes>>>,
     /// The chunks from `start` on that have arrived.
     window: VecDeque<Bytes>,
     start: u64,
@@ -57,13 +61,18 @@ pub(super) struct FileStream {
 }
 
 impl FileStream {
-    pub(super) fn open(path: &Path, offset: u64, spares: Spares) -> io::Result<Self> {
-        let (source, start) = (Source::open(path)?, offset - offset % CHUNK_BYTES);
-        let (file_bytes, (done, coming)) = (source.bytes, sync_channel(CHUNKS_AHEAD));
-        Builder::new().name("file-stream".into()).spawn(move || {
-            let mut offsets = (start..file_bytes).step_by(CHUNK_BYTES as usize);
-            offsets.try_for_each(|offset| done.send(source.chunk(offset, &spares)))
-        })?;
+    pub(super) fn open(path: &Path, offset: u64, spares: &Spares) -> io::Result<Self> {
+        let (source, start) = (Arc::new(Source::open(path)?), offset - offset % CHUNK_BYTES);
+        let (file_bytes, mut coming) = (source.bytes, VecDeque::new());
+        for first in (start..file_bytes).step_by(CHUNK_BYTES as usize).take(THREADS as usize) {
+            let (source, spares) = (Arc::clone(&source), Arc::clone(spares));
+            let (done, chunks) = sync_channel(1);
+            Builder::new().name("file-stream".into()).spawn(move || {
+                let mut offsets = (first..file_bytes).step_by((THREADS * CHUNK_BYTES) as usize);
+                offsets.try_for_each(|offset| done.send(source.chunk(offset, &spares)))
+            })?;
+            coming.push_back(chunks);
+        }
         Ok(Self { coming, window: VecDeque::new(), start, file_bytes })
     }
 
@@ -86,7 +95,8 @@ impl FileStream {
         let end = self.file_bytes.min(offset.saturating_add(length));
         while at < end {
             while self.window_end() <= at {
-                self.window.push_back(self.coming.recv().map_err(io::Error::other)??);
+                self.window.push_back(self.coming[0].recv().map_err(io::Error::other)??);
+                self.coming.rotate_left(1);
             }
             let chunk = &self.window[((at - self.start) / CHUNK_BYTES) as usize];
             let first = at % CHUNK_BYTES;

@@ -96,7 +96,7 @@ fn read_piece(
 ) -> io::Result<Bytes> {
     let mut stream = match open.take() {
         Some((file, stream)) if file == read.file && stream.continues_at(read.offset) => stream,
-        _ => FileStream::open(&paths.of(read.file), read.offset, Arc::clone(spares))?,
+        _ => FileStream::open(&paths.of(read.file), read.offset, spares)?,
     };
     let parts = stream.read(read.offset, read.length)?;
     *open = Some((read.file, stream));
