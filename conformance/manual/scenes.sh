@@ -127,13 +127,20 @@ scene__getting_started__connect_from_a_program() {
 }
 
 scene__security() { hosts; }
-# The install script must refuse another member's host, and data that it knows nothing about.
+# The install script must refuse another member's host, another cluster's keys, unknown data and a broken copy.
 scene__security__rotate_or_revoke_a_certificate() {
   local install=$PWD/cluster/members/infra2/install
   on infra1 "$install" 2>&1 | grep "belongs to another member"
   on infra1 mv /etc/default/quorra settings
   on infra1 "$install" 2>&1 | grep "already holds a member"
+  quorractl init --dir other infra1=10.0.0.1
+  on infra1 "$PWD/other/members/infra1/install" --no-start 2>&1 | grep "is not of this cluster"
   on infra1 mv settings /etc/default/quorra
+  cp -r cluster/members/infra1 broken
+  truncate --size 100 broken/server.crt
+  on infra1 "$PWD/broken/install" 2>&1 | grep "missing or incomplete"
+  cp -r cluster/members/infra1 broken
+  on infra1 "$PWD/broken/install" 2>&1 | grep "holds a second copy"
   on infra1 cmp /etc/quorra/peer.key "$PWD/cluster/members/infra1/peer.key"
 }
 scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false; }

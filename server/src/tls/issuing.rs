@@ -8,7 +8,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
 };
 use time::{Duration, OffsetDateTime};
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
 use super::files;
 use crate::entropy::random_hex;
@@ -29,6 +29,8 @@ pub struct Issued {
 /// A CA with its private key.
 pub struct Ca {
     issuer: Issuer<'static, KeyPair>,
+    /// The common name.
+    name: String,
     expires: OffsetDateTime,
 }
 
@@ -43,14 +45,16 @@ impl Ca {
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = parameters.self_signed(&key).map_err(failed)?.pem();
         let issued = Issued { certificate, key: key.serialize_pem() };
-        Ok((Self { expires: parameters.not_after, issuer: Issuer::new(parameters, key) }, issued))
+        let expires = parameters.not_after;
+        Ok((Self { issuer: Issuer::new(parameters, key), name, expires }, issued))
     }
 
     /// Reads a CA that [`Self::create`] made. Its key is in the `.key` file beside the certificate.
     pub fn read(path: &Path) -> Result<Self, String> {
         let chain = files::certificates(path)?;
         let (certificate, key) = with_key(path, &chain[0])?;
-        let parameters = parameters(common_name(&certificate), &[], CA_DAYS)?;
+        let name = common_name(certificate.subject());
+        let parameters = parameters(name, &[], CA_DAYS)?;
         let rebuilt = parameters.self_signed(&key).map_err(failed)?;
         let (_, rebuilt) = X509Certificate::from_der(rebuilt.der()).map_err(failed)?;
         if !certificate.is_ca() || rebuilt.subject().as_raw() != certificate.subject().as_raw() {
@@ -60,7 +64,11 @@ impl Ca {
             ));
         }
         let expires = certificate.validity().not_after.to_datetime();
-        Ok(Self { issuer: Issuer::new(parameters, key), expires })
+        Ok(Self {
+            issuer: Issuer::new(parameters, key),
+            name: name.unwrap_or_default().into(),
+            expires,
+        })
     }
 
     /// Issues a certificate for a new key. Without `hosts`, only a client can use it.
@@ -74,9 +82,16 @@ impl Ca {
     pub fn renew(&self, path: &Path, days: u16) -> Result<String, String> {
         let chain = files::certificates(path)?;
         let (old, key) = with_key(path, &chain[0])?;
+        if common_name(old.issuer()) != Some(&self.name) {
+            return Err(format!(
+                "{} was not issued by {:?}. Renew it with the CA that issued it",
+                path.display(),
+                self.name
+            ));
+        }
         let names = old.subject_alternative_name().map_err(failed)?;
         let hosts = names.iter().flat_map(|it| &it.value.general_names).filter_map(host);
-        self.sign(parameters(common_name(&old), &Vec::from_iter(hosts), days)?, &key)
+        self.sign(parameters(common_name(old.subject()), &Vec::from_iter(hosts), days)?, &key)
     }
 
     fn sign(&self, mut parameters: CertificateParams, key: &KeyPair) -> Result<String, String> {
@@ -134,8 +149,8 @@ fn with_key<'a>(path: &Path, der: &'a [u8]) -> Result<(X509Certificate<'a>, KeyP
     }
 }
 
-fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a str> {
-    certificate.subject().iter_common_name().next()?.as_str().ok()
+fn common_name<'a>(name: &'a X509Name<'_>) -> Option<&'a str> {
+    name.iter_common_name().next()?.as_str().ok()
 }
 
 fn host(name: &GeneralName<'_>) -> Option<String> {

@@ -118,16 +118,16 @@ fn certificates_have_their_hosts_and_only_their_own_purpose() {
     shell(&directory, "ctl cert renew --dir . a web web").expect("both exist");
     let after = files(directory.path());
     let changed = after.keys().filter(|path| before.get(*path) != after.get(*path));
-    assert_eq!(
-        Vec::from_iter(changed),
-        ["clients/web.crt", "members/a/peer.crt", "members/a/server.crt"]
-    );
+    let (kept, changed): (Vec<_>, Vec<_>) = changed.partition(|path| path.starts_with("replaced/"));
+    assert_eq!(changed, ["clients/web.crt", "members/a/peer.crt", "members/a/server.crt"]);
+    assert!(kept.iter().map(|it| &after[*it]).eq(changed.iter().map(|it| &before[*it])));
     for (arguments, is_valid) in [
         (
             "ca.crt -purpose sslserver -verify_ip fd00::1 -verify_hostname lb.test members/a/server.crt",
             true,
         ),
         ("peer-ca.crt -purpose sslclient -verify_hostname c.test members/c/peer.crt", true),
+        ("ca.crt -verify_hostname lb.test members/c/server.crt", true),
         ("peer-ca.crt -verify_hostname lb.test members/a/peer.crt", false),
         ("ca.crt -purpose sslclient clients/web.crt", true),
         ("ca.crt -purpose sslserver clients/root.crt", false),
@@ -169,7 +169,8 @@ fn certificates_have_their_hosts_and_only_their_own_purpose() {
 #[test]
 fn a_refused_command_changes_nothing() {
     let directory = Directory::new("init-refusals");
-    let script = "ctl init a=a.test; cp -r cluster mixed; cp mixed/peer-ca.key mixed/ca.key; mkdir blocked; touch blocked/clients";
+    let script = "ctl init a=a.test; cp -r cluster mixed; cp mixed/peer-ca.key mixed/ca.key; mkdir blocked; touch blocked/clients
+        ctl init --dir foreign a=a.test; cp cluster/members/a/peer.* foreign/members/a";
     shell(&directory, script).expect("it is valid");
     let before = files(directory.path());
     for (arguments, reason) in [
@@ -182,6 +183,7 @@ fn a_refused_command_changes_nothing() {
         ("init 'a=$(id)'", "invalid host"),
         ("init a=10.0.0.256", "invalid host"),
         ("init a=0.0.0.0", "invalid host"),
+        ("init a=fe80::1", "link-local"),
         ("init a=a.test:65534", "the port"),
         ("init a=a.test a=b.test", "same name"),
         ("init a=localhost b=127.0.0.1:2381", "share a port"),
@@ -194,6 +196,9 @@ fn a_refused_command_changes_nothing() {
         ("cert client b --dir absent", "Set --dir"),
         ("cert client b --dir mixed", "is not the key of"),
         ("cert member a=b.test", "already exists"),
+        ("cert member b=a.test", "share a port"),
+        ("cert member b=localhost", "loopback"),
+        ("cert renew a --dir foreign", "was not issued by"),
         ("cert renew a typo", "no member or client named typo"),
     ] {
         let error = shell(&directory, &format!("ctl {arguments}")).expect_err(arguments);

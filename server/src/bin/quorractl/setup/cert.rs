@@ -9,8 +9,8 @@ use quorra::shell::quote;
 use quorra::tls::Ca;
 use serde_json::json;
 
-use super::directory::{Directory, Side, checked_name};
-use super::member::{Member, Signer};
+use super::directory::{Directory, SAN_FILE, Side, checked_name};
+use super::member::{self, Member, Signer};
 use crate::flags::{Flags, boolean, verb};
 use crate::new_files::{NewFiles, PUBLIC};
 
@@ -63,18 +63,30 @@ pub(super) fn member(
     let [text] = flags.arguments()[..] else {
         return Err("cert member needs one NAME=HOST".into());
     };
-    let (member, further_hosts) = (Member::parse(text)?, &super::further_hosts(flags)?);
+    let member = Member::parse(text)?;
+    for other in Member::all_in(directory).filter(|other| other.name != member.name) {
+        other.check_beside(&member).map_err(|problem| {
+            let own = directory.quoted(&format!("members/{}", other.name));
+            format!("{problem}. If {} is no longer a member, move {own} away", other.name)
+        })?;
+    }
     let read = |name| {
         fs::read_to_string(directory.join(name))
             .map_err(|error| format!("cannot read {}: {error}", directory.quoted(name)))
     };
+    let mut further_hosts = super::further_hosts(flags)?;
+    if directory.join(SAN_FILE).exists() {
+        for host in read(SAN_FILE)?.split_whitespace() {
+            further_hosts.push(member::host(host)?);
+        }
+    }
     let mut files = NewFiles::default();
     for side in Side::BOTH {
         let signer = Signer {
             side,
             ca: &ca(directory, side)?,
             ca_pem: &read(side.ca_file())?,
-            further_hosts,
+            further_hosts: &further_hosts,
             days,
         };
         member.add_certificates(&mut files, directory, &signer)?;
@@ -95,7 +107,8 @@ pub(super) fn member(
     ))
 }
 
-/// The keys stay, so each certificate is replaced by one rename and always matches its key.
+/// The keys stay, so each certificate is replaced by one rename and always matches its key. The old
+/// certificate is kept, because revoking a key takes all its serial numbers.
 pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result<String, String> {
     let suffix = random_hex(4).map_err(|error| error.to_string())?;
     let (mut files, mut renames) = (NewFiles::default(), Vec::new());
@@ -115,6 +128,9 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
         for (side, path) in found {
             let temporary = path.with_extension(format!("new-{suffix}"));
             files.add(temporary.clone(), PUBLIC, ca(directory, side)?.renew(&path, days)?);
+            let old = fs::read(&path)
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            files.add(directory.replaced(&path, &suffix), PUBLIC, old);
             renames.push((temporary, path));
         }
     }
@@ -128,7 +144,11 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
             .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
         report += &format!("Renewed {}.\n", path.display());
     }
-    Ok(report + "Copy the new files to where they are used. Members need no restart.")
+    Ok(format!(
+        "{report}Copy the new files to where they are used. Members need no restart.\n\
+         The keys are unchanged, and the old certificates in {} stay valid until they expire.",
+        directory.quoted("replaced")
+    ))
 }
 
 fn ca(directory: &Directory, side: Side) -> Result<Ca, String> {

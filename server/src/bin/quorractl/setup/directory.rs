@@ -1,8 +1,11 @@
 //! The layout of the directory that `init` writes and `cert` extends.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorra::shell::quote;
+
+/// The hosts of `init --san`, one in each line. Later members' certificates get them too.
+pub(super) const SAN_FILE: &str = "san";
 
 /// The listeners that have a CA each, so that a client's certificate never passes as a peer's.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,6 +62,12 @@ impl Directory {
 
     pub(super) fn member_certificate(&self, name: &str, side: Side) -> PathBuf {
         self.member(name).join(format!("{}.crt", side.stem()))
+    }
+
+    /// Where a certificate of this directory is kept after its renewal.
+    pub(super) fn replaced(&self, certificate: &Path, suffix: &str) -> PathBuf {
+        let relative = certificate.strip_prefix(&self.0).expect("it lies in this directory");
+        self.join("replaced").join(relative).with_extension(format!("{suffix}.crt"))
     }
 }
 

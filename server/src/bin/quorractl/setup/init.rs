@@ -8,7 +8,7 @@ use quorra::shell::quote;
 use quorra::tls::Ca;
 use serde_json::json;
 
-use super::directory::{Directory, Side};
+use super::directory::{Directory, SAN_FILE, Side};
 use super::member::{Member, Signer};
 use crate::flags::{Flags, verb};
 use crate::new_files::{NewFiles, PRIVATE};
@@ -58,6 +58,9 @@ pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result
     ];
     for member in &members {
         member.add_settings(&mut files, directory, &initial);
+    }
+    if !further_hosts.is_empty() {
+        files.add(directory.join(SAN_FILE), PRIVATE, further_hosts.join("\n") + "\n");
     }
     files.add(directory.join("cluster-token"), PRIVATE, token + "\n");
     files.add(directory.join("root.password"), PRIVATE, random(16)? + "\n");

@@ -4,6 +4,8 @@
 set -eu
 cd "$(dirname "$0")"
 settings=/etc/default/quorra
+# The CAs come first, so that an interrupted run is recognized by them.
+files="ca.crt peer-ca.crt server.key server.crt peer.key peer.crt"
 
 fail() { echo "Error: $*" >&2; exit 1; }
 value() { [ ! -e "$2" ] || sed -n "s/^ETCD_$1=//p" "$2" | tail -n 1 | tr -d "\"'"; }
@@ -14,6 +16,14 @@ put() { install -o root -g quorra -m "$1" "$2" "$3.new"; chown "$4" "$3.new"; mv
 case "$*" in "" | --no-start) ;; *) fail "usage: sudo $0 [--no-start]" ;; esac
 [ "$(id -u)" = 0 ] || fail "run this script with sudo."
 id quorra >/dev/null 2>&1 || fail "there is no user quorra. Install the package first."
+for nested in */install; do
+  [ ! -e "$nested" ] || fail "$PWD holds a second copy, $nested. Delete both, and copy the directory again."
+done
+for file in $files; do
+  grep -qs '^-----END .*-----' "$file" || fail "$PWD/$file is missing or incomplete. Copy the directory again."
+done
+[ -n "$(value PEER_TRUSTED_CA_FILE quorra.env)" ] ||
+  fail "$PWD/quorra.env is missing or incomplete. Copy the directory again."
 installed=$(identity $settings)
 data=$(value DATA_DIR quorra.env)
 if [ -n "$installed" ]; then
@@ -25,12 +35,31 @@ elif [ $# = 0 ]; then
   [ -n "$(value INITIAL_CLUSTER quorra.env)$(value 'DISCOVERY[A-Z_]*' quorra.env)" ] ||
     fail "append the ETCD_ lines of \"quorractl member add\" to quorra.env first."
 fi
+# A member that has its settings elsewhere would reload these files, and trust this cluster's clients.
+if [ -z "$installed" ] && ! cmp -s ca.crt /etc/quorra/ca.crt; then
+  for file in $files; do
+    [ ! -e "/etc/quorra/$file" ] ||
+      fail "/etc/quorra/$file is not of this cluster. Stop what uses it, and move the certificates and keys away."
+  done
+fi
 
 [ -d /etc/quorra ] || install -d -m 755 /etc/quorra
-for file in server.key peer.key; do put 600 $file /etc/quorra/$file quorra; done
-for file in ca.crt peer-ca.crt server.crt peer.crt; do put 644 $file /etc/quorra/$file root; done
+changed=
+for file in $files; do
+  target=/etc/quorra/$file
+  if ! cmp -s "$file" "$target"; then
+    changed="$changed $file"
+    [ ! -e "$target" ] || cp -p --backup=numbered "$target" "$target.old"
+  fi
+  case $file in *.key) put 600 "$file" "$target" quorra ;; *) put 644 "$file" "$target" root ;; esac
+done
 if [ -n "$installed" ]; then
-  echo "Replaced the certificates, and kept $settings. If the member is stopped, run: systemctl enable --now quorra"
+  if [ -n "$changed" ]; then
+    echo "Replaced the certificates:$changed. The previous ones are /etc/quorra/*.old."
+  else
+    echo "These certificates are already installed."
+  fi
+  echo "Kept $settings. If the member is stopped, run: systemctl enable --now quorra"
   exit
 fi
 [ ! -e $settings ] || cp -p $settings $settings.orig

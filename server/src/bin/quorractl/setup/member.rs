@@ -1,5 +1,6 @@
 //! One member's address, certificates and settings.
 
+use std::fs;
 use std::net::IpAddr;
 
 use quorra::tls::Ca;
@@ -35,6 +36,17 @@ impl Member {
         let port = port.parse().ok().filter(|port| (1..=u16::MAX - METRICS).contains(port));
         let port = port.ok_or_else(|| format!("the port in {text:?} must be from 1 to 65533"))?;
         Ok(Self { name: checked_name(name)?.into(), host: host(address)?, port })
+    }
+
+    /// The members whose settings are in the directory, in the form in which they were written.
+    pub(super) fn all_in(directory: &Directory) -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir(directory.join("members")).into_iter().flatten().flatten();
+        entries.filter_map(|entry| {
+            let settings = fs::read_to_string(entry.path().join("quorra.env")).ok()?;
+            let value = |start| settings.lines().rev().find_map(|line| line.strip_prefix(start));
+            let address = value("ETCD_ADVERTISE_CLIENT_URLS=https://")?;
+            Self::parse(&format!("{}={address}", value("ETCD_NAME=")?)).ok()
+        })
     }
 
     /// Checks that both can be members of one cluster.
@@ -182,6 +194,9 @@ fn url(scheme: &str, host: &str, port: u16) -> String {
 pub(super) fn host(text: &str) -> Result<String, String> {
     let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);
     match bare.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+        Ok(IpAddr::V6(ip)) if ip.is_unicast_link_local() => {
+            Err(format!("{text} is a link-local address. Give one that needs no interface name"))
+        }
         Ok(ip) if !ip.is_unspecified() && !ip.is_multicast() => Ok(ip.to_string()),
         Err(_) if DnsName::try_from(text).is_ok() => {
             Ok(text.trim_end_matches('.').to_ascii_lowercase())
