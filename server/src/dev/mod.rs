@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpgid, getpgrp, kill_process};
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
@@ -28,7 +28,7 @@ const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// As with `env` and `timeout`, so that it differs from the usual exit codes of a command.
 const OWN_FAILURE: u8 = 125;
-/// The `si_code` of Ctrl-C, which the terminal sends to the command as well.
+/// The `si_code` of Ctrl-C, which the terminal sends to the whole process group.
 const SI_KERNEL: i32 = 0x80;
 
 const NOTES: &str = "\
@@ -36,6 +36,7 @@ The data is kept in $TMPDIR without fsync, and deleted at the end. ETCD_* variab
 
 COMMAND gets ETCDCTL_ENDPOINTS, and with --tls also ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY.
 Other ETCDCTL_* variables are unset, except for ETCDCTL_API. The cluster's description goes to stderr.
+SIGINT and SIGTERM are passed on to COMMAND, which must stop its own children.
 The exit code is that of COMMAND, 125 if the cluster fails, or 126 or 127 if COMMAND cannot be run.";
 
 fn command_line() -> Command {
@@ -70,6 +71,9 @@ pub(crate) fn main(arguments: &[OsString]) -> ExitCode {
     let result = match arguments {
         [role, rest @ ..] if role == child::ROLE => child::execute(rest),
         [role, path] if role == scratch::ROLE => scratch::clean_up(path.as_ref()).map(|()| 0),
+        [flags @ .., last] if last == "--" && !flags.contains(last) => {
+            Err(io::Error::other("there is no command after --. Give one, or leave -- out"))
+        }
         _ => run(&command_line().get_matches_from(arguments)),
     };
     ExitCode::from(result.unwrap_or_else(|error| {
@@ -109,6 +113,9 @@ fn run(given: &ArgMatches) -> io::Result<u8> {
         return run_command(&command, &mut cluster, &mut signals);
     }
     writeln!(io::stdout(), "{description}")?;
+    if std::env::var_os("ETCDCTL_ENDPOINTS").is_some() {
+        report("ETCDCTL_ENDPOINTS is set here. Change it, or clients may reach another cluster.");
+    }
     while cluster.report_exits()? > 0 {
         if signals.wait().any(|signal| signal.si_signo != SIGCHLD) {
             return Ok(0);
@@ -153,10 +160,15 @@ fn run_command(
             let code = status.code().and_then(|code| u8::try_from(code).ok());
             return Ok(status.signal().map(code_of_signal).or(code).unwrap_or(OWN_FAILURE));
         }
-        for signal in signals.wait().filter(|it| it.si_signo != SIGCHLD && it.si_code != SI_KERNEL)
-        {
-            let signal = if signal.si_signo == SIGINT { Signal::INT } else { Signal::TERM };
-            kill_process(Pid::from_child(&process), signal)?;
+        let pid = Pid::from_child(&process);
+        for signal in signals.wait().filter(|it| it.si_signo != SIGCHLD) {
+            // Programs such as `timeout` leave the process group.
+            if signal.si_code != SI_KERNEL || getpgid(Some(pid)) != Ok(getpgrp()) {
+                kill_process(
+                    pid,
+                    if signal.si_signo == SIGINT { Signal::INT } else { Signal::TERM },
+                )?;
+            }
         }
     }
 }

@@ -14,7 +14,8 @@ use crate::entropy::random_hex;
 
 pub(super) const ROLE: &str = "--internal-cleaner";
 const PREFIX: &str = "quorra-dev-";
-/// Created once the lock is held. No other process deletes a directory without this file.
+/// Created once the lock is held. No other process deletes a directory unless this file holds the
+/// directory's name, so a copy under another name stays.
 const MARKER: &str = "deleted-when-unlocked";
 
 pub(super) struct Scratch {
@@ -28,7 +29,8 @@ impl Scratch {
         let parent = Some(env::temp_dir()).filter(|path| !path.as_os_str().is_empty());
         let parent = std::path::absolute(parent.unwrap_or_else(|| "/tmp".into()))?;
         delete_abandoned(&parent);
-        let path = parent.join(format!("{PREFIX}{}", random_hex(6)?));
+        let name = format!("{PREFIX}{}", random_hex(6)?);
+        let path = parent.join(&name);
         DirBuilder::new().mode(0o700).create(&path).map_err(|error| {
             io::Error::other(format!(
                 "cannot create {}: {error}. Set TMPDIR to a writable directory",
@@ -37,7 +39,7 @@ impl Scratch {
         })?;
         let mut scratch = Self { lock: File::open(&path)?, path, cleaner: None };
         scratch.lock.lock()?;
-        File::create(scratch.path.join(MARKER))?;
+        fs::write(scratch.path.join(MARKER), name)?;
         let mut cleaner = Command::new(env::current_exe()?);
         cleaner.args(["dev", ROLE]).arg(&scratch.path).process_group(0);
         cleaner.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -81,7 +83,8 @@ fn delete_abandoned(parent: &Path) {
 
 fn is_scratch(path: &Path) -> bool {
     let is_own = |it: fs::Metadata| it.is_dir() && it.uid() == rustix::process::geteuid().as_raw();
-    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    name.starts_with(PREFIX.as_bytes())
         && fs::symlink_metadata(path).is_ok_and(is_own)
-        && path.join(MARKER).exists()
+        && fs::read(path.join(MARKER)).is_ok_and(|marked| marked == name)
 }

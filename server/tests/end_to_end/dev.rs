@@ -82,6 +82,7 @@ fn each_failure_has_its_exit_code() {
     for (arguments, code, text) in [
         (&["--port", &port][..], 125, "Choose another --port"),
         (&["--members", "0"], 2, "--members"),
+        (&["--"], 125, "no command"),
         (&["--", "./absent"], 127, "cannot run ./absent"),
         (&["--", "/"], 126, "cannot run /"),
         (&["--", "sh", "-c", "kill -9 $$"], 137, "Dashboard: http://127.0.0.1:"),
@@ -141,10 +142,17 @@ fn the_cluster_runs_until_its_last_member_is_killed() {
 #[test]
 fn only_the_directories_of_dead_clusters_are_deleted() {
     let directory = Directory::new("throwaway-abandoned");
-    let paths =
-        ["quorra-dev-1/deleted-when-unlocked", "quorra-dev-2/notes", "copy/deleted-when-unlocked"];
-    let paths = paths.map(|path| directory.path().join(path));
-    paths.iter().for_each(|path| fs::create_dir_all(path).expect("a directory"));
+    let paths = [
+        ("quorra-dev-1", "deleted-when-unlocked"),
+        ("quorra-dev-2", "notes"),
+        ("quorra-dev-saved", "deleted-when-unlocked"),
+        ("copy", "deleted-when-unlocked"),
+    ];
+    let paths = paths.map(|(name, file)| {
+        let own = directory.path().join(name);
+        fs::create_dir(&own).and_then(|()| fs::write(own.join(file), "quorra-dev-1")).expect(name);
+        own
+    });
     assert!(dev(&directory, &["--", "true"]).output().expect("it starts").status.success());
-    assert_eq!(paths.map(|path| path.exists()), [false, true, true]);
+    assert_eq!(paths.map(|path| path.exists()), [false, true, true, true]);
 }
