@@ -7,15 +7,19 @@ const SECRET_FLAGS: [&str; 2] = ["discovery", "discovery-token"];
 /// Hides the user and password of every URL in a text.
 pub fn urls(text: &str) -> String {
     let mut parts = text.split("://");
-    let mut redacted = parts.next().unwrap_or_default().to_string();
-    for part in parts {
-        redacted += "://";
-        match credentials_end(part) {
-            Some(end) => redacted.extend([HIDDEN, &part[end..]]),
-            None => redacted += part,
-        }
-    }
-    redacted
+    let first = parts.next().map(String::from);
+    Vec::from_iter(first.into_iter().chain(parts.map(|it| hide(it, credentials_end(it)))))
+        .join("://")
+}
+
+/// The same for one flag's value, in which a scheme may be missing and a password may hold spaces.
+fn addresses(value: &str) -> String {
+    let end = |part: &str| part.rfind('@').filter(|end| part[..*end].contains(':'));
+    Vec::from_iter(urls(value).split("://").map(|part| hide(part, end(part)))).join("://")
+}
+
+fn hide(text: &str, end: Option<usize>) -> String {
+    end.map_or_else(|| text.to_string(), |end| format!("{HIDDEN}{}", &text[end..]))
 }
 
 /// The position of the `@` that ends the credentials, in the text after a scheme. Passwords are
@@ -33,25 +37,32 @@ fn credentials_end(text: &str) -> Option<usize> {
 pub fn command_line(arguments: &[String]) -> Vec<String> {
     let previous = std::iter::once("").chain(arguments.iter().map(String::as_str));
     let redact = |(previous, argument): (&str, &String)| {
-        let argument = value(previous, argument);
-        match argument.split_once('=') {
-            Some((flag, text)) => format!("{flag}={}", value(flag, text)),
-            None => argument,
+        if let Some(hidden) = secret(previous, argument) {
+            return hidden;
+        }
+        match argument.split_once('=').filter(|(flag, _)| flag.starts_with('-')) {
+            Some((flag, text)) => {
+                format!("{flag}={}", secret(flag, text).unwrap_or_else(|| value(text)))
+            }
+            None => value(argument),
         }
     };
     previous.zip(arguments).map(redact).collect()
 }
 
-fn value(flag: &str, text: &str) -> String {
+/// What is shown of a flag's value, if that flag takes a secret.
+fn secret(flag: &str, text: &str) -> Option<String> {
     let is_flag = flag.starts_with('-') && !flag.contains('=');
     let name = if is_flag { flag.trim_start_matches('-') } else { "" };
     if name.ends_with("-password") || SECRET_FLAGS.contains(&name) {
-        return HIDDEN.to_string();
+        return Some(HIDDEN.to_string());
     }
-    if let Some((user, _)) = text.split_once(':').filter(|_| name.ends_with("-user")) {
-        return format!("{user}:{HIDDEN}");
-    }
-    let text = urls(text);
+    let (user, _) = text.split_once(':').filter(|_| name.ends_with("-user"))?;
+    Some(format!("{user}:{HIDDEN}"))
+}
+
+fn value(text: &str) -> String {
+    let text = addresses(text);
     // A query may hold a signature or a token.
     match text.split_once('?').filter(|(url, _)| url.contains("://")) {
         Some((url, _)) => format!("{url}?{HIDDEN}"),
@@ -84,5 +95,18 @@ mod tests {
             command_line(&Vec::from_iter(line.split(' ').map(String::from))).join(" "),
             expected
         );
+    }
+
+    #[test]
+    fn a_flag_hides_a_password_that_is_not_escaped() {
+        for (given, shown) in [
+            ("u:p@h:1", "xxxxx@h:1"),
+            ("https://u:12/p@h", "https://xxxxx@h"),
+            ("http://u:p q@h", "http://xxxxx@h"),
+            ("s3://bucket/a@b", "s3://bucket/a@b"),
+        ] {
+            let line = ["--a".into(), given.into(), format!("--b={given}")];
+            assert_eq!(command_line(&line), ["--a".into(), shown.into(), format!("--b={shown}")]);
+        }
     }
 }
