@@ -16,6 +16,7 @@ pub(super) enum Class {
     #[default]
     Control,
     Write,
+    /// A transaction that may return a list.
     Transaction,
     Get,
     List,
@@ -27,6 +28,7 @@ impl Class {
     pub(super) fn of(request: &Request) -> Self {
         let has = |text: &[u8], part: &[u8]| memchr::memmem::find(text, part).is_some();
         let read = |is_list| if is_list { Self::List } else { Self::Get };
+        let has_end = || has(&request.body, b"range_end") || has(&request.body, b"rangeEnd");
         if request.path.starts_with(b"/v2/keys") {
             let query = request.query.as_deref().unwrap_or_default();
             return match request.method {
@@ -37,14 +39,47 @@ impl Class {
         }
         match request.path.rsplit(|byte| *byte == b'/').next().unwrap_or_default() {
             b"Range" => read(is_list(&request.body).unwrap_or(true)),
-            b"range" => read(has(&request.body, b"range_end") || has(&request.body, b"rangeEnd")),
+            b"range" => read(has_end()),
             b"Put" | b"put" | b"DeleteRange" | b"deleterange" | b"LeaseGrant" => Self::Write,
-            b"Txn" | b"txn" => Self::Transaction,
+            b"Txn" => of_transaction(&request.body).unwrap_or(Self::Transaction),
+            b"txn" if has_end() => Self::Transaction,
+            b"txn" => Self::Write,
             b"RangeStream" | b"Snapshot" | b"snapshot" | b"LeaseLeases" | b"leases" => Self::List,
             b"LeaseTimeToLive" | b"timetolive" => Self::Get,
             _ => Self::Control,
         }
     }
+}
+
+/// The class of an encoded `TxnRequest`. None if it is long, nested or not well formed.
+fn of_transaction(mut message: &[u8]) -> Option<Class> {
+    const COMPARE: u32 = 1;
+    const RANGE: u32 = 1;
+    const PUT: u32 = 2;
+    const DELETE_RANGE: u32 = 3;
+    const OPERATIONS_MAX: usize = 16;
+    let mut class = Class::Get;
+    for _ in 0..OPERATIONS_MAX {
+        if message.is_empty() {
+            return Some(class);
+        }
+        let (list, mut operation) = take_message(&mut message)?;
+        if list != COMPARE {
+            match take_message(&mut operation)? {
+                (RANGE, range) if !is_list(range)? => {}
+                (PUT | DELETE_RANGE, _) => class = Class::Write,
+                _ => return Some(Class::Transaction),
+            }
+        }
+    }
+    None
+}
+
+/// Takes a field that is a message, with its number.
+fn take_message<'a>(message: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
+    let (field, WireType::LengthDelimited) = decode_key(message).ok()? else { return None };
+    let length = decode_varint(message).ok()?.try_into().ok()?;
+    Some((field, message.split_off(..length)?))
 }
 
 /// Whether an encoded `RangeRequest` may return many keys. None if it is not well formed.

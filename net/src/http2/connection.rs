@@ -34,7 +34,9 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 /// What an answer counts for that is due: how long it will be is not known before it is there.
 const DUE_BYTES: usize = 16 << 10;
 /// Lazy responses of a class before no further request of it begins: each keeps its records alive.
-const LARGE_ANSWERS_MAX: usize = 64;
+const LARGE_ANSWERS_MAX: usize = 1_024;
+/// How many of them are sent side by side. Each of those holds an encoded piece.
+const LARGE_SENT_MAX: usize = 64;
 /// How much other responses may send between two frames of large ones.
 const PASSING_BYTES_MAX: usize = 64 << 10;
 /// Events that may wait for the driver before no more is read: one may be five bytes on the wire, and
@@ -70,6 +72,8 @@ struct Share {
     /// Those that may not begin yet, in order.
     late: VecDeque<Event>,
     large_answers: usize,
+    /// The streams of those that wait for one of the [`LARGE_SENT_MAX`] places, in order.
+    parked: VecDeque<u32>,
     /// The number of those that were handed out and not answered, and what they hold.
     due: usize,
     due_bytes: usize,
@@ -305,8 +309,8 @@ impl Connection {
         self.inboxes -= usize::from(stream.inbox.is_some());
         if let Some(outgoing) = &stream.outgoing {
             self.unsent.remove(outgoing);
-            share.large_answers -= usize::from(outgoing.is_large());
         }
+        self.release_place(id, &stream);
         if stream.told {
             self.tell_cancelled(id);
         }

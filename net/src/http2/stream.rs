@@ -23,6 +23,8 @@ pub(super) struct Stream {
     pub(super) ready: bool,
     /// It stands in the queue of those whose answers are asked for when there is room.
     pub(super) pulled: bool,
+    /// Its response is large, and waits until an earlier one is sent.
+    pub(super) parked: bool,
     /// Messages that its call cannot take, or could not a moment ago.
     pub(super) inbox: Option<Box<Inbox>>,
     /// The request was handed out: what happens to the stream must be told.
@@ -56,6 +58,7 @@ impl Stream {
             hungry: false,
             ready: false,
             pulled: false,
+            parked: false,
             inbox: None,
             told: false,
             late: false,

@@ -319,7 +319,7 @@ fn a_reader_that_stops_holds_up_nothing_but_itself() {
 fn a_reader_that_stops_is_given_no_more_large_answers() {
     let mut server = connection();
     server.receive(NOW, PREFACE);
-    (0..200).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
+    (0..1_100).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
     let mut begun = Vec::new();
     while let Some(event) = server.next_event(NOW) {
         let Event::Request(id, _) = event else { panic!("nothing else came") };
@@ -327,7 +327,7 @@ fn a_reader_that_stops_is_given_no_more_large_answers() {
         server.respond(NOW, id, Response { body, ..Response::new(200, Bytes::new()) });
         begun.push(id);
     }
-    assert_eq!(begun.len(), 64);
+    assert_eq!(begun.len(), 1_024);
     // One that is not wanted any more makes room for another.
     server.receive(NOW, b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\x08");
     assert!(server.has_event());

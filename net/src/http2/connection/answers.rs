@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Class, Connection, line_up};
+use super::{Class, Connection, LARGE_SENT_MAX, Stream, line_up};
 use crate::http::{Body, Response};
 use crate::http2::frame::ErrorCode;
 use crate::http2::incoming::Incoming;
@@ -36,6 +36,7 @@ impl Connection {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if let Some(outgoing) = &stream.outgoing
             && !stream.ready
+            && !stream.parked
         {
             stream.ready = true;
             let is_large = outgoing.is_large() || stream.class == Class::List;
@@ -81,6 +82,8 @@ impl Connection {
         outgoing.class = stream.class;
         self.unsent.add(&outgoing);
         share.large_answers += usize::from(outgoing.is_large());
+        stream.parked = outgoing.is_large() && share.large_answers > LARGE_SENT_MAX;
+        share.parked.extend(stream.parked.then_some(id));
         stream.outgoing = Some(Box::new(outgoing));
         self.advance(id);
     }
@@ -90,7 +93,7 @@ impl Connection {
         let room = self.sender.output.len() < sender::OUTPUT_BYTES_TARGET;
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(outgoing) = &mut stream.outgoing else { return };
-        if !room || stream.ready {
+        if !room || stream.ready || stream.parked {
             return self.make_ready(id);
         }
         self.unsent.remove(outgoing);
@@ -125,12 +128,26 @@ impl Connection {
     fn finish(&mut self, id: u32) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.held_bytes -= stream.held_bytes();
-        self.shares[stream.class as usize].large_answers -=
-            usize::from(stream.outgoing.is_some_and(|it| it.is_large()));
+        self.release_place(id, &stream);
         self.inboxes -= usize::from(stream.inbox.is_some());
         if !matches!(stream.incoming, Incoming::Ended) {
             // The rest of the request is not wanted (RFC 9113, 8.1).
             self.sender.reset(id, ErrorCode::NoError);
+        }
+    }
+
+    /// A stream was removed. If it was sending a large response, the next parked one begins.
+    pub(super) fn release_place(&mut self, id: u32, stream: &Stream) {
+        if !stream.outgoing.as_deref().is_some_and(Outgoing::is_large) {
+            return;
+        }
+        let share = &mut self.shares[stream.class as usize];
+        share.large_answers -= 1;
+        if stream.parked {
+            share.parked.retain(|other| *other != id);
+        } else if let Some(next) = share.parked.pop_front() {
+            self.streams.get_mut(&next).expect("a parked stream exists").parked = false;
+            self.make_ready(next);
         }
     }
 

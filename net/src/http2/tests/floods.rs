@@ -191,22 +191,36 @@ fn small_calls_pass_large_responses() {
         [frame(1, 0x4, stream, &head.concat()), frame(0, 0x1, stream, &framed(message))].concat()
     };
     let (mut server, mut begun) = (greeted(), Vec::new());
-    (0..100).for_each(|n| server.receive(NOW, &call(2 * n + 1, "KV/Range", b"\x0a\x01a\x12\x01z")));
-    for (stream, method) in [(201, "KV/Put"), (203, "KV/Range"), (205, "Lease/LeaseRevoke")] {
-        server.receive(NOW, &call(stream, method, b"\x0a\x01a"));
+    let mut send = |server: &mut Connection, stream, (method, message): (&str, &[u8]), is_large| {
+        server.receive(NOW, &call(stream, method, message));
+        while let Some(Event::Request(id, _)) = server.next_event(NOW) {
+            let body = match is_large {
+                true => Body::Lazy(Box::new(Counting(1_000_000))),
+                false => Body::Full(Bytes::from_static(b"small")),
+            };
+            server.respond(NOW, id, grpc::respond(body));
+            begun.push(id.0);
+        }
+    };
+    let get = ("KV/Range", &b"\x0a\x01a"[..]);
+    let list_in_txn = ("KV/Txn", &b"\x12\x08\x0a\x06\x0a\x01a\x12\x01z"[..]);
+    let put_in_txn = ("KV/Txn", &b"\x12\x05\x12\x03\x0a\x01a"[..]);
+    // The class of these transactions fills up, and that of the gets does not.
+    for n in 0..1_300 {
+        send(&mut server, 2 * n + 1, if n < 200 { get } else { list_in_txn }, true);
     }
-    while let Some(event) = server.next_event(NOW) {
-        let Event::Request(id, _) = event else { continue };
-        let body = match id.0 {
-            ..200 => Body::Lazy(Box::new(Counting(1_000_000))),
-            _ => Body::Full(Bytes::from_static(b"small")),
-        };
-        server.respond(NOW, id, grpc::respond(body));
-        begun.push(id.0);
+    for (stream, small) in [(3_001, get), (3_003, put_in_txn), (3_005, ("Lease/LeaseRevoke", &[]))]
+    {
+        send(&mut server, stream, small, false);
     }
-    assert_eq!(begun[63..], [127, 201, 203, 205]);
+    assert_eq!(begun[200 + 1_024..], [3_001, 3_003, 3_005]);
     server.output().clear();
     server.receive(NOW, &frame(8, 0, 0, &100_u32.to_be_bytes()));
-    assert_eq!(streams(&mut server, 0), [201, 203, 205, 1]);
+    assert_eq!(streams(&mut server, 0)[..3], [3_001, 3_003, 3_005]);
     server.check();
+    // The first of these is being sent, and the second is parked.
+    for stream in [1, 301] {
+        server.receive(NOW, &frame(3, 0, stream, &[0, 0, 0, 8]));
+        server.check();
+    }
 }
