@@ -42,8 +42,9 @@ const REFUSALS: [(&str, Error); 19] = [
 const GONE: [&str; 3] =
     ["mutex: session is expired", "election: not leader", "election: no leader"];
 /// Parts of the texts of a member that cannot answer now. Codes do not tell: `Lock` loses them.
-const UNAVAILABLE: [&str; 11] = [
+const UNAVAILABLE: [&str; 12] = [
     "has not yet caught up",
+    "has not found a leader yet",
     "corrupt cluster",
     "format level",
     "request timed out",

@@ -198,7 +198,12 @@ impl HostWorld {
                     let text = field(fields, "grpc-message").unwrap_or_default().to_owned();
                     let (asked, Tenant { seat, call, .. }) = (open.asked, &*self.tenant(guest));
                     let (seat, call) = (*seat, *call);
-                    let is_lost = ["timed out", "etcdserver: no leader", "leader changed"];
+                    let is_lost = [
+                        "timed out",
+                        "etcdserver: no leader",
+                        "leader changed",
+                        "not found a leader",
+                    ];
                     let is_lost = is_lost.iter().any(|part| text.contains(part));
                     Rule::Answered.require(!is_lost || !self.is_fast_since(asked), || {
                         format!("m{seat} fails call {call} with: {text}")

@@ -10,6 +10,8 @@ use crate::api::View;
 use crate::grpc::{Code, Status};
 use crate::http::Headers;
 
+const STARTING: &str = "this member has started, and has not found a leader yet";
+
 /// A learner serves only the methods that say so.
 pub(super) fn check_learner(route: Route, view: View<'_>) -> Result<(), Status> {
     if !route.method.is_on_learners && view.replica.is_learner() {
@@ -35,7 +37,12 @@ pub(super) fn check_metadata(
     view.statistics.requests.versions.count(version, flow != Flow::Unary);
     let needs_leader = format.metadata(headers, "hasleader") == Some(b"true");
     if needs_leader && view.replica.raft().leader().is_none() {
-        return Err(errors::of_replica(replica::Failure::NoLeader));
+        // Clients give up a stream at "no leader". They outlive a restart of etcd, which accepts no
+        // call before its first leader, so here they must get an error that they retry.
+        return Err(match view.statistics.leader {
+            None if flow == Flow::BidiStream => Status::new(Code::Unavailable, STARTING),
+            _ => errors::of_replica(replica::Failure::NoLeader),
+        });
     }
     Ok(timeout.map(|timeout| view.now.monotonic + timeout))
 }
