@@ -72,7 +72,7 @@ impl Host {
             self.requests += 1;
             let id = RequestId(self.requests);
             self.owners.insert(id, Owner::Call(connection, stream));
-            call.questions.add(id, request.is_linearizable().then_some(now.monotonic));
+            call.questions.add(now.monotonic, id, &request);
             id
         };
         let needs_admission = call.account.on_request(&request);

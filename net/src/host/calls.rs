@@ -30,7 +30,7 @@ const PULL_BYTES_MIN: usize = 16 << 10;
 const LAST_PULL_BYTES_MIN: usize = 1 << 10;
 
 /// How long a read may wait for the leader's confirmation before that is worth a number (etcd).
-const SLOW_READ: Duration = Duration::from_millis(500);
+pub(super) const SLOW_READ: Duration = Duration::from_millis(500);
 
 impl Server for Host {
     type Call = Box<Waiting>;
@@ -334,6 +334,10 @@ impl Host {
         let origin = Origin(&connection.security, &connection.remote, &self.replica);
         let observers = (&self.statistics.top, &self.admission.watches, &mut self.audit);
         call.account.on_reply(now, &reply, origin, observers);
+        if let Ok(Response::V3Auth(auth::Information::Token(_))) = reply.outcome {
+            let user = call.account.client(origin).identity;
+            traffic::count_login(&self.statistics.top, request, user);
+        }
         let number = question.number;
         // What cannot be added to a watch leaves it as it is.
         let stays = reply.outcome.as_ref().map_or(question.is_watch, Response::is_open);

@@ -8,6 +8,7 @@ use quorra_core::replica::{self, Asker, Reply, RequestId};
 use quorra_core::time::Now;
 
 use super::account::Origin;
+use super::calls::SLOW_READ;
 use super::{Action, ConnectionId, Host, Owner};
 use crate::api::{Call, Left, View};
 use crate::http::StreamId;
@@ -43,6 +44,11 @@ impl Host {
         let left = over.call.on_left(None, self.view_of_nobody(now));
         let heard = over.questions.newest().filter(|_| matches!(left, Left::Hear));
         for question in over.questions.iter().filter(|it| Some(it.request) != heard) {
+            // As in etcd, these also count when the client gives up before the member does.
+            let read_since = question.reads_since.filter(|_| !question.is_watch);
+            let is_slow = read_since.is_some_and(|since| now.monotonic.since(since) >= SLOW_READ);
+            self.statistics.reads_slow += u64::from(is_slow);
+            self.statistics.proposals_failed += u64::from(question.is_proposal);
             self.owners.swap_remove(&question.request);
             self.step(now, replica::Input::Cancel(question.request));
         }

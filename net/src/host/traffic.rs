@@ -96,6 +96,19 @@ pub(super) fn count_reply(top: &Measurements, id: RequestId, reply: &Reply) {
     top.note_reads();
 }
 
+/// Counts a login as a write of its user, who is known only once it has succeeded.
+#[cold]
+pub(super) fn count_login(top: &Measurements, id: RequestId, user: &str) {
+    for traffic in top.traffic.borrow().iter() {
+        let mut traffic = traffic.borrow_mut();
+        if traffic.is_by_client()
+            && let Some(weight) = traffic.sample()
+        {
+            traffic.count(id, user, Access { key: &[], written: Some(0) }, weight);
+        }
+    }
+}
+
 /// Counts a piece of a streamed list for its client.
 #[cold]
 pub(super) fn count_piece(top: &Measurements, client: &str, cost: Cost) {
@@ -132,7 +145,6 @@ fn changes_no_keys(request: &Request) -> bool {
         Request::LeaseGrant { .. }
             | Request::Write(Body::LeaseRevoke { .. })
             | Request::V3Auth { .. }
-            | Request::V3LogIn { .. }
     )
 }
 

@@ -1,8 +1,9 @@
 //! What a host keeps of a call that is not over.
 
-use quorra_core::replica::RequestId;
+use quorra_core::replica::{Request, RequestId};
 use quorra_core::time::Instant;
 
+use super::accesses;
 use super::account::Account;
 use crate::api::Call;
 
@@ -39,14 +40,20 @@ pub(super) struct Question {
     pub(super) number: u32,
     /// A watch: it is answered more than once.
     pub(super) is_watch: bool,
+    pub(super) is_proposal: bool,
     /// Since when a read waits for its round; none for what needs no round.
     pub(super) reads_since: Option<Instant>,
 }
 
 impl Questions {
-    pub(super) fn add(&mut self, request: RequestId, reads_since: Option<Instant>) {
-        let number = self.asked;
-        let question = Question { request, number, is_watch: false, reads_since };
+    pub(super) fn add(&mut self, now: Instant, id: RequestId, request: &Request) {
+        let question = Question {
+            request: id,
+            number: self.asked,
+            is_watch: false,
+            is_proposal: accesses::is_proposal(request),
+            reads_since: request.is_linearizable().then_some(now),
+        };
         self.asked = self.asked.wrapping_add(1);
         match &mut self.first {
             None => self.first = Some(question),

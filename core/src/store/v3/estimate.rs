@@ -1,11 +1,11 @@
 //! Estimates how many keys a request will visit, from the counts in the key index.
 
-use super::{Interval, Range, SortOrder, Store};
+use super::{Interval, Range, Revision, SortOrder, Store};
 
 /// Index pages that the estimates for one request may read. Beyond them, a range counts as all keys.
 const PAGES_MAX: usize = 8_192;
 
-/// Makes the estimates for one request. Deleted keys are not counted.
+/// Makes the estimates for one request. Deleted keys count only for a range at an older revision.
 #[derive(Debug)]
 pub struct Estimator<'a> {
     store: &'a Store,
@@ -23,10 +23,18 @@ impl Store {
 impl Estimator<'_> {
     /// The number of keys in an interval.
     pub fn interval(&mut self, interval: &Interval) -> usize {
+        self.count(interval, None)
+    }
+
+    fn count(&mut self, interval: &Interval, older: Option<Revision>) -> usize {
         if matches!(interval, Interval::Key(_)) {
             return 1;
         }
-        let counted = self.store.content.index.count(interval, self.pages);
+        let index = &self.store.content.index;
+        let counted = match older {
+            Some(at) => index.count_visited(interval, self.pages, at),
+            None => index.count(interval, self.pages),
+        };
         let (keys, pages) = counted.unwrap_or_else(|| (self.store.keys(), self.pages));
         self.pages = self.pages.saturating_sub(pages);
         keys
@@ -42,7 +50,8 @@ impl Estimator<'_> {
             true if stops_early => {
                 self.interval(&range.interval).min(range.limit.try_into().unwrap_or(usize::MAX))
             }
-            _ => self.interval(&range.interval),
+            true => self.interval(&range.interval),
+            false => self.count(&range.interval, Some(Revision::end_of(range.revision))),
         }
     }
 }

@@ -400,6 +400,27 @@ impl KeyIndex {
     /// How many keys of an interval have no tombstone behind their last put, and how many pages
     /// had to be asked; none if those would be more than `pages_max`.
     pub(super) fn count(&self, interval: &Interval, pages_max: usize) -> Option<(usize, usize)> {
+        self.sum(interval, pages_max, Page::alive_among, Page::alive)
+    }
+
+    /// The same for the keys that a read at an older revision visits: deleted ones too.
+    pub(super) fn count_visited(
+        &self,
+        interval: &Interval,
+        pages_max: usize,
+        at: Revision,
+    ) -> Option<(usize, usize)> {
+        let whole = |page: &Page| if page.is_deleted_before(at) { 0 } else { page.entries().len() };
+        self.sum(interval, pages_max, |_, part| part.len(), whole)
+    }
+
+    fn sum(
+        &self,
+        interval: &Interval,
+        pages_max: usize,
+        of_part: impl Fn(&Page, Range<usize>) -> usize,
+        of_whole: impl Fn(&Page) -> usize,
+    ) -> Option<(usize, usize)> {
         let Some((start, end)) = bounds(interval, None) else { return Some((0, 0)) };
         let last = match end {
             Bound::Included(key) | Bound::Excluded(key) => self.first_page(Bound::Included(key)),
@@ -407,16 +428,15 @@ impl KeyIndex {
         };
         let mut pages = self.pages.range::<[u8], _>((self.first_page(start), last)).map(second);
         let edges = [pages.next(), pages.next_back()].into_iter().flatten();
-        let mut count = edges
-            .filter_map(|page| Some(page.alive_among(within(page, start, end)?)))
-            .sum::<usize>();
+        let mut count =
+            edges.filter_map(|page| Some(of_part(page, within(page, start, end)?))).sum::<usize>();
         let mut asked = 2;
         for page in pages {
             asked += 1;
             if asked > pages_max {
                 return None;
             }
-            count += page.alive();
+            count += of_whole(page);
         }
         Some((count, asked))
     }

@@ -75,10 +75,10 @@ impl AuditLog {
         text
     }
 
-    fn push(&mut self, now: WallTime, event: &str, put_fields: impl FnOnce(&mut Vec<u8>)) {
+    fn push(&mut self, now: WallTime, event: &'static str, put_fields: impl FnOnce(&mut Vec<u8>)) {
         self.start(now);
         self.lines.put_slice(&self.start.1);
-        put(&mut self.lines, "event", event);
+        put_word(&mut self.lines, "event", event);
         put_fields(&mut self.lines);
         self.lines.put_slice(b"}\n");
         self.records += 1;
@@ -88,7 +88,7 @@ impl AuditLog {
     }
 
     /// Records that the member starts or stops. A start without a stop before it shows a crash.
-    pub(super) fn mark(&mut self, now: WallTime, event: &str) {
+    pub(super) fn mark(&mut self, now: WallTime, event: &'static str) {
         self.push(now, event, |_| {});
         self.flush(now);
     }
@@ -105,7 +105,7 @@ impl AuditLog {
                 Source::Address => "address",
             };
             put(out, "identity", client.identity);
-            put(out, "identity_source", source);
+            put_word(out, "identity_source", source);
             put(out, "address", client.address);
             client.claimed.iter().for_each(|user| put(out, "claimed_user", user));
             record.put(out);
@@ -149,10 +149,23 @@ impl AuditLog {
     }
 }
 
+/// Appends text that is JSON already. Inlining lets constant parts be copied without a call.
+#[inline(always)]
+fn put_raw<const N: usize>(out: &mut Vec<u8>, parts: [&str; N]) {
+    for part in parts {
+        out.extend_from_slice(part.as_bytes());
+    }
+}
+
+/// [`put`] for a word of our own, which needs no escaping.
+#[inline(always)]
+fn put_word(out: &mut Vec<u8>, name: &str, word: &'static str) {
+    put_raw(out, [",\"", name, "\":\"", word, "\""]);
+}
+
 /// Appends a field that is not the first of its object.
+#[inline(always)]
 fn put(out: &mut Vec<u8>, name: &str, value: impl Serialize) {
-    out.extend_from_slice(b",\"");
-    out.extend_from_slice(name.as_bytes());
-    out.extend_from_slice(b"\":");
+    put_raw(out, [",\"", name, "\":"]);
     serde_json::to_writer(out, &value).expect("text and numbers can be written to memory");
 }

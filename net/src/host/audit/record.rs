@@ -12,7 +12,7 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v2;
 use quorra_core::store::v3::{self, Answer};
 
-use super::{AuditLevel, put};
+use super::{AuditLevel, put, put_raw, put_word};
 use crate::api::View;
 use crate::api::v3::describe;
 use crate::go::http::decoded;
@@ -29,9 +29,8 @@ const RANGES_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Debug)]
 pub(in crate::host) struct Record {
-    method: String,
+    route: Route,
     level: AuditLevel,
-    is_v2: bool,
     /// JSON: the items of `ranges`.
     ranges: Vec<u8>,
     ranges_omitted: u64,
@@ -49,6 +48,16 @@ pub(in crate::host) struct Record {
     /// The watch that is being created.
     watch: Option<i64>,
     is_written: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Route {
+    V3 {
+        service: &'static str,
+        method: &'static str,
+    },
+    /// The HTTP method and the path, without a key.
+    V2(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +100,7 @@ impl Record {
                 User::Unknown
             };
             user.resolve(view.replica);
-            return Some((Box::new(Self::new(["/", service, "/", method].concat(), level)), user));
+            return Some((Box::new(Self::new(Route::V3 { service, method }, level)), user));
         }
         let reads = matches!(request.method, Method::Get | Method::Head | Method::Options);
         let key = path.strip_prefix(b"/v2/keys");
@@ -103,8 +112,7 @@ impl Record {
             None => (&path, AuditLevel::Admin),
         };
         let method = [request.method.token(), b" ", route].concat();
-        let mut record =
-            Self { is_v2: true, ..Self::new(cut(&String::from_utf8_lossy(&method)).into(), level) };
+        let mut record = Self::new(Route::V2(cut(&String::from_utf8_lossy(&method)).into()), level);
         // It may be answered or denied before the replica sees it.
         if let Some(key) = key {
             let write = if request.method == Method::Delete { "delete" } else { "put" };
@@ -117,11 +125,10 @@ impl Record {
         Some((Box::new(record), User::Unknown))
     }
 
-    fn new(method: String, level: AuditLevel) -> Self {
+    fn new(route: Route, level: AuditLevel) -> Self {
         Self {
-            method,
+            route,
             level,
-            is_v2: false,
             ranges: Vec::new(),
             ranges_omitted: 0,
             has_ranges: false,
@@ -137,6 +144,14 @@ impl Record {
         }
     }
 
+    fn is_v2(&self) -> bool {
+        matches!(self.route, Route::V2(_))
+    }
+
+    fn keeps_alive(&self) -> bool {
+        matches!(self.route, Route::V3 { method: "LeaseKeepAlive", .. })
+    }
+
     pub(super) fn level(&self) -> AuditLevel {
         if self.outcome == Outcome::Denied { AuditLevel::Admin } else { self.level }
     }
@@ -150,10 +165,7 @@ impl Record {
     ) {
         match request.asked() {
             Request::Read(Read::V3Watch { number, .. }) if is_watch_stream => {
-                *self = Self {
-                    watch: Some(*number),
-                    ..Self::new(std::mem::take(&mut self.method), self.level)
-                };
+                *self = Self { watch: Some(*number), ..Self::new(self.route.clone(), self.level) };
             }
             _ if self.is_written => return,
             Request::Read(Read::V3ReadTxn { .. } | Read::Alarms(_)) if !self.has_reply => {
@@ -197,7 +209,7 @@ impl Record {
         }
         let start = if out.is_empty() { "{\"op\":\"" } else { ",{\"op\":\"" };
         out.reserve(128);
-        [start, operation, "\""].iter().for_each(|text| out.extend_from_slice(text.as_bytes()));
+        put_raw(out, [start, operation, "\""]);
         put_key(out, ["key", "key_base64"], key);
         if !end.is_empty() {
             put_key(out, ["range_end", "range_end_base64"], end);
@@ -211,15 +223,9 @@ impl Record {
 
     /// The replica gets the request.
     pub(in crate::host) fn on_submit(&mut self, request: &Request) {
-        if matches!(
-            request.asked(),
-            Request::Write(_)
-                | Request::V3Auth { .. }
-                | Request::V2Auth { .. }
-                | Request::LeaseGrant { .. }
-                | Request::TransferLeadership(_)
-                | Request::FinalizeUpgrade
-        ) {
+        if accesses::is_proposal(request)
+            || matches!(request.asked(), Request::TransferLeadership(_) | Request::FinalizeUpgrade)
+        {
             self.outcome = Outcome::Unknown;
         }
     }
@@ -227,7 +233,15 @@ impl Record {
     /// Returns whether the record is complete: a new watch has no response of its own.
     pub(in crate::host) fn on_reply(&mut self, reply: &Reply) -> bool {
         match &reply.outcome {
-            _ if self.is_written => return false,
+            // An open stream has its record, but each denial needs one.
+            _ if self.is_written && self.keeps_alive() && is_denial(reply) => {
+                *self =
+                    Self { outcome: Outcome::Denied, ..Self::new(self.route.clone(), self.level) };
+                return true;
+            }
+            _ if self.is_written || self.keeps_alive() && self.outcome == Outcome::Denied => {
+                return false;
+            }
             Ok(Response::V3Hits(_)) => return false,
             Ok(Response::V3WatchDenied { number, .. })
                 if self.watch.is_some_and(|it| it != *number) =>
@@ -243,7 +257,8 @@ impl Record {
             Ok(Response::V2(Ok(event))) => {
                 self.revision = Some(event.index.cast_signed());
                 // A POST names only the directory.
-                if event.action == v2::Action::Create && self.method.starts_with("POST") {
+                let is_post = matches!(&self.route, Route::V2(it) if it.starts_with("POST"));
+                if event.action == v2::Action::Create && is_post {
                     self.ranges.clear();
                     self.add_range("put", (event.node.path.as_bytes(), &[]), |_| {});
                 }
@@ -287,7 +302,7 @@ impl Record {
             let code =
                 fields.find(|(name, _)| *name == "grpc-status").map(|(_, it)| Code::read(it));
             // The v2 store also answers 403 to a write over a directory.
-            let is_of_store = self.is_v2 && self.has_ranges;
+            let is_of_store = self.is_v2() && self.has_ranges;
             self.outcome = match (self.outcome, code, response.status) {
                 (Outcome::Open, Some(Code::PermissionDenied | Code::Unauthenticated), _)
                 | (Outcome::Open, _, 401) => Outcome::Denied,
@@ -299,18 +314,24 @@ impl Record {
             let http = || (response.status >= 300).then(|| response.status.to_string().into());
             self.status = code.map(|code| Code::NAMES[code as usize].into()).or_else(http);
         }
-        let state = replica.state();
+        let (state, is_v2) = (replica.state(), self.is_v2());
         self.revision.get_or_insert_with(|| {
-            if self.is_v2 { state.v2().index().cast_signed() } else { state.revision() }
+            if is_v2 { state.v2().index().cast_signed() } else { state.revision() }
         });
         true
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
-        put(out, "method", &self.method);
-        [b",\"ranges\":[", &self.ranges[..], b"]", &self.details]
-            .iter()
-            .for_each(|it| out.extend_from_slice(it));
+        match &self.route {
+            Route::V3 { service, method } => {
+                put_raw(out, [",\"method\":\"/", service, "/", method, "\""]);
+            }
+            Route::V2(route) => put(out, "method", route),
+        }
+        out.extend_from_slice(b",\"ranges\":[");
+        out.extend_from_slice(&self.ranges);
+        out.push(b']');
+        out.extend_from_slice(&self.details);
         let outcome = match self.outcome {
             Outcome::Open => "canceled",
             Outcome::Unknown => "unknown",
@@ -319,7 +340,7 @@ impl Record {
             Outcome::Throttled => "throttled",
             Outcome::Failed => "failed",
         };
-        put(out, "outcome", outcome);
+        put_word(out, "outcome", outcome);
         self.status.iter().for_each(|status| put(out, "status", status));
         self.succeeded.iter().for_each(|succeeded| put(out, "succeeded", succeeded));
         for (name, count) in [("deleted", self.deleted), ("ranges_omitted", self.ranges_omitted)] {

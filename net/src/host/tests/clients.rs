@@ -112,6 +112,18 @@ fn a_list_is_charged_for_its_keys_and_bytes_and_exempt_calls_pass() {
 }
 
 #[test]
+fn a_list_at_an_older_revision_is_charged_for_keys_that_were_deleted_since() {
+    let mut driver = Driver::new();
+    fill(&mut driver, 10);
+    call(&mut driver, "kv/deleterange", LIST);
+    limit(&mut driver, r#""requests":1"#);
+    driver.open(C);
+    let older = post("kv/range", r#"{"key":"AA==","range_end":"AA==","revision":11,"limit":1}"#);
+    driver.send(C, older.repeat(2).as_bytes());
+    assert_eq!(served(&mut driver, 40), 1);
+}
+
+#[test]
 fn watches_of_both_apis_count_even_if_they_are_older_than_the_limit() {
     let mut driver = Driver::new();
     driver.open(C);
@@ -211,6 +223,19 @@ fn the_audit_log_names_leases_created_keys_and_v2_roles() {
     assert!(key.starts_with("\"/queue/0") && created.contains(&key), "{key} {created}");
     ask(&mut driver, "PUT /v2/auth/roles/web", "", r#"{"role":"web"}"#);
     assert_eq!(queue.take(&["target"]), json!([[{ "role-name": "web" }]]));
+}
+
+#[test]
+fn a_denial_on_an_open_keep_alive_stream_is_audited() {
+    let (mut driver, queue) = audited(AuditLevel::Admin);
+    call(&mut driver, "lease/grant", r#"{"ID":7,"TTL":60}"#);
+    call(&mut driver, "lease/grant", r#"{"ID":8,"TTL":60}"#);
+    call(&mut driver, "kv/put", r#"{"key":"YQ==","lease":8}"#);
+    let [_, ann] = driver.guard_v3();
+    queue.take(&[]);
+    ask(&mut driver, "POST /v3/lease/keepalive", &ann, r#"{"ID":7}{"ID":8}"#);
+    let expected = json!([["/etcdserverpb.Lease/LeaseKeepAlive", "ann", "denied"]]);
+    assert_eq!(queue.take(&["method", "identity", "outcome"]), expected);
 }
 
 #[test]

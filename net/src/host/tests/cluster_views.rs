@@ -57,3 +57,16 @@ fn the_timeline_names_a_removed_member_and_ends_its_outage() {
     ]);
     assert_eq!(Value::from_iter(events.map(|it| json!([it["member"], it["text"]]))), expected);
 }
+
+#[test]
+fn requests_count_as_failed_or_slow_when_their_client_gives_up() {
+    let mut cluster = Cluster::of(3);
+    let leader = cluster.leader();
+    (0..3).for_each(|place| cluster.nodes[place].is_frozen = place != leader);
+    let calls =
+        ["kv/put", "kv/range"].map(|it| cluster.send(leader, it, &json!({ "key": "YQ==" })));
+    cluster.run(Duration::from_millis(600));
+    calls.into_iter().for_each(|(place, id)| cluster.turn(place, Input::Closed(id)));
+    let statistics = &cluster.nodes[leader].host.statistics;
+    assert_eq!((statistics.proposals_failed, statistics.reads_slow), (1, 1));
+}

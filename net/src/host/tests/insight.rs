@@ -52,7 +52,7 @@ impl Driver {
     }
 
     /// Switches v3's users on; the fields by which `root` and `ann` say who they are.
-    fn guard_v3(&mut self) -> [String; 2] {
+    pub(super) fn guard_v3(&mut self) -> [String; 2] {
         let users = ["root", "ann"].map(|name| json!({ "name": name, "password": "p" }));
         let of_v2 = &basic("root", "r");
         users.iter().for_each(|user| drop(self.gateway("auth/user/add", of_v2, user)));
@@ -311,4 +311,15 @@ fn top_ends_with_its_callers_rights() {
     driver.guard_v3();
     (0..15).for_each(|_| driver.run(SECOND / 10));
     assert_eq!(driver.lines(C)[0]["message"], "etcdserver: user name is empty");
+}
+
+#[test]
+fn top_counts_a_login_for_its_user() {
+    let mut driver = Driver::new();
+    let [root, _] = driver.guard_v3();
+    driver.look(C, "top", &root, r#"{"by":"client"}"#);
+    driver.gateway("auth/authenticate", "", &json!({ "name": "ann", "password": "p" }));
+    (0..15).for_each(|_| driver.run(SECOND / 10));
+    let rows = &driver.lines(C)[0]["rows"];
+    assert_eq!((&rows[0]["name"], &rows[1]), (&json!(STANDARD.encode("ann")), &Value::Null));
 }
