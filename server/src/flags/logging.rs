@@ -1,11 +1,10 @@
 //! `--log-level`, `--log-outputs` and the other logging flags.
 
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-
 use std::time::Duration;
 
 use log::LevelFilter;
 use quorra_net::host::{AuditLevel, SlowThresholds};
+use rustix::fs::{FileType, fstat, stat};
 
 use super::values::Values;
 use crate::logging::{self, AuditSettings, Format, Output, Rotation};
@@ -47,13 +46,13 @@ pub(super) fn read(
 
 /// The device and inode of an output that is a pipe.
 fn pipe_of(output: &Output) -> Option<(u64, u64)> {
-    let path = match output {
-        Output::Stdout => "/dev/stdout".as_ref(),
-        Output::Stderr => "/dev/stderr".as_ref(),
-        Output::File(path) => path.as_path(),
+    let status = match output {
+        Output::Stdout => fstat(std::io::stdout()),
+        Output::Stderr => fstat(std::io::stderr()),
+        Output::File(path) => stat(path),
     };
-    let metadata = path.metadata().ok()?;
-    metadata.file_type().is_fifo().then(|| (metadata.dev(), metadata.ino()))
+    let fifo = status.ok().filter(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo)?;
+    Some((fifo.st_dev, fifo.st_ino))
 }
 
 pub(super) fn audit(

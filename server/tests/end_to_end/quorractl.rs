@@ -592,4 +592,10 @@ fn a_snapshot_is_saved_whole() {
     assert_eq!((error.as_str(), code), ("", 0));
     let (status, _, code) = said("", &["snapshot", "status", &path]);
     assert!(status.contains(", 2, 1, ") && code == 0, "{status}");
+
+    let link = cluster.path().join("stdout");
+    std::os::unix::fs::symlink("/proc/self/fd/1", &link).expect("a link");
+    let (_, error, code) =
+        said(&cluster.endpoints(), &["snapshot", "save", &link.display().to_string()]);
+    assert!(error.contains("Give a file") && code == 128 && link.is_symlink(), "{error}");
 }

@@ -12,6 +12,7 @@ use quorra::program;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};
+use rustix::fs::FileType;
 
 use super::client::{CallError, Client, wait};
 use super::print::{Fields, Object, Out, Printable, Style, Table};
@@ -198,6 +199,10 @@ fn publish<T>(
     out: &mut dyn Write,
     write: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    if is_stream(path) {
+        let text = format!("{path} is a device, a pipe or this command's output. Give a file");
+        return Err(failed(BAD_ARGUMENTS, text));
+    }
     let part = PathBuf::from(format!("{path}.part"));
     let written = write(&part).and_then(|written| {
         fs::rename(&part, path).map_err(|error| {
@@ -351,4 +356,13 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
         );
     }
     Ok(())
+}
+
+/// The final rename would replace such a path, as `/dev/stdout`, instead of writing to it.
+fn is_stream(path: &str) -> bool {
+    let Ok(target) = rustix::fs::stat(path) else { return false };
+    let is_output = rustix::fs::fstat(io::stdout())
+        .is_ok_and(|output| (output.st_dev, output.st_ino) == (target.st_dev, target.st_ino));
+    let kind = FileType::from_raw_mode(target.st_mode);
+    is_output || !matches!(kind, FileType::RegularFile | FileType::Directory)
 }
