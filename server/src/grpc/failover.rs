@@ -320,7 +320,7 @@ impl Failover {
 
     /// The places of the endpoints, the one first that answered last.
     fn order(&self) -> impl Iterator<Item = usize> {
-        let (first, count) = (self.state.pinned.load(Ordering::Relaxed), self.endpoints.len());
+        let (first, count) = (self.pinned(), self.endpoints.len());
         (first..first + count).map(move |at| at % count)
     }
 
@@ -382,13 +382,34 @@ impl Failover {
         method: &str,
         metadata: &[(&'static str, String)],
     ) -> Result<Call, CallError> {
+        let (at, call) = self.pinned_stream(method, metadata).await?;
+        self.pass_over(at);
+        Ok(call)
+    }
+
+    /// The place of the endpoint that is asked first.
+    pub fn pinned(&self) -> usize {
+        self.state.pinned.load(Ordering::Relaxed)
+    }
+
+    /// If the endpoint at this place is asked first, the next one is from now on.
+    pub fn pass_over(&self, at: usize) {
+        let (next, order) = ((at + 1) % self.endpoints.len(), Ordering::Relaxed);
+        let _has_moved = self.state.pinned.compare_exchange(at, next, order, order);
+    }
+
+    /// Like [`Self::stream`], but its endpoint is still asked first. Also returns that one's place.
+    pub async fn pinned_stream(
+        &self,
+        method: &str,
+        metadata: &[(&'static str, String)],
+    ) -> Result<(usize, Call), CallError> {
         loop {
             for at in self.order() {
                 match self.begin(at, method, metadata).await {
                     Ok(call) => {
-                        let next = (at + 1) % self.endpoints.len();
-                        self.state.pinned.store(next, Ordering::Relaxed);
-                        return Ok(call);
+                        self.state.pinned.store(at, Ordering::Relaxed);
+                        return Ok((at, call));
                     }
                     Err(Silence::Refused(status)) if status.code == Code::Aborted => {
                         return Err(CallError::Refused(status));

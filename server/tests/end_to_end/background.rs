@@ -16,11 +16,21 @@ pub(crate) struct Background {
 impl Background {
     /// Runs in the cluster's directory, and writes all its output to the file `name` there.
     pub(crate) fn start(cluster: &Cluster, name: &str, arguments: &[&str]) -> Self {
+        Self::start_at(cluster, &cluster.endpoints(), name, arguments)
+    }
+
+    /// The same with these endpoints.
+    pub(crate) fn start_at(
+        cluster: &Cluster,
+        endpoints: &str,
+        name: &str,
+        arguments: &[&str],
+    ) -> Self {
         let output = cluster.path().join(name);
         let file = File::create(&output).expect("the directory takes files");
         let child = Command::new(binaries::quorractl())
             .current_dir(cluster.path())
-            .args(["--endpoints", &cluster.endpoints(), "--dial-timeout=30s"])
+            .args(["--endpoints", endpoints, "--dial-timeout=30s"])
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(file.try_clone().expect("a descriptor"))

@@ -1,8 +1,10 @@
 //! Long-running subcommands outlive their auth token, and report a lost lock.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -14,10 +16,11 @@ use crate::insight::said;
 use crate::skipped;
 
 /// Runs until the file `busy` or the test's directory is deleted.
-const JOB: &str = "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
+pub(crate) const JOB: &str =
+    "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
 
 /// The response of `quorractl ui` to a request with this secret.
-fn post(address: &str, secret: &str, path: &str, body: &str) -> String {
+pub(crate) fn post(address: &str, secret: &str, path: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("it listens");
     let fields = format!("X-Quorra-Secret: {secret}\r\nContent-Length: {}", body.len());
     write!(stream, "POST {path} HTTP/1.1\r\n{fields}\r\n\r\n{body}").expect("it reads");
@@ -229,6 +232,15 @@ fn a_full_disk_under_the_output_does_not_keep_the_lock() {
         assert_eq!(lock.stdout(full()).stderr(full()).status().expect("it runs").code(), Some(1));
         assert_eq!(said(&cluster.endpoints(), "get --prefix job/", 0), "");
     }
+}
+
+#[test]
+fn a_command_gets_arguments_that_are_not_text() {
+    let (cluster, name) = (Cluster::start("locks-bytes", 1), OsStr::from_bytes(b"caf\xe9"));
+    let mut lock = Command::new(binaries::quorractl());
+    lock.args(["--endpoints", &cluster.endpoints(), "lock", "job", "touch"]).arg(name);
+    assert!(lock.current_dir(cluster.path()).status().expect("it runs").success());
+    assert!(cluster.path().join(name).exists());
 }
 
 fn wait_for_end(child: u32) {

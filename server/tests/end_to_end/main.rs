@@ -27,6 +27,7 @@ mod logs;
 mod main_job;
 mod members;
 mod monitoring;
+mod outages;
 mod profiles;
 mod protobuf;
 mod proxy;

@@ -66,7 +66,7 @@ fn run(
     let given: Vec<_> = arguments.collect();
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     match arguments.first().map(String::as_str) {
-        Some(v3::watchdog::ROLE) => return v3::watchdog::run(&arguments[1..]),
+        Some(v3::watchdog::ROLE) => return v3::watchdog::run(&given[1..]),
         Some(v3::sentinel::ROLE) => return v3::sentinel::run(&arguments[1..]),
         _ => {}
     }

@@ -34,7 +34,7 @@ pub(crate) fn command() -> Command {
     let dry =
         "Count requests for two seconds, print whom the limit would slow, and change nothing.";
     Command::new("limit").about("Limit the requests, bytes and watches of a client.").subcommands([
-        verb("limit set", "Set or replace the limit of a client.", "<identity>")
+        verb("limit set", "Set or replace the limit of a client.", "IDENTITY")
             .arg(number("requests", requests).value_name("COUNT"))
             .arg(
                 number("bytes", "Bytes of keys and values per second, written and read.")
@@ -48,7 +48,7 @@ pub(crate) fn command() -> Command {
             "List the limits, and how many requests each has delayed and refused.",
             "",
         ),
-        verb("limit delete", "Delete the limit of a client.", "<identity>")
+        verb("limit delete", "Delete the limit of a client.", "IDENTITY")
             .arg(boolean("dry-run", "Check that the limit exists, and change nothing.")),
     ])
 }

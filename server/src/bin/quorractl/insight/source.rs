@@ -161,6 +161,11 @@ impl Source {
         }
     }
 
+    /// The same with connections of its own.
+    pub(super) fn apart(&self) -> Self {
+        Self { at: self.at, ..self.at(self.endpoints.clone()) }
+    }
+
     /// What `/v3/` answers there; its own words, if it refuses.
     pub(super) fn call(&mut self, path: &str, body: &Value) -> Result<Value, Failure> {
         self.call_within(path, body, ANSWER_TIME)

@@ -18,6 +18,8 @@ const ROWS: usize = 15;
 /// All that a member has.
 const ROWS_ASKED: usize = 256;
 const SCAN_TIME: Duration = Duration::from_secs(300);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// A column's title, and its field in a row.
 type Column = (&'static str, &'static str);
@@ -68,62 +70,88 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let is_once = flags.is_set("once") || by == "size" || !std::io::stdout().is_terminal();
     let seconds = flags.number("seconds").clamp(1, 60).unsigned_abs();
     let asked = json!({ "by": by, "depth": flags.number("depth"), "seconds": seconds, "limit": ROWS_ASKED });
+    let request = Request { by, seconds, asked: &asked, is_json, is_once };
+    let is_complete = report(&mut source, request, out)?;
+    if is_once {
+        return if is_complete {
+            Ok(())
+        } else {
+            Err(Failure { code: WARNING, message: String::new() })
+        };
+    }
+    // After the first report, it outlasts an outage.
     loop {
-        let mut survey = Survey::of(&source)?;
-        let measured = if by == "size" {
-            // Whoever answers this is asked first from now on, and worth the long wait.
-            source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
-            source.call_within("quorra/top", &asked, SCAN_TIME).map(|top| (top, Vec::new()))
-        } else {
-            let answers =
-                survey.ask("quorra/top", &asked, Duration::from_secs(seconds) + ANSWER_TIME);
-            answers.map(|answers| {
-                // So it goes on when the member that was named falls silent.
-                source = source.at(answers.endpoints.clone());
-                (sum(&answers), answers.silent)
-            })
-        };
-        let (top, silent) = match measured {
-            Err(failure) if failure.message.contains(NO_TOKEN) => {
-                return members_alone(&mut source, &survey.overview, is_json, out);
-            }
-            measured => measured?,
-        };
-        let mut overview = survey.overview;
-        for member in overview["members"].as_array_mut().into_iter().flatten() {
-            if silent.iter().any(|(name, _)| member["name"] == *name) {
-                member["role"] = "silent".into();
-                // The other members may not have noticed yet, and report no lag.
-                let has_no_lag = member["behind"] == 0;
-                if let Some(fields) = member.as_object_mut().filter(|_| has_no_lag) {
-                    fields.remove("behind");
-                }
-            }
+        out.flush()?;
+        match report(&mut source, request, out) {
+            Ok(_) => continue,
+            Err(failure) if is_json => eprint!("{}", failure.message),
+            Err(failure) => write!(out, "{CLEAR_SCREEN}{}", failure.message)?,
         }
-        if is_json {
-            overview["top"] = top;
-            writeln!(out, "{overview}")?;
-        } else {
-            let rates = rates(&mut source, by != "size")?;
-            if !is_once {
-                // From the upper left corner on, over an empty screen.
-                write!(out, "\x1b[H\x1b[2J")?;
-            }
-            write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
-            for (name, reason) in &silent {
-                writeln!(
-                    out,
-                    "{}",
-                    go::visible(&format!("Requests to {name} are not counted: {reason}"))
-                )?;
-            }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+}
+
+/// What each report shows, and how.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    by: &'a str,
+    seconds: u64,
+    asked: &'a Value,
+    is_json: bool,
+    is_once: bool,
+}
+
+/// Measures and prints one report. Returns whether all members are counted in it.
+fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
+    let Request { by, seconds, asked, is_json, is_once } = request;
+    let mut survey = Survey::of(source)?;
+    let measured = if by == "size" {
+        // Whoever answers this is asked first from now on, and worth the long wait.
+        source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
+        source.call_within("quorra/top", asked, SCAN_TIME).map(|top| (top, Vec::new()))
+    } else {
+        let answers = survey.ask("quorra/top", asked, Duration::from_secs(seconds) + ANSWER_TIME);
+        answers.map(|answers| {
+            // So it goes on when the member that was named falls silent.
+            *source = source.at(answers.endpoints.clone());
+            (sum(&answers), answers.silent)
+        })
+    };
+    let (top, silent) = match measured {
+        Err(failure) if failure.message.contains(NO_TOKEN) => {
+            return members_alone(source, &survey.overview, is_json, out).map(|()| false);
         }
-        match is_once {
-            true if silent.is_empty() => return Ok(()),
-            true => return Err(Failure { code: WARNING, message: String::new() }),
-            false => out.flush()?,
+        measured => measured?,
+    };
+    let mut overview = survey.overview;
+    for member in overview["members"].as_array_mut().into_iter().flatten() {
+        if silent.iter().any(|(name, _)| member["name"] == *name) {
+            member["role"] = "silent".into();
+            // The other members may not have noticed yet, and report no lag.
+            let has_no_lag = member["behind"] == 0;
+            if let Some(fields) = member.as_object_mut().filter(|_| has_no_lag) {
+                fields.remove("behind");
+            }
         }
     }
+    if is_json {
+        overview["top"] = top;
+        writeln!(out, "{overview}")?;
+    } else {
+        let rates = rates(source, by != "size")?;
+        if !is_once {
+            write!(out, "{CLEAR_SCREEN}")?;
+        }
+        write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
+        for (name, reason) in &silent {
+            writeln!(
+                out,
+                "{}",
+                go::visible(&format!("Requests to {name} are not counted: {reason}"))
+            )?;
+        }
+    }
+    Ok(silent.is_empty())
 }
 
 /// The figures of the header. A member counts only its own reads, so they are added up if the

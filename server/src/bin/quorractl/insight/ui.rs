@@ -7,7 +7,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use clap::Command;
@@ -55,8 +55,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     source.call("quorra/overview", &json!({}))?;
     let (_, endpoint) = source.answering();
     let forwarder = Forwarder {
-        source: Mutex::new(source.at(vec![endpoint.clone()])),
-        endpoint,
+        source: Mutex::new(source.apart()),
         secret_of_address: secret()?,
         secret_of_tab: secret()?,
         is_redeemed: AtomicBool::new(false),
@@ -86,26 +85,34 @@ fn secret() -> io::Result<String> {
     Ok(format!("{:016x}{:016x}", entropy.seed()?, entropy.seed()?))
 }
 
-struct Forwarder<'a> {
+struct Forwarder {
     source: Mutex<Source>,
-    endpoint: &'a Endpoint,
     secret_of_address: String,
     secret_of_tab: String,
     is_redeemed: AtomicBool,
 }
 
-impl Forwarder<'_> {
-    /// A client for one request. Responses are relayed unread, so the token is tried first, and
-    /// replaced if it has ended.
-    fn client(&self, needs_token: bool) -> Client {
-        let source = || self.source.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut own = source().at(vec![self.endpoint.clone()]);
-        if needs_token && own.has_password() {
-            // The relayed request shows any failure to the user.
-            let _failed = own.call("quorra/overview", &json!({}));
-            *source() = own.at(vec![self.endpoint.clone()]);
+impl Forwarder {
+    fn source(&self) -> MutexGuard<'_, Source> {
+        self.source.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Moves to an endpoint that answers, and replaces a token that has ended.
+    fn refresh(&self) {
+        let mut own = self.source().apart();
+        // The relayed request shows any failure to the user.
+        let _failed = own.call("quorra/overview", &json!({}));
+        *self.source() = own;
+    }
+
+    /// A client for one request. Responses are relayed unread, so the token is tried first.
+    fn client(&self, needs_token: bool) -> (Client, Endpoint) {
+        if needs_token && self.source().has_password() {
+            self.refresh();
         }
-        own.answering().0.unconnected()
+        let source = self.source();
+        let (client, endpoint) = source.answering();
+        (client.unconnected(), endpoint.clone())
     }
 
     /// Answers one request.
@@ -145,14 +152,16 @@ impl Forwarder<'_> {
         if !(is_tab || method == "GET" && is_file(path)) {
             return answer(browser, "403 Forbidden", NO_SECRET);
         }
-        let path = format!("{}{path}", self.endpoint.base);
-        let request = Request { method, path: &path, content_type: "", body: &body };
         // The user may also log in on the dashboard.
         let login = field("authorization").map(|token| ("Authorization", token));
         let fields = Vec::from_iter(login.into_iter().chain([("X-Quorra-UI", "1")]));
-        self.client(is_tab && login.is_none())
-            .relay(&self.endpoint.url, &request, &fields, browser)
-            .or_else(|error| answer(browser, "502 Bad Gateway", &connect::describe(&error)))
+        let (client, endpoint) = self.client(is_tab && login.is_none());
+        let path = format!("{}{path}", endpoint.base);
+        let request = Request { method, path: &path, content_type: "", body: &body };
+        client.relay(&endpoint.url, &request, &fields, browser).or_else(|error| {
+            self.refresh();
+            answer(browser, "502 Bad Gateway", &connect::describe(&error))
+        })
     }
 }
 

@@ -58,7 +58,7 @@ async fn campaign(
     out: &mut dyn Write,
 ) -> Outcome {
     let mut interrupts = Interrupts::catch()?;
-    let mut place = Place::take(client, name, proposal, TIME).await?;
+    let mut place = Place::take(client, (name, proposal), TIME, &mut interrupts).await?;
     let elected = tokio::select! {
         elected = place.reach_front() => elected,
         () = interrupts.next() => Err(failed(ERROR, "context canceled")),

@@ -86,7 +86,9 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     };
     match flags.is_set("stream") {
         true => stream(&client, &request, &mut take)?,
-        false => pages(&client, request, &mut take)?,
+        false => {
+            pages(|it| client.call("etcdserverpb.KV/Range", it, Kind::Read), request, &mut take)?
+        }
     }
     match unprintable {
         Some(text) => Err(failed(BAD_ARGUMENTS, text)),
@@ -169,18 +171,17 @@ fn is_pageable(request: &RangeRequest) -> bool {
 
 /// Reads a range page by page, each within the command's time.
 pub(super) fn pages(
-    client: &Client,
+    ask: impl Fn(&RangeRequest) -> Result<RangeResponse, CallError>,
     mut request: RangeRequest,
     take: &mut dyn FnMut(RangeResponse) -> Outcome,
 ) -> Outcome {
-    const METHOD: &str = "etcdserverpb.KV/Range";
     if !is_pageable(&request) {
-        return take(client.call(METHOD, &request, Kind::Read)?);
+        return take(ask(&request)?);
     }
     let mut left = if request.limit > 0 { request.limit } else { i64::MAX };
     loop {
         request.limit = left.min(PAGE);
-        let page: RangeResponse = client.call(METHOD, &request, Kind::Read)?;
+        let page = ask(&request)?;
         left -= i64::try_from(page.kvs.len()).expect("a page is short");
         let revision = page.header.as_ref().map_or(0, |header| header.revision);
         let last = page.kvs.last().map(|pair| pair.key.clone());

@@ -1,5 +1,8 @@
 //! A lease that is kept alive: asked for again after a third of its time, at whichever endpoint
 //! answers, until it is gone.
+//!
+//! A member that hangs must not cost the lease. So when a renewal is slow, another one begins at the next
+//! endpoint beside it, and the first response counts.
 
 use std::time::Duration;
 
@@ -9,7 +12,8 @@ use quorra_net::proto::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::client::{CallError, Client, Kind};
 
@@ -17,16 +21,32 @@ use super::client::{CallError, Client, Kind};
 const FIRST: Duration = Duration::from_secs(5);
 /// After which pause a broken stream is begun anew.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The longest wait before a renewal is also tried at the next endpoint.
+const PATIENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A keep-alive stream, with the place of its endpoint.
+type Stream = (usize, Call);
+
+struct Renewal {
+    stream: Stream,
+    /// When the request was sent.
+    asked: Instant,
+    answer: LeaseKeepAliveResponse,
+}
 
 /// Renews a lease for as long as somebody waits for the renewals.
 pub(super) struct KeepAlive {
     client: Client,
     lease: i64,
-    /// None before the first renewal, and when it broke.
-    call: Option<Call>,
-    /// When the request was sent whose response is awaited.
-    asked: Option<Instant>,
+    /// The one that has served the last renewal, until the next one begins.
+    stream: Option<Stream>,
+    attempts: JoinSet<Result<Option<Renewal>, CallError>>,
+    next_attempt: Instant,
+    /// The place of the newest attempt's endpoint, unless an attempt has ended since.
+    silent: Option<usize>,
     needs_login: bool,
+    /// A member has said that the lease does not exist.
+    pub(super) is_gone: bool,
     /// Why the last renewal or login was refused, unless a renewal has succeeded since.
     pub(super) refusal: Option<CallError>,
     /// When the next renewal is due.
@@ -45,9 +65,12 @@ impl KeepAlive {
         Self {
             client,
             lease,
-            call: None,
-            asked: None,
+            stream: None,
+            attempts: JoinSet::new(),
+            next_attempt: due,
+            silent: None,
             needs_login: false,
+            is_gone: false,
             refusal: None,
             due,
             deadline: watch::Sender::new(due + FIRST),
@@ -72,7 +95,8 @@ impl KeepAlive {
         sleep_until(self.due).await;
         let deadline = *self.deadline.borrow();
         // The member counts the TTL from some time after the request was sent.
-        let (asked, answer) = timeout_at(deadline, self.renew()).await.ok()?;
+        let Renewal { stream, asked, answer } = timeout_at(deadline, self.renew()).await.ok()?;
+        (self.stream, self.is_gone) = (Some(stream), answer.ttl <= 0);
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
         self.due = asked + time / 3;
         self.deadline.send_replace(asked + time - self.margin);
@@ -95,13 +119,23 @@ impl KeepAlive {
         self.client.within(self.client.command_timeout(), revoked).await.map(drop)
     }
 
-    async fn renew(&mut self) -> (Instant, LeaseKeepAliveResponse) {
+    async fn renew(&mut self) -> Renewal {
         // The first retry is immediate: an expired token must not cost a short lease its time.
         let mut pause = Duration::ZERO;
         loop {
-            match self.attempt().await {
+            let has_room = self.attempts.len() < self.client.endpoints.len();
+            let ended = tokio::select! {
+                biased;
+                Some(ended) = self.attempts.join_next() => ended.expect("an attempt does not panic"),
+                () = sleep_until(self.next_attempt), if has_room => {
+                    self.begin_attempt();
+                    continue;
+                }
+            };
+            (self.silent, self.next_attempt) = (None, Instant::now());
+            match ended {
                 Ok(Some(renewal)) => {
-                    self.refusal = None;
+                    (self.attempts, self.needs_login, self.refusal) = (JoinSet::new(), false, None);
                     return renewal;
                 }
                 Ok(None) => {}
@@ -111,30 +145,43 @@ impl KeepAlive {
                     self.refusal = Some(error);
                 }
             }
-            (self.call, self.asked) = (None, None);
-            sleep(std::mem::replace(&mut pause, PAUSE)).await;
+            self.next_attempt += std::mem::replace(&mut pause, PAUSE);
         }
     }
 
-    /// One renewal, with the time of its request. None if the member has ended the stream.
-    async fn attempt(&mut self) -> Result<Option<(Instant, LeaseKeepAliveResponse)>, CallError> {
-        if self.needs_login {
-            self.client.log_in().await?;
-            self.needs_login = false;
+    fn begin_attempt(&mut self) {
+        self.silent.inspect(|at| self.client.pass_over(*at));
+        let (client, stream) = (self.client.clone(), self.stream.take());
+        self.silent = Some(stream.as_ref().map_or_else(|| client.pinned(), |(at, _)| *at));
+        self.attempts.spawn(attempt(client, self.lease, stream, self.needs_login));
+        let now = Instant::now();
+        self.next_attempt = now + PATIENCE_MAX.min((*self.deadline.borrow() - now) / 4);
+    }
+}
+
+/// One renewal. None if the member has ended the stream.
+async fn attempt(
+    client: Client,
+    lease: i64,
+    stream: Option<Stream>,
+    needs_login: bool,
+) -> Result<Option<Renewal>, CallError> {
+    if needs_login {
+        client.log_in().await?;
+    }
+    let (at, mut call) = match stream {
+        Some(stream) => stream,
+        None => client.pinned_stream("etcdserverpb.Lease/LeaseKeepAlive", &[]).await?,
+    };
+    let asked = Instant::now();
+    // The response repeats any error.
+    let _over = call.send(&LeaseKeepAliveRequest { id: lease }, false);
+    match call.next().await {
+        Ok(Some(answer)) => Ok(Some(Renewal { stream: (at, call), asked, answer })),
+        Err(status) if client.login_may_help(&status.message) => Err(CallError::Refused(status)),
+        ended => {
+            client.pass_over(at);
+            ended.map(|_| None).map_err(CallError::Refused)
         }
-        let call = match &mut self.call {
-            Some(call) => call,
-            none => {
-                none.insert(self.client.stream("etcdserverpb.Lease/LeaseKeepAlive", &[]).await?)
-            }
-        };
-        let asked = *self.asked.get_or_insert_with(|| {
-            // The response repeats any error.
-            let _over = call.send(&LeaseKeepAliveRequest { id: self.lease }, false);
-            Instant::now()
-        });
-        let answer = call.next().await.map_err(CallError::Refused)?;
-        self.asked = None;
-        Ok(answer.map(|answer| (asked, answer)))
     }
 }

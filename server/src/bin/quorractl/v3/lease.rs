@@ -102,9 +102,15 @@ fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
     let client = Client::open(flags, out)?;
     let mut renewals = KeepAlive::new(&client, id);
     if flags.is_set("once") {
-        let gone = || failed(BAD_CONNECTION, "etcdserver: requested lease not found");
-        let renewed = wait(renewals.renewed());
-        let renewed = renewed.ok_or_else(|| renewals.refusal.map_or_else(gone, connection))?;
+        let renewed = wait(renewals.renewed()).ok_or_else(|| match renewals.refusal {
+            _ if renewals.is_gone => {
+                failed(BAD_CONNECTION, "etcdserver: requested lease not found")
+            }
+            Some(refusal) => connection(refusal),
+            None => {
+                failed(BAD_CONNECTION, "no member has renewed the lease in time. Check --endpoints")
+            }
+        })?;
         return style.print(&Renewed(renewed), out);
     }
     while let Some(renewed) = wait(renewals.renewed()) {

@@ -1,6 +1,8 @@
 //! `lock`: holds a lock until Ctrl-C, or while a command runs.
 
+use std::ffi::OsStr;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use clap::Command;
@@ -11,7 +13,7 @@ use super::print::Style;
 use super::session::{Interrupts, KEY_GONE, Place};
 use super::{BAD_ARGUMENTS, ERROR, failed, job, watchdog};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, number, verb};
+use crate::flags::{Flags, byte_verb, number};
 
 /// How long the lock outlives a holder that vanishes, in seconds.
 const TTL: i64 = 10;
@@ -20,7 +22,7 @@ const GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// The verb.
 pub(super) fn command() -> Command {
-    verb(
+    byte_verb(
         "lock",
         "Hold a lock while a command runs, or until interrupted.",
         "NAME [COMMAND [ARGUMENT]...]",
@@ -46,18 +48,20 @@ pub(super) fn command() -> Command {
 
 /// Performs it.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let arguments = flags.arguments();
+    let arguments = Vec::from_iter(flags.byte_arguments().into_iter().map(OsStr::from_bytes));
     let Some((name, command)) = arguments.split_first() else {
         let text = "lock takes a lock name argument and an optional command to execute";
         return Err(failed(BAD_ARGUMENTS, text));
     };
+    let name =
+        name.to_str().ok_or_else(|| failed(BAD_ARGUMENTS, "the lock's name is not UTF-8"))?;
     let style = Style::of(flags)?;
     let client = Client::open(flags, out)?;
     let ttl = u64::try_from(flags.number("ttl")).ok().filter(|ttl| *ttl > 0);
     let time = Duration::from_secs(ttl.unwrap_or(TTL.unsigned_abs()));
     wait(async {
         let mut interrupts = Interrupts::catch()?;
-        let mut place = Place::take(&client, name, "", time).await?;
+        let mut place = Place::take(&client, (name, ""), time, &mut interrupts).await?;
         let held = tokio::select! {
             held = place.reach_front() => held,
             () = interrupts.next() => Err(failed(ERROR, "context canceled")),
@@ -91,7 +95,12 @@ fn lost(cause: &str) -> Failure {
 }
 
 /// Runs a command. Its exit code is ours, unless the lock is lost.
-async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Duration) -> Outcome {
+async fn execute(
+    program: &OsStr,
+    arguments: &[&OsStr],
+    place: &mut Place,
+    grace: Duration,
+) -> Outcome {
     let deadlines = place.give_up_before_expiry(grace + watchdog::DELAY_MAX);
     // A script may have started them before it executed quorractl.
     let unrelated = job::descendants(&[]).unwrap_or_default();
@@ -103,6 +112,7 @@ async fn execute(program: &str, arguments: &[&str], place: &mut Place, grace: Du
         .env("ETCD_LOCK_KEY", String::from_utf8_lossy(&place.key).as_ref())
         .env("ETCD_LOCK_REV", place.reached.to_string())
         .spawn();
+    let program = program.display();
     let mut child = child.map_err(|error| {
         failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))
     })?;

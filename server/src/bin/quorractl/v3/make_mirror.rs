@@ -114,7 +114,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         prefix => (prefix.to_vec(), prefix_end(prefix)),
     };
     let (key, range_end) = (Bytes::from(key), Bytes::from(range_end));
-    let next = match flags.number("rev") {
+    let mut next = match flags.number("rev") {
         // From the first on there is nothing that was there before.
         revision @ 2.. => revision,
         _ => {
@@ -126,7 +126,13 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
             mirror.copy_all(&source, request, out)? + 1
         }
     };
-    mirror.follow(&source, (key, range_end), next, out)
+    mirror.follow(&source, (key, range_end), &mut next, out).map_err(|mut failure| {
+        failure.message += &format!(
+            "To continue, add --rev {next}. A run without it keeps the keys that were deleted \
+             since.\n"
+        );
+        failure
+    })
 }
 
 fn open_destination(
@@ -179,7 +185,8 @@ impl Mirror<'_> {
         out: &mut dyn Write,
     ) -> Result<i64, Failure> {
         let mut revision = None;
-        get::pages(source, request, &mut |page| {
+        let ask = |page: &RangeRequest| wait(source.ask("etcdserverpb.KV/Range", page, Kind::Read));
+        get::pages(ask, request, &mut |page| {
             let current = page.header.as_ref().map_or(0, |header| header.revision);
             revision.get_or_insert(current);
             for pair in page.kvs {
@@ -191,15 +198,15 @@ impl Mirror<'_> {
         Ok(revision.unwrap_or_default())
     }
 
-    /// Copies every change from a revision on; ends only with an error.
+    /// Copies every change from revision `next` on, and advances that. It ends only with an error.
     fn follow(
         &mut self,
         source: &Client,
         (key, range_end): (Bytes, Bytes),
-        start_revision: i64,
+        next: &mut i64,
         out: &mut dyn Write,
     ) -> Outcome {
-        let mut watches = Watches::new(source);
+        let (mut watches, start_revision) = (Watches::new(source), *next);
         let watch = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         watches.add(watch);
         loop {
@@ -214,7 +221,9 @@ impl Mirror<'_> {
                 if told.canceled {
                     return Err(failed(ERROR, reason(&told)));
                 }
+                let last = told.events.last().and_then(|it| Some(it.kv.as_ref()?.mod_revision));
                 self.copy(told.events)?;
+                *next = last.map_or(*next, |last| last + 1);
             }
             self.tell(out)?;
         }
@@ -274,7 +283,8 @@ impl Mirror<'_> {
         self.copied += self.waiting.len() as u64;
         let success = std::mem::take(&mut self.waiting);
         let request = TxnRequest { success, ..TxnRequest::default() };
-        let done = self.destination.call("etcdserverpb.KV/Txn", &request, Kind::Write);
+        // As in etcdctl, there is no time limit: a new run would not see what was deleted meanwhile.
+        let done = wait(self.destination.ask("etcdserverpb.KV/Txn", &request, Kind::Write));
         Ok(done.map(|_: TxnResponse| ())?)
     }
 

@@ -14,7 +14,7 @@ use quorra_net::proto::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{CallError, Client, Kind};
 use super::keep_alive::KeepAlive;
@@ -74,6 +74,24 @@ impl Place {
     /// Takes the last place in the queue for a name. Without renewals it is free again after that
     /// time.
     pub(super) async fn take(
+        client: &Client,
+        (name, value): (&str, &str),
+        time: Duration,
+        interrupts: &mut Interrupts,
+    ) -> Result<Self, Failure> {
+        let mut taken = pin!(Self::create(client, name, value, time));
+        tokio::select! {
+            place = &mut taken => return Ok(place?),
+            () = interrupts.next() => {}
+        }
+        // A key that is already on its way would block others for the whole time.
+        if let Ok(Ok(mut place)) = timeout(PAUSE, taken).await {
+            let _gone = place.leave().await;
+        }
+        Err(failed(ERROR, "context canceled"))
+    }
+
+    async fn create(
         client: &Client,
         name: &str,
         value: &str,

@@ -86,10 +86,11 @@ async fn time_left(socket: &mut UnixStream) -> Option<Duration> {
 }
 
 /// The watchdog's side. It gets the arguments after [`ROLE`], and ends as `lock` should.
-pub(crate) fn run(arguments: &[String]) -> Outcome {
+pub(crate) fn run(arguments: &[OsString]) -> Outcome {
     let misused = || Failure::usage(format!("only quorractl lock can use {ROLE}"));
-    let [grace, program, arguments @ ..] = arguments else { return Err(misused()) };
-    let grace = Duration::from_millis(grace.parse().map_err(|_| misused())?);
+    let [grace, path, arguments @ ..] = arguments else { return Err(misused()) };
+    let grace = Duration::from_millis(grace.to_string_lossy().parse().map_err(|_| misused())?);
+    let program = &path.to_string_lossy();
     let _only_a_name = std::fs::write("/proc/self/comm", NAME);
     job::adopt_orphans();
     wait(async {
@@ -109,7 +110,7 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
             |left: Duration| sentinel.take_over_after(left + grace + DELAY_MAX / 2);
         expect_renewal(left);
         let spared = Vec::from_iter(sentinel.pid());
-        let child = Command::new(program).args(arguments).stdin(Stdio::null()).spawn();
+        let child = Command::new(path).args(arguments).stdin(Stdio::null()).spawn();
         let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
         // Only now, so that the command inherits what `nohup` ignores.
         let _caught = [SignalKind::hangup(), SignalKind::quit()].map(signal);

@@ -1,7 +1,7 @@
 //! Watches on one stream, which outlive it: whenever it breaks, each goes on at another endpoint
 //! behind the last event that it has told.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorra::grpc::Call;
@@ -16,11 +16,18 @@ use super::client::{CallError, Client};
 /// After which pause a broken stream is begun anew.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The ID in the response to a progress request.
+const ALL: i64 = -1;
+
 /// What is watched, and how far each watch has come.
 pub(super) struct Watches {
     client: Client,
     /// None before the first watch, and when it broke.
     call: Option<Call>,
+    /// The place of its endpoint.
+    at: usize,
+    /// The watches that were confirmed on it.
+    created: BTreeSet<i64>,
     /// By their ids; `start_revision` is the next that is wanted.
     watches: BTreeMap<i64, WatchCreateRequest>,
     last_id: i64,
@@ -39,6 +46,8 @@ impl Watches {
         Self {
             client,
             call: None,
+            at: 0,
+            created: BTreeSet::new(),
             watches,
             last_id: 0,
             curious: false,
@@ -96,8 +105,10 @@ impl Watches {
             }
             if self.call.is_none() {
                 let leader = self.needs_leader.then(|| ("hasleader", "true".to_string()));
-                let begun = self.client.stream("etcdserverpb.Watch/Watch", leader.as_slice());
-                self.call = Some(begun.await?);
+                let begun =
+                    self.client.pinned_stream("etcdserverpb.Watch/Watch", leader.as_slice());
+                let (at, call) = begun.await?;
+                (self.call, self.at, self.created) = (Some(call), at, BTreeSet::new());
                 for request in self.watches.values().cloned().collect::<Vec<_>>() {
                     self.send(WatchRequestKind::Create(request));
                 }
@@ -120,6 +131,7 @@ impl Watches {
                 Err(status) if !self.may_retry(&status) => return Err(CallError::Refused(status)),
                 // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
                 Ok(None) | Err(_) => {
+                    self.client.pass_over(self.at);
                     let user = self.client.settings().user.as_ref();
                     self.needs_login = user.is_some_and(|(_, password)| !password.is_empty());
                 }
@@ -142,15 +154,15 @@ impl Watches {
             self.watches.remove(&id);
             return Some((id, told));
         }
-        if let Some(watch) = self.watches.get_mut(&id) {
+        self.created.extend(told.created.then_some(id));
+        let is_meant = |own: &i64| *own == id || id == ALL && self.created.contains(own);
+        for (_, watch) in self.watches.iter_mut().filter(|(own, _)| is_meant(own)) {
             let event = told.events.last().and_then(|event| event.kv.as_ref());
             match event.map(|pair| pair.mod_revision) {
                 Some(revision) => watch.start_revision = revision + 1,
-                // From here on, if it was not said from where.
-                None if told.created && watch.start_revision == 0 => {
-                    watch.start_revision = revision + 1;
-                }
-                None => {}
+                None if told.created && watch.start_revision != 0 => {}
+                // After a progress notification, a compaction below it cannot cancel a resumed watch.
+                None => watch.start_revision = watch.start_revision.max(revision + 1),
             }
         }
         (!told.created || !told.events.is_empty()).then_some((id, told))

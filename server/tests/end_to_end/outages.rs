@@ -1,0 +1,120 @@
+//! Long-running subcommands while members restart, hang or are down.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::background::Background;
+use crate::cluster::{Cluster, Member, wait_for};
+use crate::insight::said;
+use crate::locks::{JOB, post};
+
+fn signal(process: u32, signal: Signal) {
+    kill_process(Pid::from_raw(process.cast_signed()).expect("a PID"), signal).expect("it runs");
+}
+
+fn wait_for_count(command: &Background, text: &str, count: usize) {
+    wait_for(text, || (command.output().matches(text).count() >= count).then_some(()));
+}
+
+#[test]
+fn a_job_keeps_its_lock_while_one_member_hangs() {
+    let cluster = Cluster::start("outages-hung", 3);
+    let leader = cluster.wait_for_leader();
+    let [hung, other] = [1, 2].map(|offset| &cluster.members[(leader + offset) % 3]);
+    let endpoints = format!("{},{}", hung.client, other.client);
+    let line = ["--debug", "lock", "--ttl=12", "job", "--", "sh", "-c", JOB];
+    let mut holder = Background::start_at(&cluster, &endpoints, "holder", &line);
+    holder.wait_for_text("started");
+    signal(hung.process_id(), Signal::STOP);
+    holder.wait_for_text(&format!("LeaseKeepAlive at {}", other.client));
+    fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
+    assert_eq!(holder.exit_code(), Some(0), "{}", holder.output());
+    assert_eq!(said(&other.client.to_string(), "get --prefix job/", 0), "");
+}
+
+#[test]
+fn a_watch_outlasts_a_member_that_starts_without_a_leader() {
+    let mut cluster = Cluster::start("outages-watch", 3);
+    let first = cluster.members[0].client.to_string();
+    let watch =
+        Background::start_at(&cluster, &first, "watch", &["--debug", "watch", "--rev=1", "a"]);
+    said(&first, "put a before", 0);
+    watch.wait_for_text("before");
+    cluster.members.iter_mut().for_each(Member::kill);
+    cluster.members[0].start();
+    wait_for("the listener", || cluster.members[0].get("/version").ok());
+    wait_for_count(&watch, "Watch at", watch.output().matches("Watch at").count() + 2);
+    cluster.members[1].start();
+    cluster.members[0].wait_until_healthy();
+    said(&first, "put a after", 0);
+    watch.wait_for_text("after");
+}
+
+#[test]
+fn a_watch_resumes_after_its_last_progress_notification() {
+    let mut cluster =
+        Cluster::new("outages-progress", 1).with(&["--watch-progress-notify-interval=100ms"]);
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    let endpoints = cluster.endpoints();
+    let watch =
+        Background::start(&cluster, "watch", &["watch", "--rev=1", "--progress-notify", "a"]);
+    said(&endpoints, "put b 1", 0);
+    said(&endpoints, "put b 2", 0);
+    watch.wait_for_text("progress notify: 3");
+    said(&endpoints, "compact 3", 0);
+    cluster.members[0].terminate();
+    cluster.members[0].start();
+    cluster.members[0].wait_until_healthy();
+    said(&endpoints, "put a after", 0);
+    watch.wait_for_text("after");
+}
+
+#[test]
+fn a_mirror_waits_for_its_destination() {
+    let (source, mut destination) =
+        (Cluster::start("outages-from", 1), Cluster::start("outages-to", 1));
+    let (from, to) = (source.endpoints(), destination.endpoints());
+    said(&from, "put a 1", 0);
+    let line = ["--debug", "--command-timeout=1ms", "make-mirror", &to];
+    let mirror = Background::start(&source, "mirror", &line);
+    mirror.wait_for_text("Watch at");
+    assert_eq!(said(&to, "get a", 0), "a\n1\n");
+    destination.members[0].terminate();
+    said(&from, "del a", 0);
+    wait_for_count(&mirror, "Txn at", 5);
+    destination.members[0].start();
+    destination.members[0].wait_until_healthy();
+    wait_for("the deletion", || said(&to, "get a", 0).is_empty().then_some(()));
+}
+
+#[test]
+fn without_a_member_a_signal_ends_the_wait_and_no_lease_counts_as_gone() {
+    let cluster = Cluster::new("outages-down", 1);
+    for line in [["--debug", "lock", "job", "true"], ["--debug", "elect", "job", "me"]] {
+        let mut waiter = Background::start(&cluster, "waiter", &line);
+        waiter.wait_for_text("LeaseGrant at");
+        signal(waiter.id(), Signal::TERM);
+        assert_eq!(waiter.exit_code(), Some(1), "{}", waiter.output());
+    }
+    let error = said(&cluster.endpoints(), "lease keep-alive --once 7", 2);
+    assert!(error.contains("no member has renewed"), "{error}");
+}
+
+#[test]
+fn ui_moves_to_a_member_that_runs() {
+    let mut cluster = Cluster::start("outages-ui", 3);
+    let ui = Background::start(&cluster, "ui", &["ui"]);
+    let printed = wait_for("a URL", || {
+        Some(ui.output()).filter(|it| it.contains("#secret=") && it.ends_with('\n'))
+    });
+    let url = printed.trim_end().rsplit("http://").next().expect("a URL");
+    let (address, secret) = url.split_once("/ui/#secret=").expect("a secret");
+    let redeemed = post(address, secret, "/secret", "");
+    let secret = redeemed.rsplit('"').nth(1).expect("the secret of the tab");
+    cluster.members[0].kill();
+    wait_for("another member", || {
+        post(address, secret, "/v3/quorra/overview", "{}").contains("verdict").then_some(())
+    });
+}
