@@ -5,6 +5,7 @@
 //!                                        missed before it may think of campaigning
 //! time, then who has come in
 //! clients, round robin                   until the turn's budget is spent
+//! clients with long responses            one piece each, for a shorter time
 //! one flush
 //! ```
 //!
@@ -22,12 +23,15 @@ use crate::statistics::Step;
 const BYTES_MAX: usize = 1 << 20;
 /// How long clients may be read from in a turn.
 const TIME_MAX: Duration = Duration::from_millis(2);
+/// How long a turn with few other clients goes on with long responses. A write takes three turns.
+const BULK_TIME_MAX: Duration = Duration::from_micros(250);
 
 /// Connections on which something can be done. Whoever is in is not put in again.
 #[derive(Debug, Default)]
 pub struct Ready {
     members: VecDeque<ConnectionId>,
     clients: VecDeque<ConnectionId>,
+    bulk: VecDeque<ConnectionId>,
 }
 
 impl Ready {
@@ -39,10 +43,15 @@ impl Ready {
         }
     }
 
+    /// Adds a client that is being sent a long response. Other clients are served first.
+    pub fn add_bulk(&mut self, connection: ConnectionId) {
+        self.bulk.push_back(connection);
+    }
+
     /// Whether nobody waits for the next turn.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.clients.is_empty()
+        self.members.is_empty() && self.clients.is_empty() && self.bulk.is_empty()
     }
 }
 
@@ -96,7 +105,9 @@ pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
         driver.done(Step::Tick);
     }
     driver.accept(now);
+    let (others, bulk) = (driver.ready().clients.len(), driver.ready().bulk.len());
     serve_clients(driver, now)?;
+    serve_bulk(driver, now, bulk, others)?;
     driver.machine().input(now, Input::Flush);
     driver.done(Step::Flush);
     Ok(())
@@ -112,6 +123,27 @@ fn serve_clients<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
         }
         if let Some(id) = driver.ready().clients.pop_front() {
             received += driver.serve(now, id)?;
+            driver.done(Step::Client);
+        }
+    }
+    Ok(())
+}
+
+/// At least one of the first `count` bulk connections, and as many as there were `others` if the turn's
+/// budget allows. So neither kind starves the other.
+fn serve_bulk<D: Driver>(
+    driver: &mut D,
+    now: Now,
+    count: usize,
+    others: usize,
+) -> Result<(), D::Error> {
+    for served in 0..count {
+        let time = if served < others { TIME_MAX } else { BULK_TIME_MAX };
+        if served > 0 && !driver.is_before(now.monotonic + time) {
+            break;
+        }
+        if let Some(id) = driver.ready().bulk.pop_front() {
+            driver.serve(now, id)?;
             driver.done(Step::Client);
         }
     }
@@ -153,6 +185,9 @@ mod tests {
         told: Recorder,
         ready: Ready,
         bytes: usize,
+        /// How long each connection takes, and the time that has passed.
+        each: Duration,
+        time: Instant,
     }
 
     impl Driver for Reader {
@@ -168,6 +203,7 @@ mod tests {
 
         fn serve(&mut self, _now: Now, connection: ConnectionId) -> Result<usize, String> {
             self.told.0.push(format!("{}", connection.0));
+            self.time = self.time + self.each;
             Ok(self.bytes)
         }
 
@@ -179,8 +215,8 @@ mod tests {
             self.told.0.push("accept".to_owned());
         }
 
-        fn is_before(&mut self, _time: Instant) -> bool {
-            true
+        fn is_before(&mut self, time: Instant) -> bool {
+            self.time < time
         }
     }
 
@@ -199,5 +235,16 @@ mod tests {
         gather(&mut driver, Now::default()).expect("nothing fails");
         assert_eq!(driver.told.0, ["answers", "Tick", "accept", "6", "Flush"]);
         assert!(driver.ready.is_empty());
+    }
+
+    #[test]
+    fn long_responses_come_last_and_keep_their_share() {
+        for (others, expected) in [(0, "7"), (1, "0 7"), (2, "0 1 7 8"), (6, "0 1 2 3 7")] {
+            let mut driver = Reader { each: TIME_MAX / 4, ..Reader::default() };
+            (7..10).for_each(|id| driver.ready.add_bulk(ConnectionId(id)));
+            (0..others).for_each(|id| driver.ready.add(ConnectionId(id), false));
+            gather(&mut driver, Now::default()).expect("nothing fails");
+            assert_eq!(driver.told.0.join(" "), format!("answers Tick accept {expected} Flush"));
+        }
     }
 }

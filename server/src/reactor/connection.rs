@@ -92,6 +92,8 @@ pub(super) struct Connection {
     pub(super) has_output: bool,
     /// Whether the socket has taken anything since this was asked last.
     pub(super) has_moved: bool,
+    /// The bytes of the last call of [`Self::send`] that found the socket writable.
+    sent: usize,
     readable: bool,
     writable: bool,
     /// The system said that no more will come: reads go on until they say so as well.
@@ -122,6 +124,7 @@ impl Connection {
             peer,
             queued: false,
             paused: false,
+            sent: 0,
             readable: false,
             writable: true,
             ending: false,
@@ -143,6 +146,11 @@ impl Connection {
     /// Whether serving it now could get anywhere.
     pub(super) fn is_ready(&self) -> bool {
         self.wants_read() || (self.has_output && self.writable)
+    }
+
+    /// Whether it is a client that is being sent a long response.
+    pub(super) fn is_bulk(&self) -> bool {
+        !self.peer && self.sent >= SENT_BYTES_MAX / 2
     }
 
     /// Whether it should be read from.
@@ -220,10 +228,12 @@ impl Connection {
 
     /// Writes the host's output straight from the host's buffer.
     pub(super) fn send(&mut self, host: &mut impl Machine, id: ConnectionId, now: Now) -> Sent {
+        if self.writable {
+            self.sent = 0;
+        }
         if self.filter.is_some() {
             return self.send_encrypted(host, id, now);
         }
-        let mut sent = 0;
         loop {
             let output = host.output(id);
             self.has_output = !output.is_empty();
@@ -233,14 +243,14 @@ impl Connection {
             if !self.writable {
                 return Sent::Blocked;
             }
-            if sent >= SENT_BYTES_MAX {
+            if self.sent >= SENT_BYTES_MAX {
                 return Sent::More;
             }
             match self.socket.write(output) {
                 Ok(count) => {
                     self.writable = count == output.len();
                     self.has_moved = true;
-                    sent += count;
+                    self.sent += count;
                     host.written(now, id, count);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable = false,
@@ -254,7 +264,6 @@ impl Connection {
     /// before more is taken from the host.
     fn send_encrypted(&mut self, host: &mut impl Machine, id: ConnectionId, now: Now) -> Sent {
         let Some(filter) = &mut self.filter else { return Sent::All };
-        let mut sent = 0;
         self.has_output = true;
         loop {
             while filter.has_output() {
@@ -264,7 +273,7 @@ impl Connection {
                 match filter.write_to(&mut self.socket) {
                     Ok(count) => {
                         self.has_moved = true;
-                        sent += count;
+                        self.sent += count;
                     }
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                         self.writable = false;
@@ -282,7 +291,7 @@ impl Connection {
                 self.has_output = false;
                 return Sent::All;
             }
-            if sent >= SENT_BYTES_MAX {
+            if self.sent >= SENT_BYTES_MAX {
                 return Sent::More;
             }
             let count = filter.send(output);

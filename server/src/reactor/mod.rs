@@ -369,17 +369,22 @@ impl<M: Machine> Reactor<M> {
             return;
         }
         connection.queued = true;
-        self.ready.add(id, connection.peer);
+        match connection.is_bulk() {
+            true => self.ready.add_bulk(id),
+            false => self.ready.add(id, connection.peer),
+        }
     }
 
     fn perform(&mut self, now: Now) -> io::Result<Option<Ended>> {
         while let Some(action) = self.host.next_action() {
             match action {
                 Action::Write(id) => {
-                    if let Some(connection) = self.connections.get_mut(&id) {
-                        connection.has_output = true;
+                    let Some(connection) = self.connections.get_mut(&id) else { continue };
+                    connection.has_output = true;
+                    match connection.is_bulk() {
+                        true => self.enqueue(id),
+                        false => self.send(now, id),
                     }
-                    self.send(now, id);
                 }
                 Action::Pause(id, paused) => {
                     if let Some(connection) = self.connections.get_mut(&id) {
