@@ -23,13 +23,19 @@ fn a_job_keeps_its_lock_while_one_member_hangs() {
     let leader = cluster.wait_for_leader();
     let [hung, other] = [1, 2].map(|offset| &cluster.members[(leader + offset) % 3]);
     let endpoints = format!("{},{}", hung.client, other.client);
-    let line = ["--debug", "lock", "--ttl=12", "job", "--", "sh", "-c", JOB];
-    let mut holder = Background::start_at(&cluster, &endpoints, "holder", &line);
-    holder.wait_for_text("started");
+    // The second job ends long before its next renewal.
+    let holders = ["--ttl=12", "--ttl=600"].map(|ttl| {
+        let line = ["--debug", "lock", ttl, &format!("job/{ttl}"), "--", "sh", "-c", JOB];
+        let holder = Background::start_at(&cluster, &endpoints, ttl, &line);
+        holder.wait_for_text("started");
+        holder
+    });
     signal(hung.process_id(), Signal::STOP);
-    holder.wait_for_text(&format!("LeaseKeepAlive at {}", other.client));
+    holders[0].wait_for_text(&format!("LeaseKeepAlive at {}", other.client));
     fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
-    assert_eq!(holder.exit_code(), Some(0), "{}", holder.output());
+    for mut holder in holders {
+        assert_eq!(holder.exit_code(), Some(0), "{}", holder.output());
+    }
     assert_eq!(said(&other.client.to_string(), "get --prefix job/", 0), "");
 }
 

@@ -159,7 +159,7 @@ impl Place {
     /// Leaves the queue. Returns whether the key still existed.
     pub(super) async fn leave(&mut self) -> Result<bool, CallError> {
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
-        let method = "etcdserverpb.KV/DeleteRange";
+        let (method, asked) = ("etcdserverpb.KV/DeleteRange", self.client.pinned());
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
         let mut left = pin!(self.client.within(self.client.command_timeout(), left));
         // A client's limit can delay the deletion for longer than the TTL, so the renewals go on.
@@ -170,7 +170,11 @@ impl Place {
         match left {
             Ok(left) => Ok(left.deleted > 0),
             // A client's limit can refuse the deletion, but not a revocation.
-            Err(error) => self.lease.revoke().await.map(|()| true).or(Err(error)),
+            Err(error) => {
+                // Or that member hangs.
+                self.client.pass_over(asked);
+                self.lease.revoke().await.map(|()| true).or(Err(error))
+            }
         }
     }
 }
