@@ -286,8 +286,14 @@ impl KeyIndex {
 
     /// The changes of a key.
     pub(super) fn versions(&self, key: &[u8]) -> Option<&Versions> {
+        self.entry(key).map(|(_, versions)| versions)
+    }
+
+    /// The version that names a key, and its changes.
+    pub(super) fn entry(&self, key: &[u8]) -> Option<(&Record, &Versions)> {
         let page = self.page(key)?;
-        page.search(key).ok().map(|at| &page.entries()[at].versions)
+        let entry = &page.entries()[page.search(key).ok()?];
+        Some((&entry.version, &entry.versions))
     }
 
     /// The changes of a key, to be added to.

@@ -64,6 +64,9 @@ impl Walk {
     ) -> Progress {
         let last = self.last.as_ref();
         let (progress, seen) = match &self.source {
+            Source::Interval(Interval::Key(key)) if last.is_none() => {
+                over(content.index.entry(key).into_iter(), content, at, keys, visit)
+            }
             Source::Interval(interval) => {
                 over(content.index.range_at(interval, last, at), content, at, keys, visit)
             }

@@ -2,7 +2,7 @@
 //!
 //! Keys lie in blocks of their own all over the memory, so looking at one costs far more than
 //! comparing it. A page therefore keeps, beside each entry, the eight bytes that follow what all
-//! its keys have in common, and a binary search reads only those:
+//! its keys have in common, and a search reads only those:
 //!
 //! ```text
 //! common   /registry/pods/          skip = 15
@@ -20,6 +20,8 @@ use crate::store::v3::{Record, Revision};
 
 /// Entries in a full page.
 pub(super) const PAGE_ENTRIES: usize = if cfg!(test) { 4 } else { 64 };
+/// A search finds a group of this many entries first, and then the place within it.
+const GROUP: usize = PAGE_ENTRIES.isqrt();
 
 /// One key.
 #[derive(Debug)]
@@ -129,8 +131,11 @@ impl Page {
             return Err(if front < common { 0 } else { self.entries.len() });
         }
         let wanted = head(key, self.skip);
-        let first = self.entries.partition_point(|entry| entry.head < wanted);
-        let same = self.entries[first..].partition_point(|entry| entry.head == wanted);
+        // The reads within each round do not depend on each other, so their cache misses overlap.
+        let is_below = |entry: &&Entry| entry.head < wanted;
+        let group = GROUP * self.entries.iter().skip(GROUP).step_by(GROUP).filter(is_below).count();
+        let first = group + self.entries[group..].iter().take(GROUP).filter(is_below).count();
+        let same = self.entries[first..].iter().take_while(|entry| entry.head == wanted).count();
         let place = self.entries[first..first + same]
             .binary_search_by(|entry| entry.version.key().cmp(key));
         place.map(|place| first + place).map_err(|place| first + place)
