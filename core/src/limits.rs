@@ -62,8 +62,8 @@ pub const APPLY_DIRECTORIES_PER_TURN: usize = 4_096;
 pub const READ_KEYS_PER_TURN: u64 = 4_000;
 /// Keys that one slice of long work visits.
 pub const SLICE_KEYS: usize = 1_000;
-/// Blocks of the v3 store that only readers still hold, after their records were moved. Beyond it no
-/// more records are moved.
+/// Blocks of the v3 store that only readers still hold, after their records were moved. Beyond it, records
+/// are moved only out of blocks that are more than half dead.
 pub(crate) const HELD_BLOCKS_BYTES_MAX: usize = 64 << 20;
 /// Removals of many keys that go on in the v3 store; another one waits.
 pub const REMOVALS_PENDING_MAX: usize = 16;

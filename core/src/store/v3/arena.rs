@@ -207,7 +207,8 @@ impl Arena {
     }
 
     pub(super) fn can_evict(&self) -> bool {
-        !self.sparse.is_empty() && !self.waits_for_readers()
+        // A few small responses can hold enough blocks for a pause, which must not keep all others.
+        self.sparse.last().is_some_and(|it| it.dead() > it.live() || !self.waits_for_readers())
     }
 
     /// While readers keep the old blocks, a move takes memory instead of freeing it.

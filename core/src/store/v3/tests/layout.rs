@@ -147,20 +147,22 @@ fn a_slice_moves_a_bounded_number_of_bytes() {
 }
 
 #[test]
-fn moves_pause_while_readers_hold_too_many_old_blocks() {
-    let keys = (HELD_BLOCKS_BYTES_MAX * 3 / 2 / 100_000) as u64;
-    let mut state = filled(keys, |_| 100_000);
-    (0..keys)
-        .filter(|key| key % 4 > 0)
-        .for_each(|key| write(&mut state, Write::Put(sized(key, 0))));
-    let response = records(&state);
-    compact(&mut state);
-    states::settle(&mut state);
-    assert!(!is_dense(&state) && state.has_lent() && response == records(&state));
-    drop(response);
-    state.work();
-    states::settle(&mut state);
-    assert!(is_dense(&state) && !state.has_lent());
+fn while_readers_hold_too_many_old_blocks_only_sparse_ones_are_emptied() {
+    let keys = (HELD_BLOCKS_BYTES_MAX * 2 / 100_000) as u64;
+    for (dead_of_three, pauses) in [(1, true), (2, false)] {
+        let mut state = filled(keys, |_| 100_000);
+        (0..keys)
+            .filter(|key| key % 3 < dead_of_three)
+            .for_each(|key| write(&mut state, Write::Put(sized(key, 0))));
+        let response = records(&state);
+        compact(&mut state);
+        states::settle(&mut state);
+        assert!(is_dense(&state) != pauses && state.has_lent() && response == records(&state));
+        drop(response);
+        state.work();
+        states::settle(&mut state);
+        assert!(is_dense(&state) && !state.has_lent());
+    }
 }
 
 #[test]
