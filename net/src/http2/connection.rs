@@ -3,6 +3,7 @@
 mod answers;
 mod bodies;
 mod check;
+mod large;
 mod messages;
 mod windows;
 
@@ -12,6 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::time::{Instant, Now};
 
 use self::answers::Unsent;
+use self::large::{Large, StallCheck};
 use super::class::Class;
 use super::echo::Echo;
 use super::frame::{self, ErrorCode};
@@ -33,10 +35,6 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// What an answer counts for that is due: how long it will be is not known before it is there.
 const DUE_BYTES: usize = 16 << 10;
-/// Lazy responses of a class before no further request of it begins: each keeps its records alive.
-const LARGE_ANSWERS_MAX: usize = 1_024;
-/// How many of them are sent side by side. Each of those holds an encoded piece.
-const LARGE_SENT_MAX: usize = 64;
 /// How much other responses may send between two frames of large ones.
 const PASSING_BYTES_MAX: usize = 64 << 10;
 /// Events that may wait for the driver before no more is read: one may be five bytes on the wire, and
@@ -71,9 +69,7 @@ fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Strea
 struct Share {
     /// Those that may not begin yet, in order.
     late: VecDeque<Event>,
-    large_answers: usize,
-    /// The streams of those that wait for one of the [`LARGE_SENT_MAX`] places, in order.
-    parked: VecDeque<u32>,
+    large: Large,
     /// The number of those that were handed out and not answered, and what they hold.
     due: usize,
     due_bytes: usize,
@@ -126,6 +122,7 @@ pub struct Connection {
     /// Streams whose bodies wait for room, in the order of their asking.
     hungry: VecDeque<u32>,
     receiving: ReceiveWindow,
+    stall_check: Option<StallCheck>,
     keepalive: Keepalive,
     echo: Echo,
     going: bool,
@@ -171,6 +168,7 @@ impl Connection {
             room: limits.room,
             hungry: VecDeque::new(),
             receiving: ReceiveWindow::new(CONNECTION_WINDOW),
+            stall_check: None,
             keepalive: Keepalive::new(limits.pings, now.monotonic),
             echo: Echo::default(),
             going: false,
@@ -364,7 +362,7 @@ impl Connection {
     fn may_begin(&self, class: usize) -> bool {
         let share = &self.shares[class];
         let waiting_bytes = self.unsent.bytes[class] + share.due_bytes + share.due * DUE_BYTES;
-        waiting_bytes <= WAITING_BYTES_MAX.min(self.room) && share.large_answers < LARGE_ANSWERS_MAX
+        waiting_bytes <= WAITING_BYTES_MAX.min(self.room) && share.large.has_room()
     }
 
     /// A class whose first late request may begin now.
@@ -467,8 +465,9 @@ impl Protocol for Connection {
         self.is_behind || may_begin || !self.events.is_empty() || !self.resumed.is_empty()
     }
 
-    fn respond(&mut self, _now: Now, StreamId(id): StreamId, response: Response) {
+    fn respond(&mut self, now: Now, StreamId(id): StreamId, response: Response) {
         self.answer(id, response);
+        self.schedule_stall_check(now.monotonic);
     }
 
     fn next_pull(&mut self) -> Option<(StreamId, usize)> {
@@ -602,12 +601,13 @@ impl Protocol for Connection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let deadline = self.keepalive.deadline();
-        (!self.done).then(|| self.echo.deadline().map_or(deadline, |echo| echo.min(deadline)))
+        let others = [self.echo.deadline(), self.stall_check.map(|check| check.at)];
+        (!self.done).then(|| self.keepalive.deadline().or_earlier(&others))
     }
 
     fn expire(&mut self, now: Now) {
         self.echo.answer(now.monotonic, &mut self.sender);
+        self.cancel_stalled(now.monotonic);
         match self.keepalive.expire(now.monotonic) {
             Due::Nothing => {}
             Due::Ping => frame::put_ping(&mut self.sender.output, 0, *b"quorra\0\0"),

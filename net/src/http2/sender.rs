@@ -298,6 +298,11 @@ impl Outgoing {
         self.is_large
     }
 
+    /// The bytes that a lazy body has yet to encode, if it knows them.
+    pub(super) fn remaining(&self) -> Option<u64> {
+        if let Source::Lazy(body) = &self.source { body.remaining() } else { None }
+    }
+
     /// Whether it is given pieces whether or not there is room for them.
     pub(super) fn is_pushed(&self) -> bool {
         matches!(self.source, Source::Stream)

@@ -25,6 +25,8 @@ pub(super) struct Stream {
     pub(super) pulled: bool,
     /// Its response is large, and waits until an earlier one is sent.
     pub(super) parked: bool,
+    /// How many checks in a row have found its large response without a window.
+    pub(super) idle_checks: u8,
     /// Messages that its call cannot take, or could not a moment ago.
     pub(super) inbox: Option<Box<Inbox>>,
     /// The request was handed out: what happens to the stream must be told.
@@ -59,6 +61,7 @@ impl Stream {
             ready: false,
             pulled: false,
             parked: false,
+            idle_checks: 0,
             inbox: None,
             told: false,
             late: false,

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proptest::prelude::*;
-use quorra_core::time::{Instant, Now, WallTime};
+use quorra_core::time::{Duration, Instant, Now, WallTime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Connection, PREFACE};
@@ -315,23 +315,52 @@ fn a_reader_that_stops_holds_up_nothing_but_itself() {
     assert!(!server.is_done() && !server.is_full());
 }
 
-#[test]
-fn a_reader_that_stops_is_given_no_more_large_answers() {
-    let mut server = connection();
+/// Sends so many requests, and gives a response of this size to those that begin. Counts them.
+fn leave_unread(server: &mut Connection, requests: u32, bytes: u32) -> usize {
     server.receive(NOW, PREFACE);
-    (0..1_100).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
-    let mut begun = Vec::new();
+    (0..requests).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
+    let mut begun = 0;
     while let Some(event) = server.next_event(NOW) {
         let Event::Request(id, _) = event else { panic!("nothing else came") };
-        let body = Body::Lazy(Box::new(Counting(10_000_000)));
+        let body = Body::Lazy(Box::new(Counting(bytes / 4)));
         server.respond(NOW, id, Response { body, ..Response::new(200, Bytes::new()) });
-        begun.push(id);
+        begun += 1;
     }
-    assert_eq!(begun.len(), 1_024);
-    // One that is not wanted any more makes room for another.
-    server.receive(NOW, b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\x08");
-    assert!(server.has_event());
-    assert!(matches!(server.next_event(NOW), Some(Event::Request(..))));
+    begun
+}
+
+#[test]
+fn a_reader_that_stops_is_given_no_more_large_answers() {
+    for (bytes, expected) in [(100 << 10, 1_024), (32 << 20, 64 + 8)] {
+        let mut server = connection();
+        assert_eq!(leave_unread(&mut server, 1_100, bytes), expected);
+        // One that is not wanted any more makes room for another.
+        server.receive(NOW, b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\x08");
+        assert!(server.has_event());
+        assert!(matches!(server.next_event(NOW), Some(Event::Request(..))));
+    }
+}
+
+#[test]
+fn a_large_response_is_canceled_after_a_minute_without_a_window() {
+    for opens_windows in [false, true] {
+        let (mut server, mut canceled_at) = (connection(), None);
+        assert_eq!(leave_unread(&mut server, 1, 1 << 20), 1);
+        for seconds in 1..=120 {
+            let now = Now { monotonic: NOW.monotonic + Duration::from_secs(seconds), ..NOW };
+            for stream in [0, 1].into_iter().filter(|_| opens_windows && seconds % 50 == 0) {
+                server.receive(now, &[0, 0, 4, 8, 0, 0, 0, 0, stream, 0, 0, 0, 1]);
+            }
+            server.pump();
+            server.expire(now);
+            server.output().clear();
+            if matches!(server.next_event(now), Some(Event::Cancelled(_))) {
+                canceled_at = Some(seconds);
+            }
+        }
+        assert_eq!(canceled_at, (!opens_windows).then_some(75));
+        server.check();
+    }
 }
 
 /// A GET of `/`, by static table entries only.
@@ -391,7 +420,7 @@ fn the_server_greets() {
     let mut server = connection();
     let greeting = frames(server.output());
     assert_eq!(greeting.iter().map(|frame| frame.0).collect::<Vec<_>>(), [4, 8]);
-    assert_eq!(server.deadline(), Some(NOW.monotonic + std::time::Duration::from_secs(7200)));
+    assert_eq!(server.deadline(), Some(NOW.monotonic + Duration::from_secs(7200)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Class, Connection, LARGE_SENT_MAX, Stream, line_up};
+use super::{Class, Connection, line_up};
 use crate::http::{Body, Response};
 use crate::http2::frame::ErrorCode;
 use crate::http2::incoming::Incoming;
@@ -81,9 +81,7 @@ impl Connection {
         };
         outgoing.class = stream.class;
         self.unsent.add(&outgoing);
-        share.large_answers += usize::from(outgoing.is_large());
-        stream.parked = outgoing.is_large() && share.large_answers > LARGE_SENT_MAX;
-        share.parked.extend(stream.parked.then_some(id));
+        stream.parked = outgoing.is_large() && share.large.add(id, outgoing.remaining());
         stream.outgoing = Some(Box::new(outgoing));
         self.advance(id);
     }
@@ -103,6 +101,7 @@ impl Connection {
         // Clients ping while they receive, to find out how large a window is worth having.
         if self.sender.output.len() > sent_before {
             self.keepalive.on_sent();
+            stream.idle_checks = 0;
         }
         match progress {
             Progress::More => self.make_ready(id),
@@ -133,21 +132,6 @@ impl Connection {
         if !matches!(stream.incoming, Incoming::Ended) {
             // The rest of the request is not wanted (RFC 9113, 8.1).
             self.sender.reset(id, ErrorCode::NoError);
-        }
-    }
-
-    /// A stream was removed. If it was sending a large response, the next parked one begins.
-    pub(super) fn release_place(&mut self, id: u32, stream: &Stream) {
-        if !stream.outgoing.as_deref().is_some_and(Outgoing::is_large) {
-            return;
-        }
-        let share = &mut self.shares[stream.class as usize];
-        share.large_answers -= 1;
-        if stream.parked {
-            share.parked.retain(|other| *other != id);
-        } else if let Some(next) = share.parked.pop_front() {
-            self.streams.get_mut(&next).expect("a parked stream exists").parked = false;
-            self.make_ready(next);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The connection's counters and queues, compared with the streams that they describe.
 
-use super::{Connection, LARGE_SENT_MAX, Stream};
+use super::large::SENT_MAX;
+use super::{Connection, Stream};
 
 impl Connection {
     /// Panics if an invariant is broken; for the simulator and the fuzzer.
@@ -18,9 +19,9 @@ impl Connection {
             );
             let answers = || streams().filter_map(|stream| stream.outgoing.as_deref());
             let large = answers().filter(|answer| answer.is_large()).count();
-            assert_eq!(share.large_answers, large, "large responses are counted");
-            let parked = [share.parked.len(), streams().filter(|it| it.parked).count()];
-            assert_eq!(parked, [large.saturating_sub(LARGE_SENT_MAX); 2], "the excess is parked");
+            assert_eq!(share.large.count, large, "large responses are counted");
+            let parked = [share.large.parked.len(), streams().filter(|it| it.parked).count()];
+            assert_eq!(parked, [large.saturating_sub(SENT_MAX); 2], "the excess is parked");
             let unsent: usize = answers().map(|it| it.bytes()).sum();
             assert_eq!(self.unsent.bytes[class], unsent, "unsent bytes are counted");
             pieces_bytes += answers().map(|it| it.pieces_bytes()).sum::<usize>();

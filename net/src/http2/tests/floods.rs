@@ -195,7 +195,7 @@ fn small_calls_pass_large_responses() {
         server.receive(NOW, &call(stream, method, message));
         while let Some(Event::Request(id, _)) = server.next_event(NOW) {
             let body = match is_large {
-                true => Body::Lazy(Box::new(Counting(1_000_000))),
+                true => Body::Lazy(Box::new(Counting(20_000))),
                 false => Body::Full(Bytes::from_static(b"small")),
             };
             server.respond(NOW, id, grpc::respond(body));

@@ -18,6 +18,7 @@ A limit applies to each member, and is fixed unless a [flag](configuration.md) i
 column is the error that the request gets. After `too many requests`, retry later.
 ";
 
+const LARGE_RESPONSES: &str = "net/src/http2/connection/large.rs";
 const TOO_MANY_REQUESTS: &str = "`etcdserver: too many requests`.";
 const TOO_MANY_OPERATIONS: &str = "`etcdserver: too many operations in txn request`.";
 
@@ -161,8 +162,10 @@ fn load() -> Vec<Row> {
         row(
             "Unread large responses on one HTTP/2 connection",
             format!(
-                "{} each for lists, gets, transactions, writes and other calls",
-                count(integer("net/src/http2/connection.rs", "LARGE_ANSWERS_MAX"))
+                "{}, or {} beyond the first {}, each for lists, gets, transactions, writes and other calls",
+                count(integer(LARGE_RESPONSES, "LARGE_ANSWERS_MAX")),
+                size(integer(LARGE_RESPONSES, "PARKED_BYTES_MAX")),
+                count(integer(LARGE_RESPONSES, "SENT_MAX")),
             ),
             "Further calls of that kind wait. The other kinds pass.",
         ),
@@ -240,7 +243,7 @@ fn connections() -> Vec<Row> {
         row(
             "Time for which a client reads none of its pending responses",
             duration("net/src/clients/connection.rs", "STALL_MAX"),
-            "The connection is closed. An idle connection has no time limit.",
+            "The connection is closed, or the call canceled. An idle connection has no time limit.",
         ),
         row(
             "Header of an HTTP/1 request",

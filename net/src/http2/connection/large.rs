@@ -1,0 +1,108 @@
+//! Limits the large responses of a connection.
+//!
+//! They are encoded while they are sent, and until then each keeps its records alive, even after a
+//! compaction. A few are sent side by side. The others are *parked*, so that the calls behind them can
+//! begin: most of those turn out to be small.
+
+use std::collections::VecDeque;
+
+use quorra_core::time::{Duration, Instant};
+
+use super::{Connection, Stream};
+use crate::http::Protocol;
+use crate::http2::frame::ErrorCode;
+use crate::http2::sender::Outgoing;
+
+/// Large responses of a class before no further request of it begins.
+const LARGE_ANSWERS_MAX: usize = 1_024;
+/// The same for the size of the parked ones.
+const PARKED_BYTES_MAX: u64 = 256 << 20;
+/// What a response counts whose size is not known.
+const UNKNOWN_BYTES: u64 = 2 << 20;
+/// How many are sent side by side. Each of those holds an encoded piece.
+pub(super) const SENT_MAX: usize = 64;
+/// A response is canceled if its client has left it no window for a minute.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+const IDLE_CHECKS_MAX: u8 = 4;
+
+/// The large responses of one class.
+#[derive(Debug, Default)]
+pub(super) struct Large {
+    /// Including the parked ones.
+    pub(super) count: usize,
+    /// Each one's stream and size, in order.
+    pub(super) parked: VecDeque<(u32, u64)>,
+    parked_bytes: u64,
+}
+
+impl Large {
+    pub(super) fn has_room(&self) -> bool {
+        self.count < LARGE_ANSWERS_MAX && self.parked_bytes < PARKED_BYTES_MAX
+    }
+
+    /// Returns whether the new response is parked.
+    pub(super) fn add(&mut self, id: u32, bytes: Option<u64>) -> bool {
+        self.count += 1;
+        if self.count > SENT_MAX {
+            let bytes = bytes.unwrap_or(UNKNOWN_BYTES);
+            self.parked.push_back((id, bytes));
+            self.parked_bytes += bytes;
+        }
+        self.count > SENT_MAX
+    }
+
+    /// Returns the parked response that takes its place.
+    fn remove(&mut self, id: u32) -> Option<u32> {
+        self.count -= 1;
+        let own = self.parked.iter().position(|(other, _)| *other == id);
+        let (next, bytes) = self.parked.remove(own.unwrap_or(0))?;
+        self.parked_bytes -= bytes;
+        own.is_none().then_some(next)
+    }
+}
+
+/// The next search for stalled responses.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StallCheck {
+    pub(super) at: Instant,
+    /// What the connection had sent at the previous one.
+    data_bytes: u64,
+}
+
+impl Connection {
+    /// A stream was removed. If it was sending a large response, the next parked one begins.
+    pub(super) fn release_place(&mut self, id: u32, stream: &Stream) {
+        if is_large(stream)
+            && let Some(next) = self.shares[stream.class as usize].large.remove(id)
+        {
+            self.streams.get_mut(&next).expect("a parked stream exists").parked = false;
+            self.make_ready(next);
+        }
+    }
+
+    pub(super) fn schedule_stall_check(&mut self, now: Instant) {
+        if self.stall_check.is_none() && self.shares.iter().any(|share| share.large.count > 0) {
+            let (at, data_bytes) = (now + CHECK_INTERVAL, self.sender.data_bytes);
+            self.stall_check = Some(StallCheck { at, data_bytes });
+        }
+    }
+
+    /// A response that waits for a window leaves the output empty, so the socket's own timer misses it.
+    pub(super) fn cancel_stalled(&mut self, now: Instant) {
+        let Some(check) = self.stall_check.take_if(|check| check.at <= now) else { return };
+        let is_stuck = self.sender.window <= 0 && self.sender.data_bytes == check.data_bytes;
+        let mut stalled = Vec::new();
+        for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| is_large(stream)) {
+            let is_idle = is_stuck || stream.window <= 0;
+            stream.idle_checks = if is_idle { stream.idle_checks + 1 } else { 0 };
+            stalled.extend((stream.idle_checks > IDLE_CHECKS_MAX).then_some(*id));
+        }
+        stalled.into_iter().for_each(|id| self.reset(id, ErrorCode::Cancel));
+        self.schedule_stall_check(now);
+        self.pump();
+    }
+}
+
+fn is_large(stream: &Stream) -> bool {
+    stream.outgoing.as_deref().is_some_and(Outgoing::is_large)
+}
