@@ -62,11 +62,14 @@ fn secret(flag: &str, text: &str) -> Option<String> {
 }
 
 fn value(text: &str) -> String {
-    let text = addresses(text);
-    // A query may hold a signature or a token.
-    match text.split_once('?').filter(|(url, _)| url.contains("://")) {
-        Some((url, _)) => format!("{url}?{HIDDEN}"),
-        None => text,
+    // A query may hold a signature or a token. Before an `@`, the `?` may also be part of a password.
+    match text.split_once('?').and_then(|(url, query)| Some((url, url.split_once("://")?.0, query)))
+    {
+        Some((_, scheme, query)) if query.contains('@') => {
+            format!("{}://{HIDDEN}", addresses(scheme))
+        }
+        Some((url, ..)) => format!("{}?{HIDDEN}", addresses(url)),
+        None => addresses(text),
     }
 }
 
@@ -103,6 +106,8 @@ mod tests {
             ("u:p@h:1", "xxxxx@h:1"),
             ("https://u:12/p@h", "https://xxxxx@h"),
             ("http://u:p q@h", "http://xxxxx@h"),
+            ("http://u:p?q@h", "http://xxxxx"),
+            ("http://h:1/?u=a@b&token=t", "http://xxxxx"),
             ("s3://bucket/a@b", "s3://bucket/a@b"),
         ] {
             let line = ["--a".into(), given.into(), format!("--b={given}")];
