@@ -69,7 +69,7 @@ pub(super) struct Machine {
     works: Works,
     /// States that snapshots have taken the place of, while they are taken apart.
     replaced: Vec<State>,
-    /// Leases that were granted or revoked since somebody asked.
+    /// Leases that were granted or revoked since somebody asked, in the term of the last entry.
     changed_leases: Vec<LeaseId>,
     /// Who has logged in, or out, since somebody asked.
     sessions: Vec<Session>,
@@ -220,6 +220,10 @@ impl Machine {
             let applied = self.state.apply(&entry).map_err(|_| next)?;
             bytes += entry.payload.len() + applied.outcome.quoted_bytes();
             directories += applied.directories;
+            // A new leader inherits the leases of earlier terms, also those that it applies only now.
+            if entry.term != self.applied.term {
+                self.changed_leases.clear();
+            }
             self.changed_leases.extend(applied.lease);
             // Whoever logged in before this member's start has to do it again (etcd).
             self.sessions.extend(applied.session.filter(|_| next > self.recovered.index));

@@ -97,6 +97,19 @@ fn a_lease_has_its_whole_time_after_a_change_of_leaders_and_after_a_restart() {
     }
 }
 
+/// The next leader learns only with its own first entry that the grant is committed.
+#[test]
+fn a_lease_that_was_just_granted_gets_an_election_timeout_from_the_next_leader() {
+    let mut cluster = Cluster::started(1);
+    let first = leader(&cluster);
+    grant(&mut cluster, first, Some(LEASE), 10);
+    let second = depose(&mut cluster, first);
+    pass(&mut cluster, milliseconds(10_500));
+    assert_eq!(ask(&mut cluster, second, false).map(|time| time.remaining), Some(0));
+    pass(&mut cluster, milliseconds(700));
+    assert_eq!(ask(&mut cluster, second, false), None);
+}
+
 /// A cluster whose lease of 20 s has a checkpoint of 8 or 9 s.
 fn with_checkpoint(size: u64) -> (Cluster, MemberId) {
     let mut cluster = Cluster::new(size);
