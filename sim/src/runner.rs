@@ -130,15 +130,18 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
 /// Some seeds of the host world and the core world go on in another one, so that their gates cover it.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
-    let next = match options.world {
-        World::Host if seed % 2 == 1 => Some(World::Operator),
-        World::Host if seed.is_multiple_of(4) => Some(World::Import),
-        World::Host => Some(World::Api),
-        World::Core if seed % 10 == 3 => Some(World::Backup),
-        _ => None,
+    let next: &[World] = match options.world {
+        World::Host if seed % 2 == 1 => &[World::Operator, World::Api],
+        World::Host if seed.is_multiple_of(4) => &[World::Import, World::Api],
+        World::Host => &[World::Api],
+        World::Core if seed % 10 == 3 => &[World::Backup],
+        _ => &[],
     };
-    if let Some(world) = next.filter(|_| report.verdict.is_ok()) {
-        let second = live_in(world, seed, options);
+    if report.verdict.is_err() {
+        return report;
+    }
+    for world in next {
+        let second = live_in(*world, seed, options);
         if second.verdict.is_err() {
             return second;
         }

@@ -8,11 +8,11 @@ use quorra_net::proto::insight::{
 };
 use quorra_net::proto::{Declared, KeyValue};
 
+use super::operations::Operation;
 use super::response::{Received, Response, one_of};
 use super::store::Store;
-use super::v3::{Oracle, grpc};
+use super::v3::Oracle;
 use crate::check::{Verdict, require};
-use crate::host_world::talk::{Call, with_prefix};
 
 #[derive(Debug)]
 pub(super) enum Query {
@@ -23,14 +23,23 @@ pub(super) enum Query {
 }
 
 impl Query {
-    pub(super) fn call(&self) -> Call {
-        let (method, message) = match self {
-            Self::Children(it) => ("Children", it.protobuf()),
-            Self::Find(it) => ("Find", it.protobuf()),
-            Self::History(it) => ("History", it.protobuf()),
-            Self::Changes(it) => ("Changes", it.protobuf()),
-        };
-        Call { target: format!("/quorra.Insight/{method}"), ..grpc(method, with_prefix(&message)) }
+    /// See [`super::v3::Request::route`].
+    pub(super) fn route(&self) -> (&'static str, &'static str, &dyn Declared) {
+        match self {
+            Self::Children(it) => ("Insight/Children", "quorra/children", it),
+            Self::Find(it) => ("Insight/Find", "quorra/find", it),
+            Self::History(it) => ("Insight/History", "quorra/history", it),
+            Self::Changes(it) => ("Insight/Changes", "quorra/changes", it),
+        }
+    }
+
+    pub(super) fn operation(&self) -> Operation {
+        match self {
+            Self::Children(ChildrenRequest { prefix, .. })
+            | Self::Find(FindRequest { prefix, .. })
+            | Self::Changes(ChangesRequest { prefix, .. }) => Operation::of_prefix(prefix),
+            Self::History(history) => Operation::read("get", &history.key, &Bytes::new()),
+        }
     }
 }
 
@@ -50,7 +59,7 @@ impl Oracle<'_> {
         }
     }
 
-    fn member(&self) -> String {
+    pub(super) fn member(&self) -> String {
         MemberId(self.ledger.member).to_string()
     }
 
@@ -83,8 +92,12 @@ impl Oracle<'_> {
         let limit = rows_max(request.limit);
         let count = received.as_ref().map_or(0, |it| it.rows.len());
         require(count <= limit, || format!("it has {count} rows"))?;
+        // A call visits 10,000 keys at most, and every 64 bytes that it searches count as one.
+        let is_large = self.states.iter().any(|state| {
+            state.v3.newest().keys.values().map(|kv| 1 + kv.value.len() / 64).sum::<usize>() > 5_000
+        });
         let ends_early = |it: &&FindResponse| {
-            it.after > request.after && (count == limit || request.max_visited > 0)
+            it.after > request.after && (count == limit || request.max_visited > 0 || is_large)
         };
         let after = received.as_ref().ok().filter(ends_early).map(|it| &it.after);
         self.compare(received, |store| {
@@ -168,11 +181,9 @@ impl Oracle<'_> {
 fn child(request: &ChildrenRequest, store: &Store, kv: &KeyValue) -> Option<Row> {
     let name =
         kv.key.strip_prefix(&request.prefix[..]).filter(|name| **name >= request.after[..])?;
-    let (name, delimiter) = (Bytes::copy_from_slice(name), &request.delimiter);
-    // No key has the default delimiter.
-    if let Some(at) =
-        name.get(1..).filter(|_| !delimiter.is_empty()).and_then(|rest| position(rest, delimiter))
-    {
+    let (name, delimiter) = (Bytes::copy_from_slice(name), &request.delimiter[..]);
+    let delimiter = if delimiter.is_empty() { b"/" } else { delimiter };
+    if let Some(at) = name.get(1..).and_then(|rest| position(rest, delimiter)) {
         return Some(Row {
             name: name.slice(..=at + delimiter.len()),
             folder: true,
@@ -194,13 +205,14 @@ fn written(store: &Store, revision: i64) -> impl DoubleEndedIterator<Item = &Key
 
 fn row(store: &Store, kv: &KeyValue) -> Row {
     let KeyValue { mod_revision, version, lease, .. } = *kv;
-    let (size, origin) = (kv.value.len() as i64, store.at(mod_revision).origin);
+    let (size, origin) = (kv.value.len() as i64, &store.at(mod_revision).origin);
     Row {
         mod_revision,
         version,
         lease,
         size,
         time: origin.milliseconds,
+        by: origin.user.as_deref().unwrap_or_default().into(),
         by_cluster: origin.is_expiry,
         ..Row::default()
     }

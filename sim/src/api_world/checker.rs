@@ -1,52 +1,78 @@
-//! Follows the log with the models, and checks each response against them.
-//!
-//! The log only gives the order of the writes. No two waiting writes have the same command, so each
-//! entry belongs to one call, or to the member itself.
+//! The open calls, and the check of each response against the models.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorra_core::raft::{EntryKind, Index};
-use quorra_core::replica::{AutoCompaction, Replica};
+use quorra_core::raft::Index;
+use quorra_core::replica::Replica;
 use quorra_core::store::command::{Body, Command};
+use quorra_core::store::v3::auth::{Access, Refusal};
 use quorra_core::store::v3::{LeaseId, Write};
-use quorra_core::time::WallTime;
+use quorra_net::host::AuditLevel;
+use quorra_net::proto::{AuthenticateResponse, LeaseKeepAliveResponse};
 
-use super::counters::{Counters, DELETES};
+use super::audit::Audit;
+use super::counters::Counters;
 use super::leases::Leases;
 use super::ledger::{Ledger, Sent, State};
-use super::response::Response;
+use super::permissions::{Asking, Judgement, failure};
+use super::response::{Response, one_of, owned};
 use super::schedule::Schedule;
-use super::server::clock;
-use super::store::{Origin, Store};
+use super::server::Peer;
+use super::tokens::{Credential, Tokens};
+use super::v2_watches::V2Watch;
 use super::v3::Oracle;
+use super::validation::{Failure, THROTTLED};
 use super::watches::WatchStream;
-use super::{v2, v3};
+use super::{admin, v2, v3};
+use crate::chance::nanos;
 use crate::check::{Rule, Under, Verdict, Violation, require};
+use crate::faults::Knobs;
 use crate::host_world::talk::{Heard, Token};
+use crate::model::rights::Need;
 
 pub(super) enum Request {
     V2(v2::Request),
+    V2Watch(V2Watch),
     V3(v3::Request),
     Watch(WatchStream),
     KeepAlive,
-    Scrape,
+    /// Of this page.
+    Scrape(&'static str),
 }
 
-/// A call that is open.
 pub(super) struct Call {
     pub(super) request: Request,
-    pub(super) connection: usize,
-    /// The command that it must cause, until that is applied.
+    pub(super) peer: Peer,
+    pub(super) credential: Credential,
+    /// The command that it must cause unless it is rejected, until that is applied.
     pub(super) awaits: Option<Body>,
-    sent: Sent,
-    applied: Option<Command>,
-    response: Response,
+    pub(super) sent: Sent,
+    pub(super) entry: Option<Entry>,
+    pub(super) response: Response,
+}
+
+/// The entry of a write.
+pub(super) struct Entry {
+    pub(super) command: Command,
+    /// The position of the state that it has met.
+    pub(super) before: usize,
+    /// Why it has had no effect, unless that is for the stores to say.
+    pub(super) refusal: Option<Failure>,
 }
 
 impl Call {
+    /// Whether it may stay open for ever.
     pub(super) fn is_stream(&self) -> bool {
-        matches!(self.request, Request::Watch(_) | Request::KeepAlive)
+        matches!(self.request, Request::Watch(_) | Request::KeepAlive | Request::V2Watch(_))
+    }
+
+    /// Whether the member owes it a message.
+    pub(super) fn is_waiting(&self) -> bool {
+        match &self.request {
+            Request::Watch(stream) => stream.is_waiting(),
+            Request::V2Watch(_) => self.response.status == 0,
+            _ => !self.is_stream(),
+        }
     }
 }
 
@@ -55,143 +81,81 @@ pub(super) struct Checker {
     pub(super) leases: Leases,
     pub(super) schedule: Schedule,
     pub(super) counters: Counters,
+    pub(super) tokens: Tokens,
+    pub(super) audit: Audit,
     pub(super) calls: BTreeMap<Token, Call>,
+    /// If a scene wants them, the calls that are over, and since when.
+    pub(super) finished: Option<BTreeMap<Token, (u64, Call)>>,
+    /// A scene has caused an overload, and checks itself which requests are refused for it.
+    pub(super) is_overloaded: bool,
     /// The commands that are not applied yet, and when they were proposed.
     pub(super) proposed: VecDeque<(Index, u64, Command)>,
-    last_read: Index,
+    pub(super) last_read: Index,
+    /// The first entry of the member's term, until that is applied.
+    pub(super) term_start: Option<Index>,
+    /// The random part of each simple token.
+    pub(super) letters: BTreeSet<String>,
 }
 
 impl Checker {
-    pub(super) fn new(compaction: AutoCompaction) -> Self {
-        let ledger = Ledger { states: vec![State::default()], ..Ledger::default() };
-        let (leases, counters, calls, proposed, last_read) = Default::default();
-        let schedule = Schedule { compaction, since: 0 };
-        Self { ledger, leases, schedule, counters, calls, proposed, last_read }
+    pub(super) fn new(knobs: &Knobs, token_ttl: Option<u64>, level: Option<AuditLevel>) -> Self {
+        Self {
+            ledger: Ledger {
+                states: vec![State::default()],
+                v2_history: knobs.v2_history_events as u64,
+                ..Ledger::default()
+            },
+            leases: Leases::new(
+                nanos(knobs.election_timeout),
+                knobs.lease_checkpoint_interval.map(nanos),
+            ),
+            schedule: Schedule {
+                compaction: knobs.auto_compaction,
+                heartbeat_interval: nanos(knobs.heartbeat_interval),
+                since: 0,
+            },
+            counters: Counters::default(),
+            tokens: Tokens::new(token_ttl),
+            audit: Audit::new(level),
+            calls: BTreeMap::new(),
+            finished: None,
+            is_overloaded: false,
+            proposed: VecDeque::new(),
+            last_read: Index(0),
+            term_start: None,
+            letters: BTreeSet::new(),
+        }
     }
 
     pub(super) fn open(
         &mut self,
         token: Token,
-        connection: usize,
+        (peer, mut credential): (Peer, Credential),
         request: Request,
         awaits: Option<Body>,
     ) {
+        credential.is_expired = credential.token.is_some_and(|shown| {
+            let mut users = self.calls.values().map(|call| call.credential);
+            self.tokens.is_expired(shown, self.ledger.now)
+                && !users.any(|it| it.token == Some(shown) && !it.is_expired)
+        });
         let (sent, response) = (self.ledger.sent_now(), Response::default());
-        self.calls
-            .insert(token, Call { request, connection, awaits, sent, applied: None, response });
+        let call = Call { request, peer, credential, awaits, sent, entry: None, response };
+        self.calls.insert(token, call);
     }
 
-    /// Reads the entries that a turn has appended, and applies those that it has applied.
-    pub(super) fn follow(&mut self, replica: &Replica) -> Verdict {
-        let status = replica.status();
-        (self.ledger.member, self.ledger.term) = (status.member.0, status.term.0);
-        self.ledger.commit_index = status.commit_index.0;
-        while self.last_read < replica.raft().last().index {
-            self.last_read = self.last_read.next();
-            let entry = replica.raft().entry(self.last_read).expect("a new entry is in memory");
-            if entry.kind != EntryKind::Empty {
-                let command = Command::decode(entry.payload.clone())
-                    .map_err(|it| Violation(it.to_string()))?;
-                self.proposed.push_back((entry.index, self.ledger.now, command));
-            }
+    /// The client no longer waits for a call.
+    pub(super) fn abandon(&mut self, token: Token) {
+        let call = self.calls.remove(&token).expect("the call is open");
+        self.tokens.on_use(call.credential, None, self.ledger.now);
+        if matches!(call.request, Request::KeepAlive) {
+            self.leases.abandon_renewals(self.ledger.now);
         }
-        let applied = self.proposed.partition_point(|(index, ..)| *index <= status.applied_index);
-        for (index, time, command) in Vec::from_iter(self.proposed.drain(..applied)) {
-            self.ledger.visible = self.ledger.states.len() - 1;
-            self.apply(index, time, &command)?;
-        }
-        if !replica.state().is_blocked() {
-            self.ledger.visible = self.ledger.states.len() - 1;
-        }
-        if !replica.state().has_work() {
-            self.ledger.watchable = self.ledger.newest().v3.revision();
-        }
-        Ok(())
+        self.audit.on_abandoned(token, &call, &self.ledger);
     }
 
-    /// Finds the call that has caused a command, and fixes the state in which it runs.
-    fn assign(&mut self, command: &Command) -> Option<Token> {
-        let find = |body: &Body| self.calls.iter().find(|(_, it)| it.awaits.as_ref() == Some(body));
-        let (&token, _) = find(&command.body).or_else(|| match command.body {
-            // An ID that the member chooses is positive, and has never been used.
-            Body::LeaseGrant { lease: LeaseId(id @ 1..), ttl } if !self.leases.was_granted(id) => {
-                find(&Body::LeaseGrant { lease: LeaseId(0), ttl })
-            }
-            _ => None,
-        })?;
-        let call = self.calls.get_mut(&token)?;
-        (call.awaits, call.applied) = (None, Some(command.clone()));
-        call.sent.state = self.ledger.states.len() - 1;
-        Some(token)
-    }
-
-    fn apply(&mut self, index: Index, proposed: u64, command: &Command) -> Verdict {
-        let mut state =
-            State { time: self.ledger.now, index: index.0, ..self.ledger.newest().clone() };
-        if matches!(command.body, Body::V2(_) | Body::V2Sync) {
-            check_stamp(command.stamp, proposed)?;
-        } else {
-            let is_expiry = matches!(command.body, Body::LeaseRevoke { expired: Some(_), .. });
-            Rc::make_mut(&mut state.v3).origin =
-                Origin { milliseconds: command.stamp.0 / 1_000_000, is_expiry };
-        }
-        let request = self.assign(command).map(|token| &self.calls[&token].request);
-        match (&command.body, request) {
-            (_, Some(Request::V3(v3::Request::Op(op)))) => {
-                if let Ok(response) = Rc::make_mut(&mut state.v3).execute(op) {
-                    self.counters.on_v3_write(&response);
-                }
-            }
-            (&Body::V3(Write::Compact { revision, .. }), _) => {
-                if request.is_none() {
-                    self.schedule.on_compaction(&self.ledger, revision, proposed)?;
-                }
-                // An error is compared when the response arrives.
-                _ = Rc::make_mut(&mut state.v3).compact(revision);
-            }
-            (&Body::LeaseGrant { lease: LeaseId(id), ttl }, Some(_)) => {
-                if *Rc::make_mut(&mut state.v3).leases.entry(id).or_insert(index) == index {
-                    self.leases.on_grant(index, id, ttl, self.ledger.now);
-                    self.counters.add("etcd_debugging_lease_granted_total", 1);
-                }
-            }
-            (Body::LeaseRevoke { lease, .. }, Some(_)) => self.revoke(&mut state.v3, lease.0),
-            (Body::LeaseRevoke { lease, expired: Some(granted) }, None) => {
-                self.leases.on_expiry(*granted, proposed)?;
-                if state.v3.leases.get(&lease.0) == Some(granted) {
-                    self.revoke(&mut state.v3, lease.0);
-                }
-            }
-            (Body::V2(write), Some(_)) => {
-                let outcome = Rc::make_mut(&mut state.v2).apply(write, command.stamp);
-                self.counters.on_v2_write(write.action(), outcome.err().map(|error| error.kind));
-            }
-            (Body::V2Sync, _) => {
-                // Readers may see the keys expire one by one.
-                while Rc::make_mut(&mut state.v2).expire(command.stamp).is_some() {
-                    self.counters.add("expireCount", 1);
-                    self.ledger.states.push(state.clone());
-                }
-            }
-            (Body::Membership(_) | Body::Publish { .. } | Body::ClusterVersion(_), _) => {
-                Rc::make_mut(&mut state.v2).touch();
-            }
-            (Body::ClusterKey(_) | Body::FormatLevel(_) | Body::LeaseCheckpoint(_), _) => {}
-            (body, _) => {
-                return Err(Rule::AppliedOnce
-                    .broken(&format!("m0 applies {body:?}, which no call explains")));
-            }
-        }
-        self.ledger.states.push(state);
-        Ok(())
-    }
-
-    fn revoke(&mut self, store: &mut Rc<Store>, id: i64) {
-        let keys = store.attached(id).len();
-        if Rc::make_mut(store).revoke(id).is_ok() {
-            self.counters.add("etcd_debugging_lease_revoked_total", 1);
-            self.counters.add(DELETES, keys);
-        }
+    pub(super) fn asking(&self, credential: Credential) -> Asking<'_> {
+        Asking { ledger: &self.ledger, tokens: &self.tokens, credential }
     }
 
     pub(super) fn on_heard(&mut self, heard: Heard, replica: &Replica) -> Verdict {
@@ -204,14 +168,20 @@ impl Checker {
         match heard {
             Heard::Head(_, status, fields) => {
                 (call.response.status, call.response.fields) = (status, fields);
+                call.response.fails_at_once = status >= 400 || call.response.error().is_some();
+                of_call(token, self.check_head(token, &mut call))?;
             }
             Heard::Body(_, bytes) => {
                 call.response.body.extend_from_slice(&bytes);
-                of_call(token, self.check_messages(&mut call))?;
+                of_call(token, self.check_messages(token, &mut call))?;
             }
             Heard::End(_, trailers) => {
                 call.response.fields.extend(trailers);
-                return of_call(token, self.check_response(call, replica));
+                of_call(token, self.check_response(token, &call, replica))?;
+                if let Some(finished) = &mut self.finished {
+                    finished.insert(token, (self.ledger.now, call));
+                }
+                return Ok(());
             }
             Heard::Cancelled(_) | Heard::Last => {}
         }
@@ -219,55 +189,144 @@ impl Checker {
         Ok(())
     }
 
-    fn check_messages(&mut self, Call { request, response, .. }: &mut Call) -> Verdict {
-        match request {
-            Request::Watch(stream) => response
-                .messages()?
-                .iter()
-                .try_for_each(|it| stream.on_response(it, &self.ledger))
-                .under(Rule::Watch),
-            Request::KeepAlive => response
-                .messages()?
-                .iter()
-                .try_for_each(|it| self.leases.on_renewal(it, &self.ledger)),
-            _ => Ok(()),
+    fn check_head(&mut self, token: Token, call: &mut Call) -> Verdict {
+        if let Request::V2Watch(watch) = &mut call.request {
+            watch.on_head(&call.response, &self.ledger, call.sent).under(Rule::Watch)?;
+        }
+        if call.is_stream() && call.response.status == 200 {
+            self.audit.on_stream(token, call, &self.ledger);
+        }
+        Ok(())
+    }
+
+    fn check_messages(&mut self, token: Token, call: &mut Call) -> Verdict {
+        let asking =
+            Asking { ledger: &self.ledger, tokens: &self.tokens, credential: call.credential };
+        match &mut call.request {
+            Request::Watch(stream) => {
+                for message in call.response.messages()? {
+                    let created = stream.on_response(&message, asking, self.is_overloaded);
+                    if let Some(created) = created.under(Rule::Watch)? {
+                        self.audit.on_watch(token, call.peer, asking, &created);
+                    }
+                }
+            }
+            Request::V2Watch(watch) if call.response.status == 200 => {
+                watch.on_body(&mut call.response.body, &self.ledger).under(Rule::Watch)?;
+            }
+            Request::KeepAlive => {
+                for message in call.response.messages::<LeaseKeepAliveResponse>()? {
+                    self.check_renewal(call.credential, &None)?;
+                    self.leases.on_renewal(&message, &self.ledger)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Judges the oldest request in flight on the keep-alive stream, which has got this error or none.
+    fn check_renewal(&self, credential: Credential, error: &Option<(u64, String)>) -> Verdict {
+        let Some(&(id, sent)) = self.leases.renewals.front() else { return one_of(error, [None]) };
+        let needs = [if id == 0 { Need::Name } else { Need::Lease(LeaseId(id), Access::Write) }];
+        let authorize = |caller: &_, state: &State| state.judge(caller, &needs);
+        let judgement = self.asking(credential).judge(sent, true, authorize);
+        match error {
+            Some(error) => {
+                require(judgement.explains(error, &self.ledger, sent, authorize), || {
+                    format!("the stream ends with {error:?}")
+                })
+            }
+            None => check_permitted(&judgement, error),
         }
     }
 
-    fn check_response(&mut self, call: Call, replica: &Replica) -> Verdict {
-        let Call { request, awaits, sent, applied, mut response, .. } = call;
-        require(awaits.is_none(), || {
-            format!(
-                "a valid write ends without an entry: {:?} {:?}",
-                response.fields, response.body
-            )
-        })?;
-        let (ledger, leases) = (&self.ledger, &self.leases);
-        let states = if applied.is_some() { &ledger.since(sent)[..1] } else { ledger.since(sent) };
-        let command = applied.as_ref().map(|it| &it.body);
-        if let Some(&Body::V3(Write::Compact { revision, physical: true })) = command {
-            let store = replica.state().v3();
-            let is_own = store.compact_revision() == revision
-                && states[0].v3.as_ref().clone().compact(revision).is_ok();
-            require(!(is_own && store.is_compacting()), || {
-                "a physical compaction is not finished".into()
-            })?;
-        }
-        match request {
+    fn check_response(&mut self, token: Token, call: &Call, replica: &Replica) -> Verdict {
+        let (error, mut is_identified) = (call.response.error(), false);
+        let is_excused =
+            self.is_overloaded && call.entry.is_none() && is_refused_for_load(&call.response);
+        match &call.request {
+            _ if is_excused => {}
             Request::V3(request) => {
-                Oracle { ledger, leases, sent, states, command }.check(&request, &mut response)
+                self.check_v3(request, call, replica)?;
+                is_identified = request.has_caller()
+                    && self.asking(call.credential).is_enabled_since(call.sent)
+                    && error != Some(owned(failure(Refusal::UnknownToken)));
+                if let (v3::Request::Admin(admin::Request::LogIn(_)), None) = (request, &error) {
+                    let login = call.response.clone().unary::<AuthenticateResponse>()?;
+                    self.tokens.on_token(login.unwrap_or_default().token);
+                }
             }
             Request::V2(request) => {
-                request.check(&response, ledger, sent, states, applied.map(|it| it.stamp))
+                check_entry(call)?;
+                let stamp = call.entry.as_ref().map(|entry| entry.command.stamp);
+                let states = match &call.entry {
+                    Some(entry) => &self.ledger.states[entry.before..=entry.before],
+                    None => self.ledger.since(call.sent),
+                };
+                request.check(&call.response, &self.ledger, call.sent, states, stamp)?;
             }
-            Request::Scrape => {
-                self.counters.on_page(&response.body);
-                Ok(())
+            Request::V2Watch(watch) => {
+                watch.on_end(&call.response, &self.ledger, call.sent).under(Rule::Watch)?;
+            }
+            Request::Scrape(_) => self.counters.on_page(&call.response.body),
+            Request::KeepAlive if error.is_some() => {
+                self.check_renewal(call.credential, &error)?;
+                self.leases.abandon_renewals(self.ledger.now);
             }
             Request::Watch(_) | Request::KeepAlive => {
-                Err(Rule::Answered.broken(&format!("the stream ends with {:?}", response.fields)))
+                return Err(Rule::Answered.broken(&format!("the stream ends with {error:?}")));
             }
         }
+        self.tokens.on_use(
+            call.credential,
+            is_identified.then_some(call.sent.time),
+            self.ledger.now,
+        );
+        if call.is_stream() {
+            if call.response.status != 200 {
+                self.audit.on_stream(token, call, &self.ledger);
+            }
+            return Ok(());
+        }
+        let asking =
+            Asking { ledger: &self.ledger, tokens: &self.tokens, credential: call.credential };
+        self.audit.on_response(token, call, asking, is_identified)
+    }
+
+    fn check_v3(&self, request: &v3::Request, call: &Call, replica: &Replica) -> Verdict {
+        let (ledger, error) = (&self.ledger, call.response.error());
+        let mut sent = call.sent;
+        let judgement;
+        let states = if let Some(entry) = &call.entry {
+            if let Some(refusal) = entry.refusal {
+                return one_of(&error, [Some(owned(refusal))]);
+            }
+            sent.state = entry.before;
+            check_physical(&entry.command.body, &ledger.states[entry.before], replica)?;
+            &ledger.states[entry.before..=entry.before]
+        } else if request.has_caller() {
+            let authorize = |caller: &_, state: &_| request.authorize(caller, state);
+            judgement =
+                self.asking(call.credential).judge(sent, request.is_judged_early(), authorize);
+            if call.response.fails_at_once
+                && error.as_ref().is_some_and(|it| judgement.explains(it, ledger, sent, authorize))
+            {
+                return Ok(());
+            }
+            check_permitted(&judgement, &error)?;
+            check_entry(call)?;
+            &judgement.permitted
+        } else {
+            ledger.since(sent)
+        };
+        if let Err(failure) = request.validate() {
+            return one_of(&error, [Some(owned(failure))]);
+        }
+        let (leases, tokens) = (&self.leases, &self.tokens);
+        let command = call.entry.as_ref().map(|entry| &entry.command.body);
+        Oracle { ledger, leases, tokens, sent, states, command }
+            .check(request, &mut call.response.clone())
     }
 
     pub(super) fn check_overdue(&self) -> Verdict {
@@ -277,26 +336,52 @@ impl Checker {
 
     /// The member is idle, and was so during a scrape and a progress request on each stream.
     pub(super) fn check_idle(&self) -> Verdict {
-        let (mut streams, mut watchers) = (0, 0);
+        let (mut streams, mut watchers, mut v2_watchers) = (0, 0, 0);
         for (token, call) in &self.calls {
-            if let Request::Watch(stream) = &call.request {
-                of_call(*token, stream.check_complete(&self.ledger).under(Rule::Watch))?;
-                (streams, watchers) = (streams + 1, watchers + stream.watchers());
+            match &call.request {
+                Request::Watch(stream) => {
+                    of_call(*token, stream.check_complete(&self.ledger).under(Rule::Watch))?;
+                    (streams, watchers) = (streams + 1, watchers + stream.watches().count());
+                }
+                Request::V2Watch(watch) => {
+                    of_call(*token, watch.check_complete(&self.ledger).under(Rule::Watch))?;
+                    v2_watchers += usize::from(watch.is_registered());
+                }
+                _ => {}
             }
         }
-        self.counters.check(&self.ledger.newest().v3, streams, watchers)
+        self.counters.check(&self.ledger.newest().v3, streams, [watchers, v2_watchers])
     }
 }
 
-/// v2 TTLs count from the time in the entry, so that must be the true time.
-fn check_stamp(stamp: WallTime, proposed: u64) -> Verdict {
-    let error = stamp.0 - clock(proposed).wall.0;
-    let rule = if error > 0 { Rule::KeyTtl } else { Rule::KeyEnds };
-    rule.require(error == 0, || format!("the time in an entry of m0 is off by {error} ns"))
+/// Whether a request is rejected for a full queue, a client's limit, or the memory limit.
+pub(super) fn is_refused_for_load(response: &Response) -> bool {
+    response.has_error(THROTTLED.1) || response.has_error("has reached its memory limit")
+}
+
+/// The call has not ended with one of the judgement's refusals.
+fn check_permitted(judgement: &Judgement, error: &Option<(u64, String)>) -> Verdict {
+    Rule::Permission.require(!judgement.permitted.is_empty(), || {
+        format!("it has the error {error:?}, but the model gives one of {:?}", judgement.refusals)
+    })
+}
+
+fn check_entry(Call { awaits, response, .. }: &Call) -> Verdict {
+    require(awaits.is_none(), || {
+        format!("a valid write ends without an entry: {:?} {:?}", response.fields, response.body)
+    })
+}
+
+fn check_physical(command: &Body, before: &State, replica: &Replica) -> Verdict {
+    let &Body::V3(Write::Compact { revision, physical: true }) = command else { return Ok(()) };
+    let store = replica.state().v3();
+    let is_own = store.compact_revision() == revision
+        && before.v3.as_ref().clone().compact(revision).is_ok();
+    require(!(is_own && store.is_compacting()), || "a physical compaction is not finished".into())
 }
 
 /// Names the call in a violation.
-fn of_call(token: Token, verdict: Verdict) -> Verdict {
+fn of_call(token: Token, verdict: Result<(), Violation>) -> Verdict {
     verdict.under(Rule::Explained).map_err(|it| {
         Violation(it.0.replacen('\n', &format!("\nm0 responds to call {token}: "), 1))
     })

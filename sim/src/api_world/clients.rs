@@ -8,7 +8,10 @@ use quorra_net::proto::{self, Declared, RequestOpKind as Op, WatchRequest, Watch
 use super::browsing::Query;
 use super::checker::Request;
 use super::counters::PAGES;
+
 use super::session::Session;
+use super::tokens::Credential;
+use super::v2_watches::V2Watch;
 use super::validation::TXN_OPS_MAX;
 use super::watches::WatchStream;
 use super::{MILLISECOND, SECOND, v2, v3};
@@ -19,12 +22,20 @@ use crate::host_world::process::host_options;
 use crate::host_world::protocol::Talk;
 use crate::host_world::talk::{Call, Token};
 
-/// So many connections speak gRPC, and as many after them speak HTTP/1.1.
-const CONNECTIONS: usize = 2;
+/// So many connections speak HTTP/2, and as many after them speak HTTP/1.1.
+pub(super) const CONNECTIONS: usize = 2;
 /// Below the member's `--max-request-bytes`.
 const REQUEST_BYTES_MAX: usize = 60_000;
 
-#[derive(Clone, Copy, Debug)]
+/// Where a call is sent, and with which token.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Client {
+    pub(super) connection: usize,
+    pub(super) token: Option<usize>,
+    pub(super) prefers_json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Put,
     /// Puts many keys, so that later requests take several slices.
@@ -40,6 +51,12 @@ pub(super) enum Activity {
     KeepAlive,
     Watch,
     V2,
+    V2Watch,
+    /// Reads or changes users and roles.
+    Auth,
+    LogIn,
+    Alarm,
+    Limit,
     Cancel,
     /// Stops reading from a connection for a while.
     Stall,
@@ -47,7 +64,7 @@ pub(super) enum Activity {
 
 impl Activity {
     /// Each with its usual weight.
-    pub(super) const ALL: [(Self, usize); 15] = [
+    pub(super) const ALL: [(Self, usize); 20] = [
         (Self::Put, 5),
         (Self::Fill, 2),
         (Self::Range, 4),
@@ -61,6 +78,11 @@ impl Activity {
         (Self::KeepAlive, 1),
         (Self::Watch, 5),
         (Self::V2, 10),
+        (Self::V2Watch, 3),
+        (Self::Auth, 8),
+        (Self::LogIn, 2),
+        (Self::Alarm, 2),
+        (Self::Limit, 1),
         (Self::Cancel, 1),
         (Self::Stall, 1),
     ];
@@ -70,6 +92,7 @@ impl Activity {
             Self::Compact => Some(Part::Compaction),
             Self::Lease | Self::KeepAlive => Some(Part::Leases),
             Self::Watch => Some(Part::V3Watchers),
+            Self::V2Watch => Some(Part::V2Watchers),
             _ => None,
         }
     }
@@ -77,22 +100,56 @@ impl Activity {
 
 impl Session<'_> {
     pub(super) fn connect(&mut self) {
-        for _ in 0..CONNECTIONS {
+        let now = self.now();
+        for connection in 0..2 * CONNECTIONS {
             let mut habits = Habits::draw(&mut self.world.chance);
             // The pings of a client that reads late would count as too many.
             habits.pings = false;
-            self.server.connect(Talk::http2(habits));
+            let talk = match connection < CONNECTIONS {
+                true => Talk::http2(habits),
+                false => Talk::Http1(Default::default()),
+            };
+            self.server.connect(
+                talk,
+                self.world.setup.certificate.filter(|_| connection == 1),
+                now,
+            );
         }
-        (0..CONNECTIONS).for_each(|_| self.server.connect(Talk::Http1(Default::default())));
-        self.open_stream("Lease/LeaseKeepAlive", Request::KeepAlive);
-        (0..CONNECTIONS).for_each(|_| self.open_watch_stream());
     }
 
     pub(super) fn act(&mut self, activity: Activity) {
-        if activity.part().is_some_and(|part| !self.world.swarm.has(part)) {
+        let is_missing = activity.part().is_some_and(|part| !self.world.swarm.has(part));
+        if is_missing || !self.world.setup.allows(activity) {
             return;
         }
-        let request = match activity {
+        match activity {
+            Activity::KeepAlive => self.renew(),
+            Activity::Watch => self.watch(),
+            Activity::V2 => {
+                let request = v2::Request::draw(
+                    &mut self.world.generator,
+                    &self.world.checker.ledger.newest().v2,
+                );
+                self.send_v2(request);
+            }
+            Activity::V2Watch => {
+                let request =
+                    v2::Request::draw_watch(&mut self.world.generator, &self.world.checker.ledger);
+                self.send_v2(request);
+            }
+            Activity::Cancel => self.cancel(),
+            Activity::Stall => self.stall(),
+            _ => {
+                let Some(request) = self.draw_v3(activity) else { return };
+                let client = self.draw_client(matches!(request, v3::Request::Admin(_)));
+                self.send_v3_as(client, request);
+            }
+        }
+    }
+
+    /// The request of an activity that makes one v3 call.
+    pub(super) fn draw_v3(&mut self, activity: Activity) -> Option<v3::Request> {
+        Some(match activity {
             Activity::Put => v3::Request::Op(Op::Put(self.draw())),
             Activity::Fill => v3::Request::Op(Op::Txn(self.fill())),
             Activity::Range => v3::Request::Op(Op::Range(self.draw())),
@@ -101,7 +158,7 @@ impl Session<'_> {
             Activity::Txn => v3::Request::Op(Op::Txn(self.draw())),
             // It would hide whether the member compacts by itself.
             Activity::Compact if self.world.swarm.knobs.auto_compaction != AutoCompaction::Off => {
-                return;
+                return None;
             }
             Activity::Compact => v3::Request::Compact(self.draw()),
             Activity::Hash => v3::Request::HashKv(self.draw()),
@@ -117,22 +174,15 @@ impl Session<'_> {
                 6..8 => v3::Request::TimeToLive(self.draw()),
                 _ => v3::Request::Leases(self.draw()),
             },
-            Activity::KeepAlive => return self.renew(),
-            Activity::Watch => return self.watch(),
-            Activity::V2 => {
-                let request = v2::Request::draw(
-                    &mut self.world.generator,
-                    &self.world.checker.ledger.newest().v2,
-                );
-                return self.send_v2(request);
-            }
-            Activity::Cancel => return self.cancel(),
-            Activity::Stall => return self.stall(),
-        };
-        self.send_v3(request);
+            Activity::Auth => v3::Request::Admin(self.draw_auth()),
+            Activity::LogIn => v3::Request::Admin(self.draw_login()),
+            Activity::Alarm => v3::Request::Admin(self.draw_alarm()),
+            Activity::Limit => v3::Request::Admin(self.draw_limit()),
+            _ => return None,
+        })
     }
 
-    fn draw<M: Declared + Default>(&mut self) -> M {
+    pub(super) fn draw<M: Declared + Default>(&mut self) -> M {
         self.world.generator.message(&self.world.checker.ledger.newest().v3)
     }
 
@@ -146,73 +196,108 @@ impl Session<'_> {
         proto::TxnRequest { success: success.collect(), ..Default::default() }
     }
 
-    pub(super) fn send_v3(&mut self, request: v3::Request) {
+    fn draw_client(&mut self, prefers_root: bool) -> Client {
+        let prefers_json = self.world.chance.per_mille(200);
+        let connection = self.world.chance.index(CONNECTIONS * (1 + usize::from(prefers_json)));
+        Client { connection, token: self.draw_token(prefers_root), prefers_json }
+    }
+
+    /// Returns none if it is not sent.
+    pub(super) fn send_v3_as(&mut self, client: Client, request: v3::Request) -> Option<Token> {
         // etcd's shortest TTL is one and a half election timeouts, rounded up.
         let ttl_min = (nanos(self.world.swarm.knobs.election_timeout) * 3 / 2).div_ceil(SECOND);
-        let (call, command) =
-            (request.call(self.world.chance.per_mille(200)), request.command(ttl_min as i64));
-        self.send(&call, Request::V3(request), command);
+        let (call, command) = (request.call(client.prefers_json), request.command(ttl_min as i64));
+        self.send(client, call, Request::V3(request), command)
     }
 
     pub(super) fn send_v2(&mut self, request: v2::Request) {
+        let connection = self.world.chance.index(2 * CONNECTIONS);
+        self.send_v2_on(connection, request);
+    }
+
+    pub(super) fn send_v2_on(&mut self, connection: usize, request: v2::Request) -> Option<Token> {
         let (call, command) =
             (request.call(self.world.chance.per_mille(500)), request.write().map(Body::V2));
-        self.send(&call, Request::V2(request), command);
+        let request = match request.is_watch() {
+            true => Request::V2Watch(V2Watch::new(request)),
+            false => Request::V2(request),
+        };
+        self.send(Client { connection, ..Client::default() }, call, request, command)
     }
 
     pub(super) fn scrape(&mut self) {
-        for target in PAGES.map(String::from) {
+        for page in PAGES {
             let call = Call {
                 method: "GET",
-                target,
+                target: page.into(),
                 media: "text/plain",
                 authorization: None,
                 body: Bytes::new(),
             };
-            self.send(&call, Request::Scrape, None);
+            let connection = self.world.chance.index(2 * CONNECTIONS);
+            self.send(
+                Client { connection, ..Client::default() },
+                call,
+                Request::Scrape(page),
+                None,
+            );
         }
     }
 
-    fn send(&mut self, call: &Call, request: Request, command: Option<Body>) {
+    fn send(
+        &mut self,
+        client: Client,
+        mut call: Call,
+        request: Request,
+        command: Option<Body>,
+    ) -> Option<Token> {
         let is_ambiguous =
             command.is_some() && self.world.checker.calls.values().any(|it| it.awaits == command);
         if is_ambiguous || call.body.len() > REQUEST_BYTES_MAX {
-            return;
+            return None;
         }
-        let first = if call.media == "application/grpc" { 0 } else { CONNECTIONS };
-        let (token, connection) =
-            (self.world.next_token(), first + self.world.chance.index(CONNECTIONS));
+        let is_grpc = call.media == "application/grpc";
+        // A watch would block all later requests of an HTTP/1.1 connection.
+        let needs_http2 = is_grpc || matches!(request, Request::V2Watch(_));
+        let is_http1 = matches!(self.server.connections[client.connection].talk, Talk::Http1(_));
+        let connection = client.connection - if needs_http2 && is_http1 { CONNECTIONS } else { 0 };
+        let (token, peer) = (self.world.next_token(), self.server.connections[connection].peer);
+        let credential =
+            Credential { token: client.token, is_expired: false, certificate: peer.certificate };
+        call.authorization =
+            client.token.map(|it| self.world.checker.tokens.issued[it].text.clone());
         match &request {
-            Request::V3(request) => self.world.note(token, request),
-            _ => self.world.note(token, call),
+            Request::V3(request) => self.world.note(token, &(peer, &call.authorization, request)),
+            _ => self.world.note(token, &(peer, &call)),
         }
         self.world.trace.count("generated calls");
-        self.server.connections[connection].talk.ask(token, call);
-        self.world.checker.open(token, connection, request, command);
-    }
-
-    fn open_watch_stream(&mut self) {
-        let interval = host_options(0, 0, &self.world.swarm.knobs).v3.progress_interval;
-        self.open_stream("Watch/Watch", Request::Watch(WatchStream::new(nanos(interval))));
-    }
-
-    fn open_stream(&mut self, method: &str, request: Request) {
-        let (token, connection) = (self.world.next_token(), self.world.chance.index(CONNECTIONS));
-        if let Talk::Http2(talk) = &mut self.server.connections[connection].talk {
-            talk.open(token, &v3::grpc(method, Bytes::new()));
+        match (&mut self.server.connections[connection].talk, &request) {
+            (Talk::Http2(talk), Request::Watch(_) | Request::KeepAlive) => talk.open(token, &call),
+            (talk, _) => talk.ask(token, &call),
         }
-        self.world.checker.open(token, connection, request, None);
+        self.world.checker.open(token, (peer, credential), request, command);
+        Some(token)
+    }
+
+    pub(super) fn open_watch_stream(&mut self, client: Client) -> Token {
+        let interval = host_options(0, 0, &self.world.swarm.knobs).v3.progress_interval;
+        self.open_stream(client, "Watch/Watch", Request::Watch(WatchStream::new(nanos(interval))))
+    }
+
+    fn open_stream(&mut self, client: Client, method: &str, request: Request) -> Token {
+        let call = v3::grpc(format!("/etcdserverpb.{method}"), Bytes::new());
+        self.send(client, call, request, None).expect("a stream has no command")
     }
 
     fn say(&mut self, token: Token, message: &impl Declared) {
         self.world.note(token, message);
-        let connection = self.world.checker.calls[&token].connection;
+        let connection = self.world.checker.calls[&token].peer.connection;
         if let Talk::Http2(talk) = &mut self.server.connections[connection].talk {
             talk.say(token, &message.protobuf());
         }
     }
 
-    fn tokens(&self, is_wanted: impl Fn(&Request) -> bool) -> Vec<Token> {
+    pub(super) fn tokens(&self, is_wanted: impl Fn(&Request) -> bool) -> Vec<Token> {
         let calls = self.world.checker.calls.iter();
         calls.filter(|(_, call)| is_wanted(&call.request)).map(|(token, _)| *token).collect()
     }
@@ -223,17 +308,33 @@ impl Session<'_> {
     }
 
     fn renew(&mut self) {
-        let token = self.tokens(|it| matches!(it, Request::KeepAlive))[0];
+        let client = self.draw_client(false);
         for _ in 0..self.batch() {
-            let request: proto::LeaseKeepAliveRequest = self.draw();
-            self.say(token, &request);
-            let checker = &mut self.world.checker;
-            checker.leases.renewals.push_back((request.id, checker.ledger.sent_now()));
+            let request = self.draw();
+            self.renew_as(client, &request);
         }
     }
 
+    /// The client counts only if no keep-alive stream is open. A denial ends the stream.
+    pub(super) fn renew_as(&mut self, client: Client, request: &proto::LeaseKeepAliveRequest) {
+        let open = self.tokens(|it| matches!(it, Request::KeepAlive)).pop();
+        let token = open.unwrap_or_else(|| {
+            self.open_stream(client, "Lease/LeaseKeepAlive", Request::KeepAlive)
+        });
+        self.say(token, request);
+        let checker = &mut self.world.checker;
+        checker.leases.on_request(request.id, &checker.ledger);
+    }
+
     fn watch(&mut self) {
-        let streams = self.tokens(|it| matches!(it, Request::Watch(_)));
+        let mut streams = self.tokens(|it| matches!(it, Request::Watch(_)));
+        // A stream keeps its token, so clients with users open new ones more often.
+        if streams.len() < CONNECTIONS
+            || self.world.setup.has_users && self.world.chance.per_mille(150)
+        {
+            let client = self.draw_client(false);
+            streams = vec![self.open_watch_stream(client)];
+        }
         let token = self.world.chance.pick(&streams);
         for _ in 0..self.batch() {
             let request = self.draw();
@@ -250,7 +351,7 @@ impl Session<'_> {
         }
     }
 
-    fn send_watch(&mut self, token: Token, request: WatchRequest) {
+    pub(super) fn send_watch(&mut self, token: Token, request: WatchRequest) {
         self.say(token, &request);
         let checker = &mut self.world.checker;
         if let Some(Request::Watch(stream)) =
@@ -260,16 +361,22 @@ impl Session<'_> {
         }
     }
 
-    /// Cancels a read, a write that is being applied, or a watch stream.
+    /// Cancels a read, a login, a write that is being applied, or a watch.
     fn cancel(&mut self) {
-        let tokens = self.tokens(|it| matches!(it, Request::V3(_) | Request::Watch(_)));
-        let token = self.world.chance.pick(&tokens);
+        let tokens = self
+            .tokens(|it| matches!(it, Request::V3(_) | Request::Watch(_) | Request::V2Watch(_)));
+        if !tokens.is_empty() {
+            let token = self.world.chance.pick(&tokens);
+            self.cancel_call(token);
+        }
+    }
+
+    pub(super) fn cancel_call(&mut self, token: Token) {
         let call = &self.world.checker.calls[&token];
-        if call.awaits.is_none() && self.server.connections[call.connection].talk.cancel(token) {
+        if call.awaits.is_none() && self.server.connections[call.peer.connection].talk.cancel(token)
+        {
             self.world.note(token, &format_args!("canceled"));
-            if self.world.checker.calls.remove(&token).is_some_and(|call| call.is_stream()) {
-                self.open_watch_stream();
-            }
+            self.world.checker.abandon(token);
         }
     }
 

@@ -73,14 +73,15 @@ impl Counters {
         self.add(&format!("{name}Fail"), usize::from(!is_success));
     }
 
-    /// The member was idle at the last scrape.
-    pub(super) fn check(&self, store: &Store, streams: usize, watchers: usize) -> Verdict {
+    /// The member was idle at the last scrape. `watchers` are those of v3 and of v2.
+    pub(super) fn check(&self, store: &Store, streams: usize, watchers: [usize; 2]) -> Verdict {
         let gauges = [
             ("etcd_debugging_mvcc_current_revision", store.revision() as f64),
             ("etcd_debugging_mvcc_compact_revision", store.compacted() as f64),
             ("etcd_debugging_mvcc_keys_total", store.newest().keys.len() as f64),
             ("etcd_debugging_mvcc_watch_stream_total", streams as f64),
-            ("etcd_debugging_mvcc_watcher_total", watchers as f64),
+            ("etcd_debugging_mvcc_watcher_total", watchers[0] as f64),
+            ("watchers", watchers[1] as f64),
             ("etcd_debugging_mvcc_slow_watcher_total", 0.0),
             ("etcd_debugging_mvcc_pending_events_total", 0.0),
             ("etcd_mvcc_db_open_read_transactions", 0.0),

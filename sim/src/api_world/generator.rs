@@ -2,15 +2,20 @@
 //!
 //! A field's name selects its values. The pools are small, so that requests collide and IDs are reused.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use quorra_net::proto::Declared;
 use quorra_net::proto::schema::{Field, FieldKind, Slot};
 
 use super::store::Store;
 use crate::chance::Chance;
+use crate::tenants::hash;
 
 /// The lease IDs that clients choose themselves.
 const LEASES: [i64; 4] = [1, 2, -3, i64::MAX];
+pub(super) const USERS: [&str; 4] = ["root", "ann", "bob", "cat"];
+pub(super) const ROLES: [&str; 4] = ["root", "red", "blue", "green"];
 /// Lists are empty in messages that are nested deeper.
 const DEPTH_MAX: usize = 4;
 
@@ -29,6 +34,8 @@ pub(super) struct Generator {
     pub(super) keys: u64,
     /// How many values in 1,000 fill a flow-control window.
     pub(super) large_values: u64,
+    /// Every password that was drawn, by its hash. A simulated hash has no salt, so none is drawn twice.
+    pub(super) passwords: BTreeMap<String, String>,
 }
 
 impl Generator {
@@ -53,12 +60,18 @@ impl Generator {
             };
             for _ in 0..count {
                 let slot = message.slot(field.number).expect("the field is declared");
-                self.set(slot, field, store, depth);
+                self.set(slot, (descriptor.name, field), store, depth);
             }
         }
     }
 
-    fn set(&mut self, slot: Slot<'_>, field: &Field, store: &Store, depth: usize) {
+    fn set(
+        &mut self,
+        slot: Slot<'_>,
+        (message, field): (&str, &Field),
+        store: &Store,
+        depth: usize,
+    ) {
         match (slot, field.kind) {
             (Slot::Message(inner), _) => self.fill(inner, store, depth + 1),
             (Slot::Bool(flag), _) => *flag = true,
@@ -80,9 +93,41 @@ impl Generator {
                     _ => self.key(),
                 };
             }
-            (Slot::String(tree), _) if field.name == "tree" => *tree = "v3".into(),
+            (Slot::Uint64(number), _) => {
+                *number = match field.name {
+                    "memberID" => self.chance.pick(&[1, u64::MAX]),
+                    // These limits delay few requests, and refuse none.
+                    "requests" => self.chance.pick(&[2_000, u64::MAX]),
+                    _ => self.chance.pick(&[50_000_000, u64::MAX]),
+                };
+            }
+            (Slot::String(text), _) => *text = self.text(message, field.name),
             _ => unreachable!("the generator needs values for the field {}", field.name),
         }
+    }
+
+    fn text(&mut self, message: &str, name: &str) -> String {
+        let is_role = name == "role" || message.starts_with("AuthRole");
+        match name {
+            "tree" => "v3",
+            "password" => {
+                let length =
+                    if self.chance.per_mille(60) { self.chance.pick(&[72, 73]) } else { 1 };
+                return self.password(length);
+            }
+            "hashedPassword" => self.chance.pick(&["aGFzaA==", "!"]),
+            "identity" => self.chance.pick(&["*", "*", "ann", "root", "10.0.0.9", "fd00::9"]),
+            _ if self.chance.per_mille(100) => "root",
+            _ => self.chance.pick(&if is_role { ROLES } else { USERS }[1..]),
+        }
+        .into()
+    }
+
+    /// A new one of at least this length.
+    pub(super) fn password(&mut self, length: usize) -> String {
+        let password = format!("{:p>length$}", self.passwords.len());
+        self.passwords.insert(hash(&password).0, password.clone());
+        password
     }
 
     fn number(&mut self, name: &str, store: &Store) -> i64 {
@@ -117,7 +162,11 @@ impl Generator {
         self.aim.revision
     }
 
-    fn key(&mut self) -> Bytes {
+    pub(super) fn key(&mut self) -> Bytes {
+        // The audit log and `top` cut it, within a character.
+        if self.chance.per_mille(3) {
+            return format!("k{}", "\u{e9}".repeat(520)).into();
+        }
         if self.chance.per_mille(100) {
             return Bytes::from_static(self.chance.pick(&[&b"\0"[..], b"k", b"k0\0", b"\xff\xff"]));
         }
@@ -137,6 +186,9 @@ impl Generator {
 fn frequency(message: &str, field: &Field) -> u64 {
     match (message, field.name) {
         (_, "key") => 995,
+        ("AuthUserAddRequest", "password") => 1_000,
+        (_, "name" | "user" | "role" | "perm" | "identity") => 970,
+        (_, "password" | "action" | "alarm" | "permType") | ("Permission", "range_end") => 800,
         _ if field.oneof.is_some() => 995,
         ("CompactionRequest", "revision") | (_, "ID" | "TTL" | "result" | "target") => 900,
         ("RangeRequest" | "WatchCreateRequest", "range_end") | (_, "value" | "watch_id") => 700,

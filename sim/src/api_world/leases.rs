@@ -1,8 +1,10 @@
-//! When each lease may expire, and when it must. An ID can be reused, so the granting entry names a lease.
+//! When each lease may expire, when it must, and what its checkpoints say. An ID can be reused, so the
+//! granting entry names a lease.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorra_core::raft::Index;
+use quorra_core::store::v3::LeaseCheckpoint;
 use quorra_net::proto::LeaseKeepAliveResponse;
 
 use super::SECOND;
@@ -14,6 +16,11 @@ use crate::describe::Time;
 /// etcd looks for expired leases twice a second.
 const EXPIRY_DELAY: u64 = SECOND / 2;
 
+/// When etcd tries again to revoke a lease, if an alarm has kept it from that.
+const EXPIRY_RETRY: u64 = 7 * SECOND;
+/// The time for the member to finish what it has begun, such as a renewal or a checkpoint.
+const SLACK: u64 = SECOND / 4;
+
 struct Lifetime {
     id: i64,
     ttl: u64,
@@ -21,12 +28,26 @@ struct Lifetime {
     promises: Vec<(u64, u64)>,
     latest_end: u64,
     expired: Option<u64>,
+    /// When the leader's term began, and the end that it gave the lease. A renewal may shorten that.
+    inherited: (u64, u64),
+    /// When its last checkpoint was applied, and the remaining seconds in it. Zero is a reset.
+    checkpoint: (u64, u64),
+    /// When the last checkpoint other than a reset was proposed.
+    checkpointed: Option<u64>,
+    /// Whether a client has asked to renew it since the term began.
+    is_renewed: bool,
 }
 
 impl Lifetime {
     fn earliest_end(&self, known_at: u64) -> u64 {
-        let known = self.promises.iter().filter(|(time, _)| *time <= known_at);
+        let known =
+            self.promises.iter().chain([&self.inherited]).filter(|(time, _)| *time <= known_at);
         known.map(|(_, end)| *end).fold(self.promises[0].1, u64::max)
+    }
+
+    /// The seconds that a new leader would give it.
+    fn inheritance(&self) -> u64 {
+        if self.checkpoint.1 > 0 { self.checkpoint.1 } else { self.ttl }
     }
 
     fn check_expiry(&self) -> Verdict {
@@ -39,29 +60,127 @@ impl Lifetime {
 
 #[derive(Default)]
 pub(super) struct Leases {
+    /// What a new leader adds to each lease: an election timeout.
+    grace: u64,
+    /// Between two rounds of checkpoints. None if the leader makes none.
+    interval: Option<u64>,
+    term_began: u64,
+    /// When the process last went on after a pause.
+    resumed: u64,
+    /// Renewals whose stream has ended, and until when the member may still carry them out.
+    abandoned: Vec<(i64, u64)>,
     lifetimes: BTreeMap<Index, Lifetime>,
     /// The requests in flight on the keep-alive stream.
     pub(super) renewals: VecDeque<(i64, Sent)>,
 }
 
 impl Leases {
-    pub(super) fn on_grant(&mut self, lease: Index, id: i64, ttl: u64, now: u64) {
-        let end = now + ttl * SECOND;
-        let promises = vec![(now, end)];
-        self.lifetimes
-            .insert(lease, Lifetime { id, ttl, promises, latest_end: end, expired: None });
+    pub(super) fn new(grace: u64, interval: Option<u64>) -> Self {
+        Self { grace, interval, ..Self::default() }
     }
 
-    pub(super) fn on_expiry(&mut self, lease: Index, proposed: u64) -> Verdict {
+    pub(super) fn on_grant(&mut self, lease: Index, id: i64, ttl: u64, now: u64) {
+        let end = now + ttl * SECOND;
+        let lifetime = Lifetime {
+            id,
+            ttl,
+            promises: vec![(now, end)],
+            latest_end: end,
+            expired: None,
+            inherited: (now, 0),
+            checkpoint: (now, 0),
+            checkpointed: None,
+            is_renewed: true,
+        };
+        self.lifetimes.insert(lease, lifetime);
+    }
+
+    /// A revocation is applied. It has no effect if an alarm blocks it.
+    pub(super) fn on_expiry(&mut self, lease: Index, proposed: u64, is_blocked: bool) -> Verdict {
         let lifetime = self.lifetime(lease);
         lifetime.expired = Some(proposed);
+        if is_blocked {
+            lifetime.latest_end = proposed + EXPIRY_RETRY;
+        }
         lifetime.check_expiry()
     }
 
-    /// A new leader gives each lease up to its full TTL from this time.
-    pub(super) fn on_restart(&mut self, from: u64) {
-        self.renewals.clear();
-        self.lifetimes.values_mut().for_each(|it| it.latest_end = from + it.ttl * SECOND);
+    /// The leader has applied the first entry of its term. Each lease gets what its checkpoint says.
+    pub(super) fn on_new_term(&mut self, now: u64) {
+        self.term_began = now;
+        for lifetime in self.lifetimes.values_mut() {
+            let end = now + self.grace + lifetime.inheritance() * SECOND;
+            (lifetime.inherited, lifetime.latest_end) = ((now, end), end);
+            (lifetime.expired, lifetime.is_renewed) = (None, false);
+        }
+    }
+
+    pub(super) fn on_request(&mut self, id: i64, ledger: &Ledger) {
+        self.renewals.push_back((id, ledger.sent_now()));
+        if let Some(lease) = ledger.newest().v3.leases.get(&id) {
+            let lifetime = self.lifetime(*lease);
+            lifetime.inherited.1 = lifetime.inherited.1.min(ledger.now + lifetime.ttl * SECOND);
+            lifetime.is_renewed = true;
+        }
+    }
+
+    /// The keep-alive stream has ended.
+    pub(super) fn abandon_renewals(&mut self, now: u64) {
+        self.abandoned.extend(self.renewals.drain(..).map(|(id, _)| (id, now + SLACK)));
+    }
+
+    /// The process has stood still, and this much of that time does not count.
+    pub(super) fn on_pause(&mut self, uncounted: u64, now: u64) {
+        self.resumed = now;
+        for lifetime in self.lifetimes.values_mut().filter(|it| it.expired.is_none()) {
+            lifetime.promises.iter_mut().for_each(|(_, end)| *end += uncounted);
+            lifetime.inherited.1 += uncounted;
+            lifetime.latest_end += uncounted;
+        }
+        self.abandoned.iter_mut().for_each(|(_, until)| *until += uncounted);
+    }
+
+    /// The process has ended.
+    pub(super) fn on_crash(&mut self) {
+        self.abandoned.clear();
+    }
+
+    pub(super) fn on_checkpoints(
+        &mut self,
+        batch: &[LeaseCheckpoint],
+        proposed: u64,
+        now: u64,
+    ) -> Verdict {
+        for &LeaseCheckpoint { lease, granted_at, remaining } in batch {
+            let sent = Sent { time: proposed, ..Sent::default() };
+            let (earliest, latest) = self.ends(granted_at, sent, now);
+            let (interval, began) = (self.interval, self.term_began);
+            let lifetime = self.lifetime(granted_at);
+            let known = lifetime.inheritance();
+            let fault = if remaining == 0 {
+                (lifetime.checkpoint.1 == 0 || !lifetime.is_renewed).then_some("needs no reset")
+            } else {
+                let [least, most] =
+                    [earliest, latest].map(|end| end.saturating_sub(proposed).div_ceil(SECOND));
+                let last = lifetime.checkpointed.replace(proposed).unwrap_or(0).max(began);
+                match interval {
+                    None => Some("is checkpointed although that is off"),
+                    Some(it) if known * SECOND <= it => Some("is too short for a checkpoint"),
+                    Some(it) if proposed < last + it => Some("is checkpointed too often"),
+                    Some(_) if remaining >= known => Some("gains nothing by it"),
+                    Some(_) => (!(least..=most).contains(&remaining)).then_some("has another TTL"),
+                }
+            };
+            Rule::LeaseEnds.require(fault.is_none(), || {
+                format!(
+                    "m0 logs {remaining} s for lease {}, which {}",
+                    lease.0,
+                    fault.unwrap_or_default()
+                )
+            })?;
+            lifetime.checkpoint = (now, remaining);
+        }
+        Ok(())
     }
 
     pub(super) fn on_renewal(
@@ -87,6 +206,10 @@ impl Leases {
             lifetime.latest_end = lifetime.latest_end.max(ledger.now + lifetime.ttl * SECOND);
             if is_certain {
                 lifetime.promises.push((ledger.now, sent.time + lifetime.ttl * SECOND));
+                let (applied, remaining) = lifetime.checkpoint;
+                Rule::LeaseTtl.require(remaining == 0 || applied > sent.time, || {
+                    format!("m0 renews lease {id}, but its successor would give it {remaining} s")
+                })?;
             }
             lifetime.check_expiry()?;
         }
@@ -108,8 +231,10 @@ impl Leases {
     /// The earliest and the latest end that a lease had since a request was sent.
     pub(super) fn ends(&self, lease: Index, sent: Sent, now: u64) -> (u64, u64) {
         let lifetime = &self.lifetimes[&lease];
-        let is_renewing = self.renewals.iter().any(|(id, _)| *id == lifetime.id);
-        let renewed = if is_renewing { now + lifetime.ttl * SECOND } else { 0 };
+        let renewals =
+            self.renewals.iter().map(|(id, _)| (*id, now)).chain(self.abandoned.iter().copied());
+        let last = renewals.filter(|(id, _)| *id == lifetime.id).map(|(_, it)| it.min(now)).max();
+        let renewed = last.map_or(0, |last| last + lifetime.ttl * SECOND);
         (lifetime.earliest_end(sent.time), lifetime.latest_end.max(renewed))
     }
 
@@ -119,9 +244,31 @@ impl Leases {
         leases.map(|(id, lease)| (self.ends(*lease, ledger.sent_now(), ledger.now).1, *id)).min()
     }
 
+    /// Once a long lease has a whole second less than a new leader would give it, the next round logs that.
+    fn check_checkpointed(&self, lease: Index, now: u64) -> Verdict {
+        let (lifetime, Some(interval)) = (&self.lifetimes[&lease], self.interval) else {
+            return Ok(());
+        };
+        let (known, sent) = (lifetime.inheritance(), Sent { time: now, ..Sent::default() });
+        let (earliest, latest) = self.ends(lease, sent, now);
+        let from = latest.saturating_sub((known - 1) * SECOND).max(lifetime.checkpoint.0);
+        // A round begins with a heartbeat, and there are at least three in an election timeout.
+        let due = from.max(self.resumed) + interval + self.grace / 3 + SLACK;
+        Rule::LeaseEnds
+            .require(known * SECOND <= interval || !(due < now && due < earliest), || {
+                format!("m0 has not checkpointed lease {} by {}", lifetime.id, Time(due))
+            })
+    }
+
     pub(super) fn check_overdue(&self, ledger: &Ledger) -> Verdict {
+        ledger
+            .newest()
+            .v3
+            .leases
+            .values()
+            .try_for_each(|lease| self.check_checkpointed(*lease, ledger.now))?;
         let Some((end, id)) = self.next_expiry(ledger) else { return Ok(()) };
-        Rule::LeaseEnds.require(ledger.now <= end + EXPIRY_DELAY, || {
+        Rule::LeaseEnds.require(ledger.now <= end.max(self.resumed) + EXPIRY_DELAY, || {
             format!("m0 still has lease {id}, which ended at {}", Time(end))
         })
     }

@@ -1,9 +1,12 @@
 //! The models' state after each entry that the member has applied.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use quorra_core::store::v2::Event;
 use quorra_net::proto::ResponseHeader;
 
+use super::admin::Admin;
 use super::server::CLUSTER;
 use super::store::Store;
 use crate::model;
@@ -16,6 +19,7 @@ pub(super) struct State {
     pub(super) index: u64,
     pub(super) v2: Rc<model::v2::Model>,
     pub(super) v3: Rc<Store>,
+    pub(super) admin: Rc<Admin>,
 }
 
 /// When a request was sent.
@@ -31,6 +35,10 @@ pub(super) struct Sent {
 pub(super) struct Ledger {
     /// The first one is the empty state.
     pub(super) states: Vec<State>,
+    /// Each v2 event by its index, with the store before it.
+    pub(super) v2_events: BTreeMap<u64, (Event, Rc<model::v2::Model>)>,
+    /// How many v2 indexes the member keeps for watches.
+    pub(super) v2_history: u64,
     pub(super) now: u64,
     pub(super) member: u64,
     pub(super) term: u64,

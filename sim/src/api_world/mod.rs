@@ -6,12 +6,18 @@
 //! | module | job |
 //! | --- | --- |
 //! | `server` | drives the host |
-//! | `session`, `clients`, `generator` | when requests are sent, which ones, and with which fields |
-//! | `checker`, `ledger` | follow the log with the models |
-//! | `store`, `validation` | the model of the v3 API |
-//! | `v2`, `v3`, `watches`, `browsing`, `response` | compare responses; `response` lists the exceptions |
-//! | `leases`, `schedule`, `counters` | check expiry, automatic compaction and metrics |
+//! | `session`, `clients`, `administrator`, `generator` | when requests are sent, which ones, and with which fields |
+//! | `scenes` | overloads and sizes that the generator does not reach |
+//! | `application`, `ledger` | follow the log with the models |
+//! | `store`, `validation`, `operations`, `permissions`, `tokens` | the model of the v3 API |
+//! | `checker`, `v2`, `v3`, `admin`, `browsing`, `response` | compare responses; `response` lists the exceptions |
+//! | `watches`, `watch`, `v2_watches` | compare streams |
+//! | `leases`, `schedule`, `counters`, `audit` | check expiry, automatic compaction, metrics and the audit log |
 
+mod admin;
+mod administrator;
+mod application;
+mod audit;
 mod browsing;
 mod checker;
 mod clients;
@@ -19,14 +25,20 @@ mod counters;
 mod generator;
 mod leases;
 mod ledger;
+mod operations;
+mod permissions;
 mod response;
+mod scenes;
 mod schedule;
 mod server;
 mod session;
 mod store;
+mod tokens;
 mod v2;
+mod v2_watches;
 mod v3;
 mod validation;
+mod watch;
 mod watches;
 
 use std::fmt;
@@ -34,6 +46,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::replica::AutoCompaction;
+use quorra_net::host::AuditLevel;
 
 use crate::case::Case;
 use crate::chance::{Chance, nanos};
@@ -44,6 +57,7 @@ use crate::host_world::talk::Token;
 use crate::story::Kind;
 use crate::trace::{self, Trace};
 use crate::world::Step;
+use administrator::Setup;
 use checker::Checker;
 use clients::Activity;
 use generator::{Aim, Generator};
@@ -61,6 +75,7 @@ pub(crate) struct ApiWorld {
     generator: Generator,
     /// Each activity, as often as its weight in this run.
     mix: Vec<Activity>,
+    setup: Setup,
     last_token: Token,
     chance: Chance,
 }
@@ -70,15 +85,23 @@ impl ApiWorld {
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let mut aside = Chance::new(!seed);
         let (swarm, mut chance) = case.draw(seed, |swarm| adapt(swarm, &mut aside));
+        let setup = Setup::draw(&swarm, &mut aside);
         let mut mix = vec![Activity::Put];
-        for (activity, weight) in Activity::ALL {
+        for (activity, weight) in Activity::ALL.into_iter().filter(|(it, _)| setup.allows(*it)) {
             mix.extend(vec![activity; weight * aside.pick(&[0, 1, 1, 1, 4])]);
         }
-        let Swarm { keys, large_values, .. } = swarm;
-        let generator =
-            Generator { aim: Aim::default(), chance: chance.fork(), keys, large_values };
-        let checker = Checker::new(swarm.knobs.auto_compaction);
-        Self { swarm, trace, checker, generator, mix, last_token: 0, chance }
+        let (Swarm { keys, large_values, .. }, (aim, passwords)) = (&swarm, <(Aim, _)>::default());
+        let generator = Generator {
+            aim,
+            chance: chance.fork(),
+            keys: *keys,
+            large_values: *large_values,
+            passwords,
+        };
+        let levels = [AuditLevel::Admin, AuditLevel::Writes, AuditLevel::All, AuditLevel::All];
+        let level = aside.per_mille(700).then(|| aside.pick(&levels));
+        let checker = Checker::new(&swarm.knobs, setup.token_ttl, level);
+        Self { swarm, trace, checker, generator, mix, setup, last_token: 0, chance }
     }
 
     /// Runs up to the first rule that breaks.
@@ -87,17 +110,20 @@ impl ApiWorld {
         let starts = if self.swarm.draws(Fault::PowerCut) { 2 } else { 1 };
         let duration = nanos(self.swarm.trouble) / starts;
         for incarnation in 1..=starts {
-            let (now, chance) = (self.checker.ledger.now, self.chance.fork());
-            let server = Server::start(disk, &self.swarm.knobs, incarnation, now, chance)?;
+            let chance = self.chance.fork();
+            let server =
+                Server::start(disk, &self.swarm.knobs, &self.checker, incarnation, chance)?;
             let mut session = Session { world: self, server };
             session.begin()?;
+            if incarnation == 1 {
+                session.set_up()?;
+            }
             session.load(duration)?;
             if incarnation == starts {
-                if session.world.chance.per_mille(150) {
-                    session.list_slowly()?;
-                }
+                session.play_scenes()?;
                 return session.finish();
             }
+            session.end()?;
             disk = session.server.cut_power();
             self.trace.strike(Fault::PowerCut);
             self.trace
@@ -128,7 +154,7 @@ fn adapt(swarm: &mut Swarm, chance: &mut Chance) {
     let ms = Duration::from_millis;
     swarm.calm_down();
     (swarm.voters, swarm.clients) = (1, chance.pick(&[4, 8, 12]));
-    (swarm.trouble, swarm.think_max) = (ms(5_000), ms(300));
+    (swarm.trouble, swarm.think_max) = (ms(5_000), ms(chance.pick(&[300, 150, 80])));
     swarm.disk_latency.1 = ms(chance.pick(&[0, 1, 5]));
     swarm.keys = chance.pick(&[3, 12, 40]);
     swarm.large_values = chance.pick(&[0, 0, 20, 200]);
@@ -137,6 +163,8 @@ fn adapt(swarm: &mut Swarm, chance: &mut Chance) {
     }
     let knobs = &mut swarm.knobs;
     (knobs.quota_bytes, knobs.uncommitted_bytes_max) = (None, 128 << 20);
+    let intervals = [0, 0, 50, 700, 1_000, 2_000].map(|it| (it > 0).then(|| ms(it)));
+    knobs.lease_checkpoint_interval = chance.pick(&intervals);
     knobs.auto_compaction = match chance.index(20) {
         0 => AutoCompaction::Revision(chance.pick(&[1, 10])),
         1..5 => AutoCompaction::Periodic(ms(chance.pick(&[300, 1_500]))),

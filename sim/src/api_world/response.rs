@@ -11,6 +11,7 @@
 //! | The number of keys in a `RangeStream` message | at most etcd's | It depends on flow control. |
 //! | Where a page of `Children` or `Find` ends | no row is lost | Deleted keys count as visited until a compaction. |
 //! | Versions in `History` that are compacted or being deleted | may be absent | Both happen in slices. |
+//! | A denial for the keys of a lease | may count keys that are being deleted | They leave the lease in slices. |
 //! | The order of v2's `nodes` without `sorted` | none | etcd leaves it open. |
 //! | HTTP headers other than `Content-Type`, `X-Etcd-*` and `X-Raft-*`; the gateway's headers and error status | none | They do not depend on the state, and `conformance/` compares them with etcd's. |
 
@@ -28,12 +29,14 @@ use crate::host_world::talk::{Fields, field, take_message};
 /// A message, or a gRPC status code and its text.
 pub(super) type Received<M> = Result<M, (u64, String)>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Response {
     pub(super) status: u16,
     /// Headers and trailers.
     pub(super) fields: Fields,
     pub(super) body: BytesMut,
+    /// Its headers say that it is an error.
+    pub(super) fails_at_once: bool,
 }
 
 impl Response {
@@ -56,6 +59,28 @@ impl Response {
         Ok((code != 0).then(|| (code, text("grpc-message").into())))
     }
 
+    /// The error of a call that has ended, from gRPC or from the gateway.
+    pub(super) fn error(&self) -> Option<(u64, String)> {
+        if self.status < 400 {
+            return self.failure().ok().flatten();
+        }
+        let error: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let text = error["message"].as_str().unwrap_or_default();
+        Some((error["code"].as_u64().unwrap_or(0), text.into()))
+    }
+
+    /// Whether it is an error with this text, in either API.
+    pub(super) fn has_error(&self, text: &str) -> bool {
+        match self.status {
+            ..400 => field(&self.fields, "grpc-message").is_some_and(|it| it.contains(text)),
+            _ => String::from_utf8_lossy(&self.body).contains(text),
+        }
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        field(&self.fields, name)?.parse().ok()
+    }
+
     /// The result of a unary call, from gRPC or from the gateway.
     pub(super) fn unary<M: Declared + Default>(&mut self) -> Result<Received<M>, Violation> {
         if field(&self.fields, "content-type") == Some("application/grpc") {
@@ -70,9 +95,7 @@ impl Response {
         if self.status == 200 {
             return json::read(&self.body).map(Ok).map_err(malformed);
         }
-        let error: Value = serde_json::from_slice(&self.body).map_err(malformed)?;
-        let text = error["message"].as_str().unwrap_or_default();
-        Ok(Err((error["code"].as_u64().unwrap_or(0), text.into())))
+        Ok(Err(self.error().unwrap_or_default()))
     }
 }
 

@@ -17,6 +17,7 @@ const SYNC_INTERVAL: u64 = SECOND / 2;
 
 pub(super) struct Schedule {
     pub(super) compaction: AutoCompaction,
+    pub(super) heartbeat_interval: u64,
     /// Since when the member is the leader.
     pub(super) since: u64,
 }
@@ -61,7 +62,8 @@ impl Schedule {
             format!("m0 has not compacted to revision {due} with {:?}", self.compaction)
         })?;
         let Some((expiration, path)) = ledger.newest().v2.next_expiry() else { return Ok(()) };
-        let looked = ledger.now.saturating_sub(SYNC_INTERVAL + SLACK);
+        // The member looks with its next heartbeat.
+        let looked = ledger.now.saturating_sub(SYNC_INTERVAL + self.heartbeat_interval + SLACK / 5);
         Rule::KeyEnds.require(looked < self.since || expiration > clock(looked).wall, || {
             format!("m0 still has {path:?}")
         })

@@ -1,11 +1,15 @@
 //! The member: its host, its disk, and its clients' connections.
 
+use std::time::Duration;
+
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::ClusterId;
 use quorra_core::replica::{Job, JobResult, Replica};
 use quorra_core::time::Now;
-use quorra_net::host::{Action, ConnectionId, Host, Input, Listener, Machine, Security};
+use quorra_net::host::{Action, ConnectionId, Host, Identity, Input, Listener, Machine, Security};
 
+use super::MILLISECOND;
+use super::checker::Checker;
 use super::validation::TXN_OPS_MAX;
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict, Violation};
@@ -24,7 +28,32 @@ pub(super) fn clock(time: u64) -> Now {
     Clock::new(1_000).read(time)
 }
 
+/// The client's end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer {
+    /// A position in [`Server::connections`].
+    pub(super) connection: usize,
+    /// The common name in its certificate.
+    pub(super) certificate: Option<&'static str>,
+}
+
+impl Peer {
+    /// Every other connection comes from the same address.
+    pub(super) const ADDRESSES: [&str; 2] = ["10.0.0.9", "fd00::9"];
+
+    pub(super) fn address(self) -> String {
+        let (host, port) = (Self::ADDRESSES[self.connection % 2], self.connection + 1);
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    /// Who a client is that shows no token.
+    pub(super) fn identity(self) -> &'static str {
+        self.certificate.unwrap_or(Self::ADDRESSES[self.connection % 2])
+    }
+}
+
 pub(super) struct Connection {
+    pub(super) peer: Peer,
     pub(super) talk: Talk,
     /// The client reads nothing before this time.
     pub(super) stalled_until: u64,
@@ -40,6 +69,8 @@ pub(super) struct Server {
     /// When each busy disk lane completes.
     lanes: Vec<(u64, Lane)>,
     inputs: Vec<Input<'static>>,
+    /// The results of jobs, and when each is done.
+    jobs: Vec<(u64, Input<'static>)>,
     chance: Chance,
 }
 
@@ -47,19 +78,24 @@ impl Server {
     pub(super) fn start(
         mut disk: Disk,
         knobs: &Knobs,
+        checker: &Checker,
         incarnation: u64,
-        time: u64,
         mut chance: Chance,
     ) -> Result<Self, Violation> {
         let bootstrap = member::bootstrap(CLUSTER, identity(0).id, vec![identity(0)]);
-        let options = member::options(knobs, bootstrap.member, incarnation, chance.bits());
+        let time = checker.ledger.now;
+        let mut options = member::options(knobs, bootstrap.member, incarnation, chance.bits());
+        options.token_ttl = checker.tokens.ttl.map(Duration::from_nanos);
         let replica = member::recover(&mut disk, options, (Some(bootstrap), false), clock(time))
             .map_err(|error| Rule::Starts.broken(&format!("m0 cannot start: {error}")))?;
         let mut options = host_options(0, incarnation, knobs);
         options.v3.txn_ops_max = TXN_OPS_MAX;
-        let host = Host::new(options, *replica, clock(time));
-        let (connections, lanes, inputs) = Default::default();
-        Ok(Self { connections, host, disk, lanes, inputs, chance })
+        let mut host = Host::new(options, *replica, clock(time));
+        if let Some(level) = checker.audit.level {
+            host = host.with_audit(level, checker.audit.queue());
+        }
+        let (connections, lanes, inputs, jobs) = Default::default();
+        Ok(Self { connections, host, disk, lanes, inputs, jobs, chance })
     }
 
     pub(super) fn cut_power(mut self) -> Disk {
@@ -71,16 +107,28 @@ impl Server {
         self.host.replica()
     }
 
-    pub(super) fn connect(&mut self, talk: Talk) {
-        let id = ConnectionId(2 * self.connections.len() as u64);
-        let (listener, security) = (Listener::Client, Security::Plain);
-        self.inputs.push(Input::Accepted {
-            connection: id,
-            listener,
-            remote: "10.0.0.9:1",
-            security,
+    /// Gives the member an input with its next turn.
+    pub(super) fn signal(&mut self, input: Input<'static>) {
+        self.inputs.push(input);
+    }
+
+    pub(super) fn connect(&mut self, talk: Talk, certificate: Option<&'static str>, time: u64) {
+        let peer = Peer { connection: self.connections.len(), certificate };
+        let id = ConnectionId(2 * peer.connection as u64);
+        let security = certificate.map_or(Security::Plain, |name| {
+            let (dns_names, addresses) = Default::default();
+            Security::Tls(Some(Identity {
+                common_name: name.into(),
+                dns_names,
+                addresses,
+                is_first_hand: true,
+            }))
         });
+        let (listener, remote) = (Listener::Client, &peer.address());
+        self.host
+            .input(clock(time), Input::Accepted { connection: id, listener, remote, security });
         self.connections.push(Connection {
+            peer,
             talk,
             stalled_until: 0,
             id,
@@ -100,7 +148,8 @@ impl Server {
                 due = due.min(connection.stalled_until);
             }
         }
-        self.lanes.iter().map(|(time, _)| *time).fold(due, u64::min)
+        let jobs = self.jobs.iter().map(|(time, _)| *time);
+        self.lanes.iter().map(|(time, _)| *time).chain(jobs).fold(due, u64::min)
     }
 
     /// Runs one iteration of the event loop, and returns what the clients have received.
@@ -133,6 +182,7 @@ impl Server {
             self.inputs.push(Input::Durable(lane, Ticket(self.disk.finish(lane).ticket)));
             self.begin_lane(lane, time);
         }
+        self.inputs.extend(self.jobs.extract_if(.., |(due, _)| *due <= time).map(|(_, it)| it));
         self.inputs.extend(is_due.then_some(Input::Tick));
         self.inputs.drain(..).for_each(|input| self.host.input(now, input));
         for connection in self.connections.iter_mut().filter(|it| !it.is_paused) {
@@ -163,7 +213,11 @@ impl Server {
                     let secret = (0..length).map(|_| self.chance.bits().to_le_bytes()[0]).collect();
                     self.inputs.push(Input::Job(id, JobResult::Secret(secret)));
                 }
-                Action::Job(id, job) => self.inputs.push(Input::Job(id, job.simulated())),
+                // Users and roles may change while a password is hashed or a JWT is read.
+                Action::Job(id, job) => {
+                    let done = time + self.chance.pick(&[0, 1, 10]) * MILLISECOND;
+                    self.jobs.push((done, Input::Job(id, job.simulated())));
+                }
                 Action::Measure => self.inputs.push(Input::Measured(Box::default())),
                 Action::Close { .. } | Action::Stop(_) => {
                     return Err(Rule::Answered.broken(&format!("m0 asks for {action:?}")));

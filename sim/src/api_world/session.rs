@@ -6,7 +6,7 @@ use quorra_net::proto::{RangeRequest, RequestOpKind as Op};
 
 use super::clients::Activity;
 use super::server::Server;
-use super::{ApiWorld, MILLISECOND, SECOND, v2, v3};
+use super::{ApiWorld, MILLISECOND, SECOND, admin, v3};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
 use crate::host_world::TURN;
@@ -26,7 +26,7 @@ impl Session<'_> {
     }
 
     /// Runs the member's next turn. If none is due before `limit`, time passes until then.
-    fn step(&mut self, limit: u64) -> Verdict {
+    pub(super) fn step(&mut self, limit: u64) -> Verdict {
         let due = self.server.deadline().max(self.now() + TURN);
         self.world.checker.ledger.now = due.min(limit);
         if due > limit {
@@ -44,7 +44,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn run_until(&mut self, what: &str, is_done: impl Fn(&mut Self) -> bool) -> Verdict {
+    pub(super) fn run_until(&mut self, what: &str, is_done: impl Fn(&mut Self) -> bool) -> Verdict {
         let limit = self.now() + PATIENCE;
         while !is_done(self) {
             Rule::Answered.require(self.now() < limit, || {
@@ -58,10 +58,10 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn settle(&mut self) -> Verdict {
+    pub(super) fn settle(&mut self) -> Verdict {
         self.run_until("become idle", |Self { world, server }| {
             let checker = &world.checker;
-            checker.calls.values().all(|call| call.is_stream())
+            !checker.calls.values().any(|call| call.is_waiting())
                 && checker.leases.renewals.is_empty()
                 && checker.proposed.is_empty()
                 && server.deadline() > checker.ledger.now
@@ -70,7 +70,7 @@ impl Session<'_> {
     }
 
     /// Requests progress and metrics from the idle member, again if it applies an entry meanwhile.
-    fn probe(&mut self) -> Verdict {
+    pub(super) fn probe(&mut self) -> Verdict {
         for _ in 0..100 {
             self.settle()?;
             let states = self.world.checker.ledger.states.len();
@@ -85,7 +85,6 @@ impl Session<'_> {
     }
 
     pub(super) fn begin(&mut self) -> Verdict {
-        self.world.checker.calls.clear();
         self.world.checker.follow(self.server.replica())?;
         self.run_until("start", |Self { server, .. }| {
             let (replica, last) = (server.replica(), server.replica().raft().last());
@@ -95,22 +94,39 @@ impl Session<'_> {
                 && last.index == status.applied_index
                 && replica.is_published()
         })?;
-        let (now, grace) = (self.now(), nanos(self.world.swarm.knobs.election_timeout));
-        self.world.checker.leases.on_restart(now + grace);
-        self.world.checker.schedule.since = now;
+        self.world.checker.schedule.since = self.now();
         self.connect();
         self.settle()?;
-        self.read_everything();
+        self.read_everything()?;
         self.probe()?;
         self.world.checker.counters.reset();
         Ok(())
     }
 
-    fn read_everything(&mut self) {
+    fn read_everything(&mut self) -> Verdict {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-        self.send_v3(v3::Request::Op(Op::Range(all)));
-        self.send_v3(v3::Request::HashKv(Default::default()));
-        self.send_v3(v3::Request::Leases(Default::default()));
+        let root = self.log_in("root")?;
+        for request in [
+            v3::Request::Op(Op::Range(all)),
+            v3::Request::HashKv(Default::default()),
+            v3::Request::Leases(Default::default()),
+            v3::Request::Admin(admin::Request::ListUsers),
+            v3::Request::Admin(admin::Request::Alarm(Default::default())),
+            v3::Request::Admin(admin::Request::ListLimits),
+        ] {
+            self.send_v3_as(root, request);
+        }
+        Ok(())
+    }
+
+    /// Lets the member run, without new requests.
+    pub(super) fn wait(&mut self, duration: u64) -> Verdict {
+        let end = self.now() + duration;
+        while self.now() < end {
+            self.step(end)?;
+            self.world.checker.check_overdue()?;
+        }
+        Ok(())
     }
 
     /// Sends bursts of requests for this long.
@@ -140,6 +156,7 @@ impl Session<'_> {
                 None => {
                     self.interfere_until(self.now() + pause)?;
                     self.burst("bursts at random", &self.world.mix.clone());
+                    self.administer();
                 }
             }
         }
@@ -147,7 +164,7 @@ impl Session<'_> {
         self.run_until("apply its log", |session| session.world.checker.proposed.is_empty())
     }
 
-    fn burst(&mut self, name: &'static str, activities: &[Activity]) {
+    pub(super) fn burst(&mut self, name: &'static str, activities: &[Activity]) {
         self.world.trace.count(name);
         for _ in 0..self.world.chance.between(0, self.world.swarm.clients as u64) {
             let activity = self.world.chance.pick(activities);
@@ -156,7 +173,7 @@ impl Session<'_> {
     }
 
     /// Runs the member, and aims a few bursts at what it is working on.
-    fn interfere_until(&mut self, time: u64) -> Verdict {
+    pub(super) fn interfere_until(&mut self, time: u64) -> Verdict {
         let mut bursts = 0;
         while self.now() < time {
             self.step(time)?;
@@ -173,8 +190,8 @@ impl Session<'_> {
 
     fn aim(&mut self) -> Option<(&'static str, &'static [Activity])> {
         use Activity::{
-            Browse, Cancel, Compact, Delete, Fill, Hash, KeepAlive, Lease, Put, Range, RangeStream,
-            Txn, V2, Watch,
+            Auth, Browse, Cancel, Compact, Delete, Fill, Hash, KeepAlive, Lease, LogIn, Put, Range,
+            RangeStream, Txn, V2, V2Watch, Watch,
         };
 
         let (checker, aim) = (&self.world.checker, &mut self.world.generator.aim);
@@ -191,10 +208,16 @@ impl Session<'_> {
                         &[Range, RangeStream, Txn, Watch, Hash, Compact],
                     ));
                 }
+                Body::V3Auth(_) => {
+                    return Some((
+                        "bursts at a change of users",
+                        &[Put, Range, RangeStream, Txn, Watch, Lease, LogIn, Auth],
+                    ));
+                }
                 Body::V2Sync => {
                     aim.path =
                         String::from_utf8_lossy(checker.ledger.newest().v2.next_expiry()?.1).into();
-                    return Some(("bursts at a v2 expiry", &[V2]));
+                    return Some(("bursts at a v2 expiry", &[V2, V2, V2Watch]));
                 }
                 _ => {}
             }
@@ -208,33 +231,27 @@ impl Session<'_> {
         state.has_work().then_some(("bursts at work in slices", activities))
     }
 
-    /// Changes v2 keys while a list of all of them waits for its reader.
-    pub(super) fn list_slowly(&mut self) -> Verdict {
-        // These sort first, and fill the connection's buffer.
-        for letter in ["a", "b", "c", "d"] {
-            self.send_v2(v2::Request::new("POST", "/0", "value", &letter.repeat(40_000)));
-        }
-        self.settle()?;
-        let end = self.now() + SECOND / 2;
-        self.server.connections.iter_mut().for_each(|it| it.stalled_until = end);
-        self.send_v2(v2::Request::new("GET", "/", "recursive", "true"));
-        while self.now() < end {
-            self.interfere_until(self.now() + SECOND / 20)?;
-            self.act(Activity::V2);
-        }
-        Ok(())
-    }
-
     /// Leaves the member alone until its timers have fired, and checks that nothing is left to do.
     pub(super) fn finish(&mut self) -> Verdict {
         self.settle()?;
-        let end = self.now() + self.world.checker.schedule.compaction_delay() + 3 * SECOND;
-        while self.now() < end {
-            self.step(end)?;
-            self.world.checker.check_overdue()?;
-        }
-        self.read_everything();
+        self.wait(self.world.checker.schedule.compaction_delay() + 3 * SECOND)?;
+        Rule::Audited.require(!self.world.checker.audit.has_open_gap(), || {
+            "m0 does not report the records that it has dropped".into()
+        })?;
+        self.read_everything()?;
         self.probe()?;
-        self.world.checker.check_idle()
+        self.world.checker.check_idle()?;
+        self.end()
+    }
+
+    /// The process ends.
+    pub(super) fn end(&mut self) -> Verdict {
+        let checker = &mut self.world.checker;
+        Vec::from_iter(checker.calls.keys().copied())
+            .into_iter()
+            .for_each(|it| checker.abandon(it));
+        checker.leases.on_crash();
+        checker.tokens.forgotten = checker.last_read;
+        checker.audit.check(&checker.ledger, &["start"])
     }
 }

@@ -20,7 +20,7 @@ use super::validation::{Failure, KEY_NOT_FOUND, has_filter, ops, reject_if};
 pub(super) const COMPACTED: Failure =
     (11, "etcdserver: mvcc: required revision has been compacted");
 const FUTURE: Failure = (11, "etcdserver: mvcc: required revision is a future revision");
-const NO_LEASE: Failure = (5, "etcdserver: requested lease not found");
+pub(super) const NO_LEASE: Failure = (5, "etcdserver: requested lease not found");
 
 pub(super) fn contains(start: &[u8], end: &[u8], key: &[u8]) -> bool {
     match end {
@@ -35,11 +35,12 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..Default::default() })
 }
 
-/// When a write was made, and why.
-#[derive(Clone, Copy, Default)]
+/// When a write was made, why, and by whom.
+#[derive(Clone, Default)]
 pub(super) struct Origin {
     pub(super) milliseconds: i64,
     pub(super) is_expiry: bool,
+    pub(super) user: Option<Rc<str>>,
 }
 
 /// All keys at one revision, and the events that led to it.
@@ -202,7 +203,7 @@ impl Store {
             self.revisions.push(Rc::new(Revision {
                 keys,
                 events: Vec::new(),
-                origin: self.origin,
+                origin: self.origin.clone(),
             }));
         }
         kv.mod_revision = before + 1;

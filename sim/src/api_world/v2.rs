@@ -28,13 +28,13 @@ enum Kind {
     Text,
 }
 
-/// The parameters in the order of etcd's validation, and how often in 1,000 each is sent. The host
-/// world has the v2 watches, so `wait` is missing.
-const PARAMETERS: [(&str, Kind, u64); 13] = [
+/// The parameters in the order of etcd's validation, and how often in 1,000 each is sent.
+const PARAMETERS: [(&str, Kind, u64); 14] = [
     ("prevIndex", Kind::Index, 120),
     ("waitIndex", Kind::Index, 50),
     ("recursive", Kind::Flag, 500),
     ("sorted", Kind::Flag, 500),
+    ("wait", Kind::Flag, 15),
     ("dir", Kind::Flag, 250),
     ("quorum", Kind::Flag, 300),
     ("stream", Kind::Flag, 50),
@@ -50,7 +50,7 @@ const FALSE: [&str; 6] = ["0", "f", "F", "FALSE", "false", "False"];
 
 #[derive(Debug)]
 pub(super) struct Request {
-    method: &'static str,
+    pub(super) method: &'static str,
     path: String,
     parameters: BTreeMap<&'static str, String>,
 }
@@ -89,9 +89,67 @@ impl Request {
         request
     }
 
+    /// A valid watch that begins now, in the history, just before that, or in the future.
+    pub(super) fn draw_watch(generator: &mut Generator, ledger: &Ledger) -> Self {
+        let (model, index) = (&ledger.newest().v2, ledger.newest().v2.index());
+        let mut request = Self::new("GET", &Self::draw(generator, model).path, "wait", "true");
+        let chance = &mut generator.chance;
+        let near = chance.pick(&[index, index + 2, index.saturating_sub(ledger.v2_history)]);
+        let first = chance.pick(&[near, near + 1, near + 1]) - chance.pick(&[0, 0, near.min(5)]);
+        let parameters = [
+            ("recursive", "true".into()),
+            ("stream", "true".into()),
+            ("waitIndex", first.to_string()),
+        ];
+        request.parameters.extend(parameters.into_iter().filter(|_| chance.per_mille(500)));
+        request
+    }
+
+    pub(super) fn with(mut self, name: &'static str, value: &str) -> Self {
+        self.parameters.insert(name, value.into());
+        self
+    }
+
+    pub(super) fn is_valid(&self) -> bool {
+        self.invalid().is_none()
+    }
+
+    /// A quorum read takes precedence over a watch.
+    pub(super) fn is_watch(&self) -> bool {
+        self.flag("wait") && !self.flag("quorum") && self.is_valid()
+    }
+
+    /// Its kind, as the audit log has it.
+    pub(super) fn operation(&self) -> &'static str {
+        match self.method {
+            "GET" => "get",
+            "DELETE" => "delete",
+            _ => "put",
+        }
+    }
+
+    /// The length of the value that it writes. None if it only reads.
+    pub(super) fn written(&self) -> Option<usize> {
+        Some(match self.write()? {
+            Write::Set { value, .. }
+            | Write::Create { value, .. }
+            | Write::Update { value, .. }
+            | Write::CompareAndSwap { value, .. } => value.len(),
+            Write::Delete { .. } | Write::CompareAndDelete { .. } => 0,
+        })
+    }
+
+    /// Whether it reads or deletes all that is below its key.
+    pub(super) fn is_recursive(&self) -> bool {
+        let can_be = matches!(self.write(), None | Some(Write::Delete { .. }));
+        self.flag("recursive") && self.is_valid() && can_be
+    }
+
     pub(super) fn call(&self, prefers_body: bool) -> Call {
         let pairs = self.parameters.iter().map(|(name, value)| format!("{name}={value}"));
         let (method, form) = (self.method, Vec::from_iter(pairs).join("&"));
+        // A longer URL does not fit one HTTP/2 frame.
+        let prefers_body = prefers_body || form.len() > 12_000;
         let (target, body) = match prefers_body && matches!(method, "PUT" | "POST") {
             true => (format!("/v2/keys{}", self.path), form.into()),
             false => (format!("/v2/keys{}?{form}", self.path), Bytes::new()),
@@ -99,17 +157,24 @@ impl Request {
         Call { method, target, media: FORM, authorization: None, body }
     }
 
-    fn text(&self, name: &str) -> &str {
+    pub(super) fn text(&self, name: &str) -> &str {
         self.parameters.get(name).map_or("", String::as_str)
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(super) fn flag(&self, name: &str) -> bool {
         TRUE.contains(&self.text(name))
     }
 
     /// The error code, message and cause for the first invalid parameter.
     fn invalid(&self) -> Option<(u64, &'static str, String)> {
         for (name, kind, _) in PARAMETERS {
+            if name == "prevValue" && self.flag("wait") && self.method != "GET" {
+                return Some((
+                    209,
+                    "Invalid field",
+                    "\"wait\" can only be used with GET requests".into(),
+                ));
+            }
             let Some(value) = self.parameters.get(name).map(String::as_str) else { continue };
             let quote = if matches!(name, "prevExist" | "refresh") { "" } else { "\"" };
             let cause = format!("invalid value for {quote}{name}{quote}");
@@ -143,7 +208,7 @@ impl Request {
         lacks_ttl.then(|| (212, "A TTL must be provided on refresh", "No TTL value set".into()))
     }
 
-    fn get(&self) -> Get {
+    pub(super) fn get(&self) -> Get {
         Get {
             path: Path::clean(self.path.as_bytes()),
             recursive: self.flag("recursive"),
@@ -187,8 +252,6 @@ impl Request {
         states: &[State],
         stamp: Option<WallTime>,
     ) -> Verdict {
-        let header = |name| field(&response.fields, name);
-        let number = |name| header(name).and_then(|text| text.parse::<u64>().ok());
         let mut body = parse(&response.body)?;
         let times =
             stamp.map_or_else(|| clock(sent.time).wall..=clock(ledger.now).wall, |it| it..=it);
@@ -196,19 +259,17 @@ impl Request {
             body.get_mut(name).map_or(Ok(()), |node| self.normalize(node, &times))?;
         }
         let allowed = states.iter().map(|state| self.expected(&state.v2, *times.start()));
-        one_of(&(response.status, number("x-etcd-index"), body), allowed)?;
+        one_of(&(response.status, response.number("x-etcd-index"), body), allowed)?;
+        check_headers(response, ledger, states[0].index + u64::from(stamp.is_some()))
+    }
 
-        let cluster = format!("{:x}", CLUSTER.0);
-        one_of(
-            &[header("content-type"), header("x-etcd-cluster-id")],
-            [[Some("application/json"), Some(&cluster)]],
-        )?;
-        let indexes = states[0].index + u64::from(stamp.is_some())..=ledger.commit_index;
-        let on_success = |number| (response.status < 300).then_some(number);
-        one_of(
-            &["x-raft-index", "x-raft-term"].map(number),
-            indexes.map(|index| [index, ledger.term].map(on_success)),
-        )
+    /// Compares an event that a watch has received.
+    pub(super) fn check_event(&self, mut line: Value, event: &Event) -> Verdict {
+        let at = event.at.expect("a change has a time");
+        for name in ["node", "prevNode"] {
+            line.get_mut(name).map_or(Ok(()), |node| self.normalize(node, &(at..=at)))?;
+        }
+        one_of(&line, [show_event(event, false).2])
     }
 
     /// Checks and removes `ttl`, turns `expiration` into a number, and sorts what may have any order.
@@ -244,6 +305,20 @@ impl Request {
         let is_brief = self.flag("noValueOnSuccess") && matches!(self.method, "PUT" | "POST");
         outcome.map_or_else(|error| show_error(&error), |event| show_event(&event, is_brief))
     }
+}
+
+/// The member has committed at least the entry `index`.
+pub(super) fn check_headers(response: &Response, ledger: &Ledger, index: u64) -> Verdict {
+    let cluster = format!("{:x}", CLUSTER.0);
+    one_of(
+        &["content-type", "x-etcd-cluster-id"].map(|name| field(&response.fields, name)),
+        [[Some("application/json"), Some(&cluster)]],
+    )?;
+    let on_success = |number| (response.status < 300).then_some(number);
+    one_of(
+        &["x-raft-index", "x-raft-term"].map(|name| response.number(name)),
+        (index..=ledger.commit_index).map(|index| [index, ledger.term].map(on_success)),
+    )
 }
 
 pub(super) fn action_name(action: Action) -> String {

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use quorra_core::store::command::Body;
+use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{LeaseId, Write};
 use quorra_net::api::v3::logged_write;
 use quorra_net::json;
@@ -10,14 +11,17 @@ use quorra_net::proto::{
     self, Declared, RangeRequest, RangeResponse, RequestOpKind as Op, ResponseOpKind,
 };
 
-use super::SECOND;
 use super::browsing::Query;
 use super::leases::Leases;
 use super::ledger::{Ledger, Sent, State};
+use super::operations::Operation;
+use super::permissions::failure;
 use super::response::{Received, Response, one_of, owned};
-use super::store::{COMPACTED, Store, sort_and_strip};
+use super::store::{COMPACTED, NO_LEASE, Store, sort_and_strip};
+use super::tokens::Tokens;
 use super::validation::{Failure, is_read_only, reject_if, validate, validate_stream};
-use crate::check::{Verdict, require};
+use super::{SECOND, admin};
+use crate::check::{Verdict, Violation, require};
 use crate::host_world::talk::{Call, with_prefix};
 
 const TTL_MAX: i64 = 9_000_000_000;
@@ -33,47 +37,69 @@ pub(super) enum Request {
     TimeToLive(proto::LeaseTimeToLiveRequest),
     Leases(proto::LeaseLeasesRequest),
     Browse(Query),
+    Admin(admin::Request),
 }
 
-pub(super) fn grpc(method: &str, body: Bytes) -> Call {
-    let target = format!("/etcdserverpb.{method}");
+pub(super) fn grpc(target: String, body: Bytes) -> Call {
     Call { method: "POST", target, media: "application/grpc", authorization: None, body }
 }
 
-fn encode(message: &impl Declared, method: &str, route: &str, is_json: bool) -> Call {
-    if !is_json {
-        return grpc(method, with_prefix(&message.protobuf()));
-    }
-    let (target, mut body) = (format!("/v3/{route}"), BytesMut::new());
-    json::put(&mut body, message);
-    Call {
-        method: "POST",
-        target,
-        media: "application/json",
-        authorization: None,
-        body: body.freeze(),
-    }
-}
-
 impl Request {
-    pub(super) fn call(&self, is_json: bool) -> Call {
+    /// Its gRPC method without the package, its path in the gateway if it has one, and its message.
+    pub(super) fn route(&self) -> (&'static str, &'static str, &dyn Declared) {
         match self {
-            Self::Op(Op::Range(it)) => encode(it, "KV/Range", "kv/range", is_json),
-            Self::Op(Op::Put(it)) => encode(it, "KV/Put", "kv/put", is_json),
-            Self::Op(Op::DeleteRange(it)) => {
-                encode(it, "KV/DeleteRange", "kv/deleterange", is_json)
+            Self::Op(Op::Range(it)) => ("KV/Range", "kv/range", it),
+            Self::Op(Op::Put(it)) => ("KV/Put", "kv/put", it),
+            Self::Op(Op::DeleteRange(it)) => ("KV/DeleteRange", "kv/deleterange", it),
+            Self::Op(Op::Txn(it)) => ("KV/Txn", "kv/txn", it),
+            Self::RangeStream(it) => ("KV/RangeStream", "", it),
+            Self::Compact(it) => ("KV/Compact", "kv/compaction", it),
+            Self::HashKv(it) => ("Maintenance/HashKV", "maintenance/hashkv", it),
+            Self::Grant(it) => ("Lease/LeaseGrant", "lease/grant", it),
+            Self::Revoke(it) => ("Lease/LeaseRevoke", "lease/revoke", it),
+            Self::TimeToLive(it) => ("Lease/LeaseTimeToLive", "lease/timetolive", it),
+            Self::Leases(it) => ("Lease/LeaseLeases", "lease/leases", it),
+            Self::Browse(query) => query.route(),
+            Self::Admin(request) => request.route(),
+        }
+    }
+
+    /// Its gRPC path.
+    pub(super) fn path(&self) -> String {
+        let (method, route, _) = self.route();
+        format!("/{}.{method}", if route.starts_with("quorra") { "quorra" } else { "etcdserverpb" })
+    }
+
+    pub(super) fn call(&self, prefers_json: bool) -> Call {
+        let (_, route, message) = self.route();
+        if !prefers_json || route.is_empty() {
+            return grpc(self.path(), with_prefix(&message.protobuf()));
+        }
+        let mut body = BytesMut::new();
+        json::put(&mut body, message);
+        Call { media: "application/json", ..grpc(format!("/v3/{route}"), body.freeze()) }
+    }
+
+    /// What is wrong with it in any state.
+    pub(super) fn validate(&self) -> Result<(), Failure> {
+        match self {
+            Self::Op(op) => validate(op),
+            Self::RangeStream(range) => validate_stream(range),
+            Self::Grant(grant) => {
+                reject_if(grant.ttl > TTL_MAX, (11, "etcdserver: too large lease TTL"))
             }
-            Self::Op(Op::Txn(it)) => encode(it, "KV/Txn", "kv/txn", is_json),
-            Self::RangeStream(it) => grpc("KV/RangeStream", with_prefix(&it.protobuf())),
-            Self::Compact(it) => encode(it, "KV/Compact", "kv/compaction", is_json),
-            Self::HashKv(it) => encode(it, "Maintenance/HashKV", "maintenance/hashkv", is_json),
-            Self::Grant(it) => encode(it, "Lease/LeaseGrant", "lease/grant", is_json),
-            Self::Revoke(it) => encode(it, "Lease/LeaseRevoke", "lease/revoke", is_json),
-            Self::TimeToLive(it) => {
-                encode(it, "Lease/LeaseTimeToLive", "lease/timetolive", is_json)
-            }
-            Self::Leases(it) => encode(it, "Lease/LeaseLeases", "lease/leases", is_json),
-            Self::Browse(query) => query.call(),
+            Self::Revoke(revoke) => reject_if(revoke.id == 0, NO_LEASE),
+            Self::Admin(request) => request.command().map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn operations(&self) -> Vec<Operation> {
+        match self {
+            Self::Op(op) => Operation::all(op),
+            Self::RangeStream(range) => vec![Operation::read("get", &range.key, &range.range_end)],
+            Self::Browse(query) => vec![query.operation()],
+            _ => Vec::new(),
         }
     }
 
@@ -100,8 +126,31 @@ impl Request {
             Self::Revoke(revoke) if revoke.id != 0 => {
                 Some(Body::LeaseRevoke { lease: LeaseId(revoke.id), expired: None })
             }
+            Self::Admin(request) => request.command().unwrap_or_default(),
             _ => None,
         }
+    }
+}
+
+/// Reads the response to an operation.
+pub(super) fn result(
+    op: &Op,
+    response: &mut Response,
+) -> Result<Received<ResponseOpKind>, Violation> {
+    Ok(match op {
+        Op::Range(_) => response.unary()?.map(ResponseOpKind::Range),
+        Op::Put(_) => response.unary()?.map(ResponseOpKind::Put),
+        Op::DeleteRange(_) => response.unary()?.map(ResponseOpKind::DeleteRange),
+        Op::Txn(_) => response.unary()?.map(ResponseOpKind::Txn),
+    })
+}
+
+pub(super) fn header(result: &mut ResponseOpKind) -> &mut Option<proto::ResponseHeader> {
+    match result {
+        ResponseOpKind::Range(it) => &mut it.header,
+        ResponseOpKind::Put(it) => &mut it.header,
+        ResponseOpKind::DeleteRange(it) => &mut it.header,
+        ResponseOpKind::Txn(it) => &mut it.header,
     }
 }
 
@@ -109,14 +158,17 @@ impl Request {
 pub(super) struct Oracle<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) leases: &'a Leases,
+    pub(super) tokens: &'a Tokens,
     pub(super) sent: Sent,
-    /// For a write, the state before its entry. For a read, each state while the call was open.
+    /// For a write, the state before its entry. For a read, each state while the call was open in
+    /// which it was permitted.
     pub(super) states: &'a [State],
     /// The command in a write's entry.
     pub(super) command: Option<&'a Body>,
 }
 
 impl Oracle<'_> {
+    /// The request is valid.
     pub(super) fn check(&self, request: &Request, response: &mut Response) -> Verdict {
         match request {
             Request::Op(op) => self.check_op(op, response),
@@ -134,6 +186,7 @@ impl Oracle<'_> {
             Request::TimeToLive(request) => self.check_time_to_live(request, &response.unary()?),
             Request::Browse(query) => self.check_query(query, response),
             Request::Leases(_) => self.check_leases(response.unary()?),
+            Request::Admin(request) => self.check_admin(request, response),
         }
     }
 
@@ -149,22 +202,9 @@ impl Oracle<'_> {
     }
 
     fn check_op(&self, op: &Op, response: &mut Response) -> Verdict {
-        let received = match op {
-            Op::Range(_) => response.unary()?.map(ResponseOpKind::Range),
-            Op::Put(_) => response.unary()?.map(ResponseOpKind::Put),
-            Op::DeleteRange(_) => response.unary()?.map(ResponseOpKind::DeleteRange),
-            Op::Txn(_) => response.unary()?.map(ResponseOpKind::Txn),
-        };
-        self.compare(&received, |store| {
-            validate(op)?;
+        self.compare(&result(op, response)?, |store| {
             let mut expected = store.execute(op)?;
-            let header = match &mut expected {
-                ResponseOpKind::Range(it) => &mut it.header,
-                ResponseOpKind::Put(it) => &mut it.header,
-                ResponseOpKind::DeleteRange(it) => &mut it.header,
-                ResponseOpKind::Txn(it) => &mut it.header,
-            };
-            *header = self.ledger.header(store.revision());
+            *header(&mut expected) = self.ledger.header(store.revision());
             Ok(expected)
         })
     }
@@ -173,17 +213,22 @@ impl Oracle<'_> {
         let messages = response.messages::<proto::RangeStreamResponse>()?.into_iter();
         let parts = Vec::from_iter(messages.map(|it| it.range_response.unwrap_or_default()));
         let received = (parts, response.failure()?);
+        // The stream is cut if users or roles change while it is sent.
+        let rules =
+            |state: &State| (state.admin.rights.rules.enabled, state.admin.rights.revision());
+        let old = owned(failure(Refusal::OldRevision));
+        let is_outdated = received.1.as_ref() == Some(&old)
+            && rules(&self.ledger.states[self.sent.state]) != rules(self.ledger.newest());
         let allowed = self.states.iter().map(|State { v3: store, .. }| {
-            if let Err(failure) =
-                validate_stream(range).and_then(|()| store.check_revision(range.revision.max(0)))
-            {
+            if let Err(failure) = store.check_revision(range.revision.max(0)) {
                 return (Vec::new(), Some(owned(failure)));
             }
             // The messages are in key order, and the sort target applies within each.
             let mut rest =
                 store.range(&RangeRequest { sort_target: 0, keys_only: false, ..range.clone() });
             let pinned = if range.revision > 0 { range.revision } else { store.revision() };
-            let is_cut = received.1.is_some() && pinned < self.ledger.newest().v3.compacted();
+            let is_cut =
+                is_outdated || received.1.is_some() && pinned < self.ledger.newest().v3.compacted();
             let (mut parts, mut keys_max) = (Vec::new(), 10_usize);
             for part in received.0.iter().take_while(|part| part.header.is_none()) {
                 let kvs =
@@ -194,7 +239,7 @@ impl Oracle<'_> {
             rest.header = self.ledger.header(store.revision());
             parts.extend((!is_cut).then_some(rest));
             parts.iter_mut().for_each(|part| sort_and_strip(&mut part.kvs, range));
-            (parts, is_cut.then(|| owned(COMPACTED)))
+            (parts, is_cut.then(|| if is_outdated { old.clone() } else { owned(COMPACTED) }))
         });
         one_of(&received, allowed)
     }
@@ -232,7 +277,7 @@ impl Oracle<'_> {
     fn check_grant(&self, received: &Received<proto::LeaseGrantResponse>) -> Verdict {
         self.compare(received, |store| {
             let Some(&Body::LeaseGrant { lease: LeaseId(id), ttl }) = self.command else {
-                return Err((11, "etcdserver: too large lease TTL"));
+                unreachable!("a valid grant has an entry");
             };
             reject_if(store.leases.contains_key(&id), (9, "etcdserver: lease already exists"))?;
             let header = self.header(received.as_ref().map(|it| &it.header));

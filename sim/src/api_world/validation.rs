@@ -15,6 +15,7 @@ pub(super) const TXN_OPS_MAX: usize = 8;
 pub(super) type Failure = (u64, &'static str);
 
 pub(super) const KEY_NOT_FOUND: Failure = (3, "etcdserver: key not found");
+pub(super) const THROTTLED: Failure = (2, "etcdserver: too many requests");
 const NO_KEY: Failure = (3, "etcdserver: key is not provided");
 const DUPLICATE_KEY: Failure = (3, "etcdserver: duplicate key given in txn request");
 

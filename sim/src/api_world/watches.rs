@@ -1,47 +1,44 @@
 //! One watch stream with any number of requests in flight, and what each of its messages must be.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-use quorra_net::proto::{
-    Event, EventType, FilterType, WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse,
-};
+use quorra_core::store::v3::auth::{Caller, Refusal};
+use quorra_net::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse};
 
-use super::ledger::{Ledger, Sent};
+use super::SECOND;
+use super::ledger::{Ledger, Sent, State};
+use super::operations::Operation;
+use super::permissions::{Asking, failure};
 use super::response::one_of;
-use super::store::{COMPACTED, Store, contains};
-use crate::check::{Verdict, Violation, require};
+use super::store::{COMPACTED, contains};
+use super::validation::THROTTLED;
+use super::watch::{Watch, modified, revision};
+use crate::check::{Rule, Verdict, Violation, require};
 
 /// The ID in a refusal, and in the response to a progress request.
 const NO_WATCH: i64 = -1;
 
-struct Watch {
-    request: WatchCreateRequest,
-    sent: Sent,
-    /// The first revision that was not delivered.
-    next: i64,
-    /// It began in the past, so a message may have several revisions.
-    replays: bool,
-    is_compacted: bool,
-    notifications: u64,
-    last_message: u64,
-}
+/// The member sends progress notifications to so many watches of a stream at a time, and then pauses.
+const NOTIFICATIONS: (u64, u64) = (1_000, SECOND / 10);
 
-/// A response that a request is owed.
-struct Owed {
-    response: WatchResponse,
-    sent: Sent,
-    creates: Option<WatchCreateRequest>,
+/// A valid request for a watch has got its response.
+pub(super) struct Created {
+    pub(super) request: WatchCreateRequest,
+    pub(super) sent: Sent,
+    /// Empty if the watch has begun.
+    pub(super) refusal: String,
 }
 
 #[derive(Default)]
 pub(super) struct WatchStream {
     /// `--watch-progress-notify-interval`
     interval: u64,
-    /// The IDs that are in use once the member has read all requests.
-    taken: BTreeSet<i64>,
+    /// Those in flight. The first one is owed a response, and its ID depends on all responses before.
+    requests: VecDeque<(WatchRequestKind, Sent)>,
     next_id: i64,
-    owed: VecDeque<Owed>,
     watches: BTreeMap<i64, Watch>,
+    /// Whom the member may have identified for the first watch. All watches are authorized again as that user.
+    owners: Vec<Caller>,
     /// The member may drop progress requests, or answer several at once.
     progress_requests: VecDeque<Sent>,
     awaits_progress: bool,
@@ -52,36 +49,37 @@ impl WatchStream {
         Self { interval, ..Self::default() }
     }
 
-    pub(super) fn watchers(&self) -> usize {
-        self.watches.len()
+    pub(super) fn watches(&self) -> impl Iterator<Item = (i64, &WatchCreateRequest)> {
+        self.watches.iter().map(|(id, watch)| (*id, &watch.request))
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
+    /// How many requests for a watch have no response yet.
+    pub(super) fn opening(&self) -> usize {
+        self.requests.iter().filter(|(it, _)| matches!(it, WatchRequestKind::Create(_))).count()
     }
 
     pub(super) fn on_request(&mut self, request: WatchRequest, sent: Sent) {
-        let (mut response, mut creates) = (WatchResponse::default(), None);
-        match request.request {
-            Some(WatchRequestKind::Create(mut create)) => {
-                if create.key.is_empty() {
-                    create.key = "\0".into();
+        self.requests.extend(request.request.map(|request| (request, sent)));
+        self.skip_unanswered();
+    }
+
+    fn skip_unanswered(&mut self) {
+        while let Some((request, sent)) = self.requests.front() {
+            match request {
+                WatchRequestKind::Create(_) => return,
+                WatchRequestKind::Cancel(it) if self.watches.contains_key(&it.watch_id) => return,
+                WatchRequestKind::Progress(_) if !self.watches.is_empty() => {
+                    self.awaits_progress = true;
+                    self.progress_requests.push_back(*sent);
                 }
-                response.created = true;
-                match self.take_id(&create) {
-                    Ok(id) => (response.watch_id, creates) = (id, Some(create)),
-                    Err(reason) => {
-                        (response.watch_id, response.canceled) = (NO_WATCH, true);
-                        response.cancel_reason = reason.into();
-                    }
-                }
+                _ => {}
             }
-            Some(WatchRequestKind::Cancel(cancel)) if self.taken.remove(&cancel.watch_id) => {
-                (response.watch_id, response.canceled) = (cancel.watch_id, true);
-            }
-            Some(WatchRequestKind::Progress(_)) if !self.taken.is_empty() => {
-                self.awaits_progress = true;
-                return self.progress_requests.push_back(sent);
-            }
-            _ => return,
+            self.requests.pop_front();
         }
-        self.owed.push_back(Owed { response, sent, creates });
     }
 
     fn take_id(&mut self, create: &WatchCreateRequest) -> Result<i64, &'static str> {
@@ -92,32 +90,163 @@ impl WatchStream {
             return Err("mvcc: watcher range is empty");
         }
         if create.watch_id != 0 {
-            let id = self.taken.insert(create.watch_id).then_some(create.watch_id);
+            let id = (!self.watches.contains_key(&create.watch_id)).then_some(create.watch_id);
             return id.ok_or("mvcc: duplicate watch ID provided on the WatchStream");
         }
-        while !self.taken.insert(self.next_id) {
+        while self.watches.contains_key(&self.next_id) {
             self.next_id += 1;
         }
         self.next_id += 1;
         Ok(self.next_id - 1)
     }
 
-    pub(super) fn on_response(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
-        let unexpected = || Violation(format!("no request explains {response:?}"));
-        if response.created || (response.canceled && response.compact_revision == 0) {
-            let owed = self.owed.pop_front().ok_or_else(unexpected)?;
-            return self.on_owed(owed, response, ledger);
+    pub(super) fn on_response(
+        &mut self,
+        response: &WatchResponse,
+        asking: Asking<'_>,
+        is_overloaded: bool,
+    ) -> Result<Option<Created>, Violation> {
+        if !response.created && (!response.canceled || response.compact_revision != 0) {
+            return self.on_news(response, asking.ledger).map(|()| None);
         }
+        let mut created = None;
+        if !response.created && !response.cancel_reason.is_empty() {
+            self.on_revoked(response, asking.ledger)?;
+        } else {
+            match self.requests.pop_front().ok_or_else(|| unexpected(response))? {
+                (WatchRequestKind::Cancel(cancel), sent) => {
+                    self.watches.remove(&cancel.watch_id);
+                    let header = asking.ledger.header_since(sent, response.header.as_ref());
+                    one_of(response, [WatchResponse { header, ..canceled(cancel.watch_id, "") }])?;
+                }
+                (WatchRequestKind::Create(create), sent) => {
+                    created = self.on_created((create, sent), response, asking, is_overloaded)?;
+                }
+                (WatchRequestKind::Progress(_), _) => unreachable!("it is not owed a response"),
+            }
+        }
+        self.skip_unanswered();
+        Ok(created)
+    }
+
+    fn on_created(
+        &mut self,
+        (mut request, sent): (WatchCreateRequest, Sent),
+        response: &WatchResponse,
+        asking: Asking<'_>,
+        is_overloaded: bool,
+    ) -> Result<Option<Created>, Violation> {
+        if request.key.is_empty() {
+            request.key = "\0".into();
+        }
+        let header = asking.ledger.header_since(sent, response.header.as_ref());
+        let accepted = |watch_id| WatchResponse {
+            header: header.clone(),
+            watch_id,
+            created: true,
+            ..Default::default()
+        };
+        let refused = |reason: &str| WatchResponse {
+            header: header.clone(),
+            created: true,
+            ..canceled(NO_WATCH, reason)
+        };
+        let id = match self.take_id(&request) {
+            Ok(id) => id,
+            Err(reason) => return one_of(response, [refused(reason)]).map(|()| None),
+        };
+        let needs = Operation::read("watch", &request.key, &request.range_end).needs();
+        let judgement = asking.judge(sent, false, |caller, state| state.judge(caller, &needs));
+        let denials = judgement.refusals.iter().map(|refusal| refused(&reason(*refusal)));
+        let others = [
+            (!judgement.permitted.is_empty()).then(|| accepted(id)),
+            is_overloaded.then(|| refused(THROTTLED.1)),
+        ];
+        one_of(response, others.into_iter().flatten().chain(denials))?;
+
+        let created =
+            Created { request: request.clone(), sent, refusal: response.cancel_reason.clone() };
+        if response.canceled {
+            // As in etcd, the next watch gets the ID.
+            self.next_id -= i64::from(id == self.next_id - 1);
+            return Ok(Some(created));
+        }
+        if self.owners.is_empty() {
+            self.owners = judgement.callers;
+        }
+        let (start, current) = (request.start_revision, revision(response));
+        let next = if start == 0 { current + 1 } else { start };
+        let watch = Watch {
+            request,
+            sent,
+            next,
+            replays: next <= current,
+            is_compacted: false,
+            notifications: 0,
+            last_message: asking.ledger.now,
+        };
+        self.watches.insert(id, watch);
+        Ok(Some(created))
+    }
+
+    /// What each of the possible owners is told about an open watch in a state.
+    fn authorize(&self, watch: &Watch, state: &State) -> Vec<Result<(), Refusal>> {
+        let needs = Operation::read("watch", &watch.request.key, &watch.request.range_end).needs();
+        let judge = |owner: &Caller| {
+            let mut owner = owner.clone();
+            if let Caller::User { revision, .. } = &mut owner {
+                *revision = u64::MAX;
+            }
+            state.judge(&owner, &needs)
+        };
+        self.owners.iter().map(judge).collect()
+    }
+
+    fn is_permitted(&self, watch: &Watch, state: &State) -> bool {
+        !state.admin.rights.rules.enabled || self.authorize(watch, state).contains(&Ok(()))
+    }
+
+    /// The member cancels a watch whose user may no longer read its keys.
+    fn on_revoked(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
+        let watch = self.watches.remove(&response.watch_id).ok_or_else(|| unexpected(response))?;
+        let header = ledger.header_since(watch.sent, response.header.as_ref());
+        let verdicts =
+            ledger.since(watch.sent).iter().rev().flat_map(|it| self.authorize(&watch, it));
+        let allowed = verdicts.filter_map(Result::err).map(|refusal| WatchResponse {
+            header: header.clone(),
+            ..canceled(response.watch_id, &reason(refusal))
+        });
+        one_of(response, allowed)
+    }
+
+    /// Events, progress, or a compaction.
+    fn on_news(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
         if response.watch_id == NO_WATCH {
-            let sent = self.progress_requests.pop_front().ok_or_else(unexpected)?;
+            let sent = self.progress_requests.pop_front().ok_or_else(|| unexpected(response))?;
             self.awaits_progress = false;
             return self
                 .watches
                 .values_mut()
                 .try_for_each(|it| it.on_progress(response, sent, ledger));
         }
+        if let Some((watch, event)) =
+            self.watches.get(&response.watch_id).zip(response.events.last())
+        {
+            let mut states =
+                ledger.states.iter().rev().take_while(|it| it.v3.revision() >= modified(event));
+            Rule::Permission.require(
+                states.any(|state| self.is_permitted(watch, state)),
+                || {
+                    format!(
+                        "{:?} gets revision {} without permission",
+                        watch.request,
+                        modified(event)
+                    )
+                },
+            )?;
+        }
         let watch = self.watches.get_mut(&response.watch_id).filter(|it| !it.is_compacted);
-        let watch = watch.ok_or_else(unexpected)?;
+        let watch = watch.ok_or_else(|| unexpected(response))?;
         watch.last_message = ledger.now;
         if response.canceled {
             return watch.on_compacted(response, ledger);
@@ -126,42 +255,25 @@ impl WatchStream {
             return watch.on_events(response, ledger);
         }
         let is_due = watch.notifications <= (ledger.now - watch.sent.time) / self.interval;
-        require(watch.request.progress_notify && is_due, || unexpected().0)?;
+        require(watch.request.progress_notify && is_due, || unexpected(response).0)?;
         watch.notifications += 1;
         watch.on_progress(response, watch.sent, ledger)
     }
 
-    fn on_owed(&mut self, owed: Owed, response: &WatchResponse, ledger: &Ledger) -> Verdict {
-        let header = ledger.header_since(owed.sent, response.header.as_ref());
-        one_of(response, [WatchResponse { header, ..owed.response }])?;
-        self.watches.remove(&response.watch_id);
-        if let Some(request) = owed.creates {
-            let (start, current) = (request.start_revision, revision(response));
-            let next = if start == 0 { current + 1 } else { start };
-            let watch = Watch {
-                request,
-                sent: owed.sent,
-                next,
-                replays: next <= current,
-                is_compacted: false,
-                notifications: 0,
-                last_message: ledger.now,
-            };
-            self.watches.insert(response.watch_id, watch);
-        }
-        Ok(())
-    }
-
     /// The member is idle, and the stream's last request, sent while it was idle too, asked for progress.
     pub(super) fn check_complete(&self, ledger: &Ledger) -> Verdict {
-        one_of(&None, [self.owed.front().map(|owed| &owed.response)])?;
+        one_of(&None, [self.requests.front().map(|(request, _)| request)])?;
         let store = &ledger.newest().v3;
+        let round = self.interval + self.watches.len() as u64 / NOTIFICATIONS.0 * NOTIFICATIONS.1;
         for (id, watch) in self.watches.iter().filter(|(_, it)| !it.is_compacted) {
+            Rule::Permission.require(self.is_permitted(watch, ledger.newest()), || {
+                format!("watch {id} stays open without permission")
+            })?;
             watch.check_delivered(ledger, store.revision())?;
             // An interval with an event is skipped, and each may be 10 % longer.
             let silent_since =
                 watch.last_message.max(ledger.first_time_of(watch.request.start_revision));
-            let is_late = ledger.now - silent_since > self.interval * 5 / 2;
+            let is_late = ledger.now - silent_since > round * 5 / 2;
             require(!(watch.request.progress_notify && is_late), || {
                 format!("watch {id} gets no progress notification")
             })?;
@@ -173,101 +285,16 @@ impl WatchStream {
     }
 }
 
-impl Watch {
-    fn is_synced(&self, revision: i64) -> bool {
-        !self.is_compacted && self.request.start_revision <= revision
-    }
-
-    /// The events of its keys up to a revision that were not delivered, before filters.
-    fn pending<'a>(&'a self, store: &'a Store, last: i64) -> impl Iterator<Item = &'a Event> {
-        let WatchCreateRequest { key, range_end, .. } = &self.request;
-        let events = (self.next..=last).flat_map(|revision| &store.at(revision).events);
-        events.filter(|event| event.kv.as_ref().is_some_and(|kv| contains(key, range_end, &kv.key)))
-    }
-
-    fn expected(&self, ledger: &Ledger, last: i64) -> Result<Vec<Event>, Violation> {
-        let compacted = ledger.since(self.sent)[0].v3.compacted();
-        require(self.next >= compacted, || {
-            format!("{:?} starts at a compacted revision", self.request)
-        })?;
-        let events = self.pending(&ledger.newest().v3, last).filter(|event| {
-            let filter =
-                if event.kind == EventType::PUT { FilterType::NOPUT } else { FilterType::NODELETE };
-            !self.request.filters.contains(&filter)
-        });
-        let mut events = Vec::from_iter(events.cloned());
-        for event in
-            events.iter_mut().filter(|it| !self.request.prev_kv || modified(it) <= compacted)
-        {
-            event.prev_kv = None;
-        }
-        Ok(events)
-    }
-
-    fn check_delivered(&self, ledger: &Ledger, last: i64) -> Verdict {
-        let missed = self.expected(ledger, last)?;
-        require(missed.is_empty(), || {
-            format!("{:?} misses revision {}", self.request, modified(&missed[0]))
-        })
-    }
-
-    fn on_events(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
-        let store = &ledger.newest().v3;
-        let last = if self.replays { revision(response) } else { modified(&response.events[0]) };
-        let last = last.min(store.revision());
-        let mut events = self.expected(ledger, last)?;
-        for (event, received) in events.iter_mut().zip(&response.events) {
-            event
-                .prev_kv
-                .take_if(|_| received.prev_kv.is_none() && modified(received) <= store.compacted());
-        }
-        self.next = last + 1;
-        one_of(response, [WatchResponse { header: ledger.header(last), events, ..empty(response) }])
-    }
-
-    fn on_progress(&mut self, response: &WatchResponse, sent: Sent, ledger: &Ledger) -> Verdict {
-        // The member reports how far events can be read, which a long delete holds back.
-        let last = revision(response).clamp(sent.watchable, ledger.newest().v3.revision());
-        one_of(response, [WatchResponse { header: ledger.header(last), ..empty(response) }])?;
-        require(self.is_synced(last) && self.next <= last + 1, || {
-            format!("progress {last} is wrong for {:?} at revision {}", self.request, self.next)
-        })?;
-        self.check_delivered(ledger, last)?;
-        self.next = last + 1;
-        Ok(())
-    }
-
-    fn on_compacted(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
-        self.is_compacted = true;
-        let allowed = ledger.since(self.sent).iter().map(|state| WatchResponse {
-            header: ledger.header(0),
-            canceled: true,
-            compact_revision: state.v3.compacted(),
-            ..empty(response)
-        });
-        one_of(response, allowed)?;
-        let last = response.compact_revision - 1;
-        let is_behind = self.replays || self.pending(&ledger.newest().v3, last).next().is_some();
-        require(self.next <= last && is_behind, || {
-            format!(
-                "{:?} at revision {} loses nothing to compaction {}",
-                self.request,
-                self.next,
-                last + 1
-            )
-        })
-    }
+fn canceled(watch_id: i64, reason: &str) -> WatchResponse {
+    WatchResponse { watch_id, canceled: true, cancel_reason: reason.into(), ..Default::default() }
 }
 
-/// A response for the same watch with no other field.
-fn empty(response: &WatchResponse) -> WatchResponse {
-    WatchResponse { watch_id: response.watch_id, ..Default::default() }
+/// A denial, as etcd's client prints an error.
+fn reason(refusal: Refusal) -> String {
+    let (code, text) = failure(refusal);
+    format!("rpc error: code = {} desc = {text}", quorra_net::grpc::Code::NAMES[code as usize])
 }
 
-fn revision(response: &WatchResponse) -> i64 {
-    response.header.as_ref().map_or(0, |header| header.revision)
-}
-
-fn modified(event: &Event) -> i64 {
-    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+fn unexpected(response: &WatchResponse) -> Violation {
+    Violation(format!("no request explains {response:?}"))
 }

@@ -13,6 +13,7 @@ pub mod compaction;
 pub mod consensus;
 pub(crate) mod derived;
 pub(crate) mod durability;
+pub(crate) mod inherited_leases;
 pub(crate) mod leases;
 pub mod lifetimes;
 pub mod membership;

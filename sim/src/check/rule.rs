@@ -77,6 +77,7 @@ pub enum Rule {
     AutoCompaction,
     KeyEnds,
     Counted,
+    Throttle,
 }
 
 impl Rule {
@@ -142,7 +143,7 @@ impl Rule {
             Self::Watch => {
                 "A watch delivers every event of its keys once, in order, by whole revisions."
             }
-            Self::Permission => "A watch delivers only events that its user may read.",
+            Self::Permission => "A client reads, watches and changes only what its roles allow.",
             Self::Limit => "A member at its quota or memory limit rejects writes that add data.",
             Self::Refusal => "A request is rejected only for a reason that holds.",
             Self::Answered => "Without faults, every call is answered and every stream advances.",
@@ -183,6 +184,7 @@ impl Rule {
                 "Automatic compaction keeps its retention, and drops older history on time."
             }
             Self::KeyEnds => "Without faults, a v2 key expires on time.",
+            Self::Throttle => "A client gets what its limit allows, no more and no less.",
             Self::Counted => "Metrics and statistics count what has happened.",
             Self::OneHistory => "Members of different histories never exchange entries or state.",
             Self::LastCopy => {

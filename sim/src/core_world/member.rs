@@ -17,6 +17,7 @@ use quorra_core::time::{Duration, Now};
 
 use super::clock::Clock;
 use crate::chance::Chance;
+use crate::check::inherited_leases::InheritedLeases;
 use crate::check::view::View;
 use crate::disk::Disk;
 use crate::faults::Knobs;
@@ -45,6 +46,7 @@ pub(crate) struct Process {
     pub(crate) votes: bool,
     /// Another member told it the cluster's time in an earlier turn.
     pub(crate) knows_time: bool,
+    pub(crate) leases: InheritedLeases,
 }
 
 /// Whether a member is meant to run.

@@ -45,6 +45,7 @@ impl CoreWorld {
             busy_turn: TURN,
             votes: false,
             knows_time: false,
+            leases: Default::default(),
         });
         if self.troubled && self.swarm.draws(Fault::Kill) && self.chance.per_mille(100) {
             // In the middle of what a start writes.
@@ -138,7 +139,14 @@ impl CoreWorld {
                 timeline.input(self.now, seat, process.replica.id(), &input);
             }
             self.doomed.extend(process.dooms(&input, self.swarm.knobs.quota_bytes));
+            process.leases.on_input(&input);
             process.replica.step(now, input, &mut effects);
+        }
+        process.leases.after_turn(seat, &process.replica, now.monotonic)?;
+        if !self.troubled {
+            // A leadership transfer holds proposals back for an election timeout.
+            let patience = self.swarm.knobs.election_timeout * 2;
+            process.leases.check_overdue(seat, &process.replica, patience)?;
         }
         let tells_time = told_by.iter().any(|by| {
             let members = &process.replica.membership().members;

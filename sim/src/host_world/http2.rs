@@ -55,12 +55,19 @@ pub(crate) struct Habits {
     pub(crate) pings: bool,
     /// It sends the headers of all new calls first, and then their bodies in reverse order.
     pub(super) interleaves: bool,
+    /// It opens no window of a stream before [`Talk::open_windows`].
+    pub(super) withholds: bool,
 }
 
 impl Habits {
     /// Wide windows, and nothing unusual.
     pub(crate) fn plain() -> Self {
         Self { granted: 1 << 20, ..Self::default() }
+    }
+
+    /// It takes only the first 1,000 bytes of each response.
+    pub(crate) fn withholding() -> Self {
+        Self { granted: 1_000, withholds: true, ..Self::default() }
     }
 
     pub(crate) fn draw(chance: &mut Chance) -> Self {
@@ -74,6 +81,7 @@ impl Habits {
             uses_huffman: chance.per_mille(500),
             pings: chance.per_mille(400),
             interleaves: chance.per_mille(400),
+            withholds: false,
         }
     }
 }
@@ -202,6 +210,19 @@ impl Talk {
             self.streams.remove(&id);
             put_frame(&mut self.output, RST_STREAM, 0, id, &CANCEL.to_be_bytes());
         }
+    }
+
+    pub(crate) fn open_windows(&mut self) {
+        self.habits.withholds = false;
+        self.widen(1 << 20);
+    }
+
+    /// Opens the windows of all streams by a larger initial size.
+    fn widen(&mut self, more: i64) {
+        self.granted += more;
+        self.streams.values_mut().for_each(|stream| stream.credit += more);
+        put_settings(&mut self.output, self.granted as u32);
+        self.unacknowledged += 1;
     }
 
     /// Sends of the bodies what the windows allow.
@@ -356,12 +377,10 @@ impl Talk {
         if stream.credit == 0 {
             self.coverage.reach(Item::Rare(Rare::StreamWindowExhausted));
         }
-        let needs_credit = flags & END_STREAM == 0 && is_low(stream.credit, granted);
+        let needs_credit =
+            flags & END_STREAM == 0 && is_low(stream.credit, granted) && !self.habits.withholds;
         if needs_credit && self.habits.uses_settings && granted < 1 << 18 {
-            self.granted += granted;
-            self.streams.values_mut().for_each(|stream| stream.credit += granted);
-            put_settings(&mut self.output, self.granted as u32);
-            self.unacknowledged += 1;
+            self.widen(granted);
         } else if needs_credit {
             let more = granted - stream.credit;
             stream.credit = granted;

@@ -75,7 +75,7 @@ pub struct Rules {
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Model {
     /// See there.
     pub rules: Rules,
@@ -119,6 +119,7 @@ impl Model {
                 self.logins.clear();
             }
             Change::AddUser { name, hash } => {
+                demand(!name.is_empty(), Refusal::Nameless)?;
                 demand(!users.contains_key(name), Refusal::UserExists)?;
                 users.insert(name.clone(), (hash.clone(), BTreeSet::new()));
             }
@@ -127,7 +128,9 @@ impl Model {
                 self.logins.retain(|_, user| user != name);
             }
             Change::ChangePassword { name, hash } => {
-                users.get_mut(name).ok_or(Refusal::NoSuchUser)?.0 = hash.clone();
+                let (old, _) = users.get_mut(name).ok_or(Refusal::NoSuchUser)?;
+                // A user without a password stays without one.
+                *old = old.as_ref().and_then(|_| hash.clone());
                 self.logins.retain(|_, user| user != name);
             }
             Change::GrantRole { user, role } => {
@@ -142,6 +145,7 @@ impl Model {
                 demand(held.remove(role), Refusal::RoleNotGranted)?;
             }
             Change::AddRole(name) => {
+                demand(!name.is_empty(), Refusal::NamelessRole)?;
                 demand(!roles.contains_key(name), Refusal::RoleExists)?;
                 roles.insert(name.clone(), BTreeMap::new());
             }
@@ -177,6 +181,16 @@ impl Model {
     /// # Errors
     /// The first refusal.
     pub fn judge(&self, caller: &Caller, needs: &[Need], store: &v3::Model) -> Result<(), Refusal> {
+        self.judge_with(caller, needs, |lease| store.attached(lease))
+    }
+
+    /// The same, where `attached` gives the keys of a lease.
+    pub(crate) fn judge_with(
+        &self,
+        caller: &Caller,
+        needs: &[Need],
+        attached: impl Fn(LeaseId) -> Vec<Bytes>,
+    ) -> Result<(), Refusal> {
         if !self.rules.enabled || needs.is_empty() || *caller == Caller::Member {
             return Ok(());
         }
@@ -194,8 +208,7 @@ impl Model {
             Need::Root => demand(is_root, Refusal::NotPermitted),
             Need::Keys(interval, access) => may_use(interval, *access),
             Need::Lease(..) if is_root => Ok(()),
-            Need::Lease(lease, access) => store
-                .attached(*lease)
+            Need::Lease(lease, access) => attached(*lease)
                 .into_iter()
                 .try_for_each(|key| may_use(&Interval::Key(key), *access)),
         })

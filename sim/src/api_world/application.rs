@@ -1,0 +1,238 @@
+//! Applies the member's log to the models.
+//!
+//! The log only gives the order of the writes. No two waiting writes have the same command, so each
+//! entry belongs to one call, or to the member itself.
+
+use std::rc::Rc;
+
+use quorra_core::raft::{EntryKind, Index};
+use quorra_core::replica::Replica;
+use quorra_core::store::command::{Body, Command};
+use quorra_core::store::v3::auth::{Caller, User};
+use quorra_core::store::v3::{LeaseId, Write};
+use quorra_core::time::WallTime;
+
+use super::checker::{Checker, Entry, Request};
+use super::counters::DELETES;
+use super::ledger::State;
+use super::permissions::failure;
+use super::server::clock;
+use super::store::Origin;
+use super::tokens::Login;
+use super::v3;
+use super::validation::Failure;
+use crate::check::{Rule, Verdict, Violation};
+use crate::host_world::talk::Token;
+
+impl Checker {
+    /// Reads the entries that a turn has appended, and applies those that it has applied.
+    pub(super) fn follow(&mut self, replica: &Replica) -> Verdict {
+        let status = replica.status();
+        (self.ledger.member, self.ledger.term) = (status.member.0, status.term.0);
+        self.ledger.commit_index = status.commit_index.0;
+        while self.last_read < replica.raft().last().index {
+            self.last_read = self.last_read.next();
+            let entry = replica.raft().entry(self.last_read).expect("a new entry is in memory");
+            if entry.kind == EntryKind::Empty {
+                self.term_start = Some(entry.index);
+            } else {
+                let command = Command::decode(entry.payload.clone())
+                    .map_err(|it| Violation(it.to_string()))?;
+                self.proposed.push_back((entry.index, self.ledger.now, command));
+            }
+        }
+        if self.term_start.take_if(|first| *first <= status.applied_index).is_some() {
+            self.leases.on_new_term(self.ledger.now);
+        }
+        let applied = self.proposed.partition_point(|(index, ..)| *index <= status.applied_index);
+        for (index, time, command) in Vec::from_iter(self.proposed.drain(..applied)) {
+            self.ledger.visible = self.ledger.states.len() - 1;
+            self.apply(index, time, command)?;
+        }
+        if !replica.state().is_blocked() {
+            self.ledger.visible = self.ledger.states.len() - 1;
+        }
+        if !replica.state().has_work() {
+            self.ledger.watchable = self.ledger.newest().v3.revision();
+        }
+        Ok(())
+    }
+
+    /// The call that has caused a command.
+    fn owner(&self, command: &Command) -> Option<Token> {
+        let find = |body: &Body| self.calls.iter().find(|(_, it)| it.awaits.as_ref() == Some(body));
+        let found = find(&command.body).or_else(|| match command.body {
+            // An ID that the member chooses is positive, and has never been used.
+            Body::LeaseGrant { lease: LeaseId(id @ 1..), ttl } if !self.leases.was_granted(id) => {
+                find(&Body::LeaseGrant { lease: LeaseId(0), ttl })
+            }
+            _ => None,
+        });
+        found.map(|(token, _)| *token)
+    }
+
+    fn apply(&mut self, index: Index, proposed: u64, command: Command) -> Verdict {
+        let mut state =
+            State { time: self.ledger.now, index: index.0, ..self.ledger.newest().clone() };
+        let (before, caller) = (self.ledger.states.len() - 1, Caller::decode(&command.user));
+        if matches!(command.body, Body::V2(_) | Body::V2Sync) {
+            check_stamp(command.stamp, proposed)?;
+        } else {
+            Rc::make_mut(&mut state.v3).origin = Origin {
+                milliseconds: command.stamp.0 / 1_000_000,
+                is_expiry: matches!(command.body, Body::LeaseRevoke { expired: Some(_), .. }),
+                user: caller.name().map(Rc::from),
+            };
+        }
+        match self.owner(&command) {
+            Some(token) => {
+                let refusal = self.apply_call(token, &command, &caller, &mut state).err();
+                let call = self.calls.get_mut(&token).expect("the call is open");
+                (call.awaits, call.entry) = (None, Some(Entry { command, before, refusal }));
+                self.check_caller(token, &caller)?;
+            }
+            None => self.apply_own(&command, proposed, &mut state)?,
+        }
+        self.ledger.states.push(state);
+        Ok(())
+    }
+
+    /// An entry must name the user that its call has shown.
+    fn check_caller(&self, token: Token, caller: &Caller) -> Verdict {
+        let call = &self.calls[&token];
+        if let Request::V2(_) = call.request {
+            return Ok(());
+        }
+        let mut callers =
+            self.asking(call.credential).judge(call.sent, false, |_, _| Ok(())).callers;
+        // The history shows who has changed a key, also while authentication is disabled.
+        let body = call.entry.as_ref().map(|entry| &entry.command.body);
+        if matches!(body, Some(Body::V3(_) | Body::LeaseRevoke { .. }))
+            && call.credential.certificate.is_some()
+            && call.credential.token.is_none()
+        {
+            callers.retain(|caller| *caller != Caller::Nobody);
+        }
+        Rule::Permission.require(callers.contains(caller), || {
+            format!("m0 logs call {token} for {caller:?}, but its caller is one of {callers:?}")
+        })
+    }
+
+    /// Fails if permissions or alarms reject the command. The errors of the stores are compared when
+    /// the response arrives.
+    fn apply_call(
+        &mut self,
+        token: Token,
+        command: &Command,
+        caller: &Caller,
+        state: &mut State,
+    ) -> Result<(), Failure> {
+        let request = match (&self.calls[&token].request, &command.body) {
+            (Request::V3(request), _) => request,
+            (_, Body::V2(write)) => {
+                let before = Rc::clone(&state.v2);
+                let outcome = Rc::make_mut(&mut state.v2).apply(write, command.stamp);
+                self.counters.on_v2_write(write.action(), outcome.as_ref().err().map(|it| it.kind));
+                self.ledger.v2_events.extend(outcome.map(|event| (event.index, (event, before))));
+                return Ok(());
+            }
+            _ => unreachable!("only writes wait for an entry"),
+        };
+        // In etcd an alarm takes precedence over the permissions for keys.
+        if let v3::Request::Op(_) = request {
+            state.admin.check_alarms(request.operations().iter().any(|it| it.name == "put"))?;
+        }
+        request.authorize(caller, state).map_err(failure)?;
+        match (request, &command.body) {
+            (v3::Request::Op(op), _) => {
+                if let Ok(response) = Rc::make_mut(&mut state.v3).execute(op) {
+                    self.counters.on_v3_write(&response);
+                }
+            }
+            (v3::Request::Compact(compact), _) => {
+                state.admin.check_alarms(false)?;
+                _ = Rc::make_mut(&mut state.v3).compact(compact.revision);
+            }
+            (_, &Body::LeaseGrant { lease: LeaseId(id), ttl }) => {
+                state.admin.check_alarms(true)?;
+                let index = Index(state.index);
+                if *Rc::make_mut(&mut state.v3).leases.entry(id).or_insert(index) == index {
+                    self.leases.on_grant(index, id, ttl, self.ledger.now);
+                    self.counters.add("etcd_debugging_lease_granted_total", 1);
+                }
+            }
+            (_, Body::LeaseRevoke { lease, .. }) => {
+                state.admin.check_alarms(false)?;
+                self.revoke(state, lease.0);
+            }
+            (_, body) => Rc::make_mut(&mut state.admin).apply(body).map_err(failure)?,
+        }
+        Ok(())
+    }
+
+    /// Applies a command that the member has proposed by itself, or for a login.
+    fn apply_own(&mut self, command: &Command, proposed: u64, state: &mut State) -> Verdict {
+        match &command.body {
+            &Body::V3(Write::Compact { revision, .. }) => {
+                self.schedule.on_compaction(&self.ledger, revision, proposed)?;
+                _ = Rc::make_mut(&mut state.v3).compact(revision);
+            }
+            Body::LeaseRevoke { lease, expired: Some(granted) } => {
+                let is_blocked = state.admin.check_alarms(false).is_err();
+                self.leases.on_expiry(*granted, proposed, is_blocked)?;
+                if state.v3.leases.get(&lease.0) == Some(granted) && !is_blocked {
+                    self.revoke(state, lease.0);
+                }
+            }
+            Body::LeaseCheckpoint(batch) => {
+                self.leases.on_checkpoints(batch, proposed, self.ledger.now)?;
+            }
+            Body::V3Login { user, mark, letters } => {
+                let rights = &mut Rc::make_mut(&mut state.admin).rights;
+                let hash = rights.rules.users.get(user).and_then(|(hash, _)| hash.clone());
+                if rights.rules.enabled && (User { hash, roles: Vec::new() }).mark() == *mark {
+                    let (index, time) = (Index(state.index), self.ledger.now);
+                    rights.logins.insert(index, user.clone());
+                    let login =
+                        Login { user: user.clone(), index, time, state: self.ledger.states.len() };
+                    self.tokens.logins.insert(format!("{letters}.{index}"), login);
+                }
+                Rule::Permission.require(self.letters.insert(letters.clone()), || {
+                    format!("m0 uses {letters} for a second token")
+                })?;
+            }
+            Body::V2Sync => loop {
+                let before = Rc::clone(&state.v2);
+                let Some(event) = Rc::make_mut(&mut state.v2).expire(command.stamp) else { break };
+                self.ledger.v2_events.insert(event.index, (event, before));
+                self.counters.add("expireCount", 1);
+                // Readers may see the keys expire one by one.
+                self.ledger.states.push(state.clone());
+            },
+            Body::Membership(_) | Body::Publish { .. } | Body::ClusterVersion(_) => {
+                Rc::make_mut(&mut state.v2).touch();
+            }
+            Body::ClusterKey(_) | Body::FormatLevel(_) => {}
+            body => {
+                return Err(Rule::AppliedOnce
+                    .broken(&format!("m0 applies {body:?}, which no call explains")));
+            }
+        }
+        Ok(())
+    }
+
+    fn revoke(&mut self, state: &mut State, id: i64) {
+        let keys = state.v3.attached(id).len();
+        if Rc::make_mut(&mut state.v3).revoke(id).is_ok() {
+            self.counters.add("etcd_debugging_lease_revoked_total", 1);
+            self.counters.add(DELETES, keys);
+        }
+    }
+}
+
+/// v2 TTLs count from the time in the entry, so that must be the true time.
+fn check_stamp(stamp: WallTime, proposed: u64) -> Verdict {
+    let error = stamp.0 - clock(proposed).wall.0;
+    let rule = if error > 0 { Rule::KeyTtl } else { Rule::KeyEnds };
+    rule.require(error == 0, || format!("the time in an entry of m0 is off by {error} ns"))
+}

@@ -1,0 +1,184 @@
+//! Which requests a caller may make, in each state that the member had while a call was open.
+//!
+//! The member identifies the caller in one state, and authorizes the request in that or a later one.
+
+use quorra_core::store::v3::LeaseId;
+use quorra_core::store::v3::auth::{Access, Caller, Refusal};
+
+use super::admin;
+use super::ledger::{Ledger, Sent, State};
+use super::operations::Operation;
+use super::tokens::{Credential, Tokens};
+use super::v3::Request;
+use super::validation::Failure;
+use crate::model::rights::Need;
+
+const DENIED: Failure = (7, "etcdserver: permission denied");
+
+pub(super) fn failure(refusal: Refusal) -> Failure {
+    match refusal {
+        Refusal::NoRootUser => (9, "etcdserver: root user does not exist"),
+        Refusal::NoRootRole => (9, "etcdserver: root user does not have root role"),
+        Refusal::UserExists => (9, "etcdserver: user name already exists"),
+        Refusal::NoSuchUser => (9, "etcdserver: user name not found"),
+        Refusal::Nameless => (3, "etcdserver: user name is empty"),
+        Refusal::RoleExists => (9, "etcdserver: role name already exists"),
+        Refusal::NoSuchRole => (9, "etcdserver: role name not found"),
+        Refusal::NamelessRole => (3, "etcdserver: role name is empty"),
+        Refusal::RoleNotGranted => (9, "etcdserver: role is not granted to the user"),
+        Refusal::PermissionNotGranted => (9, "etcdserver: permission is not granted to the role"),
+        Refusal::InvalidManagement => (3, "etcdserver: invalid auth management"),
+        Refusal::WrongPassword => {
+            (3, "etcdserver: authentication failed, invalid user ID or password")
+        }
+        Refusal::NoPassword => {
+            (2, "auth: authentication failed, password was given for no password user")
+        }
+        Refusal::NotEnabled => (9, "etcdserver: authentication is not enabled"),
+        Refusal::UnknownToken => (16, "etcdserver: invalid auth token"),
+        Refusal::OldRevision => (3, "etcdserver: revision of auth store is old"),
+        Refusal::NotPermitted => DENIED,
+        Refusal::NoSigningKey | Refusal::TooLarge => unreachable!("no model gives {refusal:?}"),
+    }
+}
+
+/// Whether an error says that authentication or authorization has failed.
+pub(super) fn is_denial(text: &str) -> bool {
+    use Refusal::{Nameless, NoPassword, NotPermitted, OldRevision, UnknownToken, WrongPassword};
+    let denials = [NotPermitted, Nameless, UnknownToken, OldRevision, WrongPassword, NoPassword];
+    denials.into_iter().any(|refusal| failure(refusal).1 == text)
+}
+
+impl State {
+    pub(super) fn judge(&self, caller: &Caller, needs: &[Need]) -> Result<(), Refusal> {
+        self.admin.rights.judge_with(caller, needs, |lease| self.v3.attached(lease.0))
+    }
+}
+
+impl Request {
+    /// Whether the member looks at the caller. It rejects most invalid requests before that.
+    pub(super) fn has_caller(&self) -> bool {
+        match self {
+            Self::Admin(admin::Request::LogIn(_)) => false,
+            Self::Grant(_) | Self::Revoke(_) | Self::Admin(admin::Request::GrantPermission(_)) => {
+                true
+            }
+            _ => self.validate().is_ok(),
+        }
+    }
+
+    /// Whether it is authorized before the state is read that its response shows.
+    pub(super) fn is_judged_early(&self) -> bool {
+        matches!(
+            self,
+            Self::HashKv(_)
+                | Self::TimeToLive(_)
+                | Self::Browse(_)
+                | Self::Admin(admin::Request::ListLimits | admin::Request::Top(_))
+        )
+    }
+
+    pub(super) fn authorize(&self, caller: &Caller, state: &State) -> Result<(), Refusal> {
+        if !state.admin.rights.rules.enabled {
+            return Ok(());
+        }
+        let readable = |id: &i64| Need::Lease(LeaseId(*id), Access::Read);
+        let needs = match self {
+            Self::Op(_) | Self::RangeStream(_) | Self::Browse(_) => {
+                self.operations().iter().flat_map(Operation::needs).collect()
+            }
+            Self::Compact(_) | Self::HashKv(_) => vec![Need::Root],
+            Self::Revoke(revoke) if revoke.id != 0 => {
+                vec![Need::Lease(LeaseId(revoke.id), Access::Write)]
+            }
+            Self::TimeToLive(request) if request.keys && request.id != 0 => {
+                vec![readable(&request.id)]
+            }
+            Self::Grant(_) | Self::Revoke(_) | Self::TimeToLive(_) => vec![Need::Name],
+            Self::Leases(_) => {
+                state.v3.leases.keys().map(readable).chain([Need::Name]).collect::<Vec<_>>()
+            }
+            Self::Admin(request) => request.needs(caller, state),
+        };
+        state.judge(caller, &needs)
+    }
+}
+
+/// What the member may have decided about a call.
+#[derive(Default)]
+pub(super) struct Judgement {
+    pub(super) callers: Vec<Caller>,
+    pub(super) refusals: Vec<Refusal>,
+    /// The states that its response may show.
+    pub(super) permitted: Vec<State>,
+}
+
+/// A call, from the moment when it was sent.
+#[derive(Clone, Copy)]
+pub(super) struct Asking<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) tokens: &'a Tokens,
+    pub(super) credential: Credential,
+}
+
+impl Asking<'_> {
+    pub(super) fn judge(
+        self,
+        sent: Sent,
+        is_early: bool,
+        authorize: impl Fn(&Caller, &State) -> Result<(), Refusal>,
+    ) -> Judgement {
+        let (mut callers, mut refusals, mut permitted) = (Vec::new(), Vec::new(), Vec::new());
+        for state in self.ledger.since(sent) {
+            for identified in self.tokens.identify(self.credential, state, self.ledger.now) {
+                match identified {
+                    Ok(caller) if callers.contains(&caller) => {}
+                    Ok(caller) => callers.push(caller),
+                    Err(refusal) => refusals.push(refusal),
+                }
+            }
+            let mut is_permitted = is_early && !permitted.is_empty();
+            for caller in &callers {
+                match authorize(caller, state) {
+                    Ok(()) => is_permitted = true,
+                    Err(refusal) => refusals.push(refusal),
+                }
+            }
+            permitted.extend(is_permitted.then(|| state.clone()));
+        }
+        refusals.dedup();
+        Judgement { callers, refusals, permitted }
+    }
+
+    /// Whether authentication has been enabled all the time since a request was sent.
+    pub(super) fn is_enabled_since(self, sent: Sent) -> bool {
+        self.ledger.since(sent).iter().all(|state| state.admin.rights.rules.enabled)
+    }
+}
+
+impl Judgement {
+    /// Whether an error is a denial that the call may get.
+    pub(super) fn explains(
+        &self,
+        (code, text): &(u64, String),
+        ledger: &Ledger,
+        sent: Sent,
+        authorize: impl Fn(&Caller, &State) -> Result<(), Refusal>,
+    ) -> bool {
+        let error = (*code, text.as_str());
+        if self.refusals.iter().any(|refusal| failure(*refusal) == error) {
+            return true;
+        }
+        // A lease counts with the keys that a delete in slices has not reached yet.
+        let recent = ledger.states.iter().rev().take_while(|it| it.v3.revision() >= sent.watchable);
+        error == DENIED
+            && ledger.since(sent).iter().any(|state| {
+                recent.clone().filter(|it| it.index < state.index).any(|older| {
+                    let mixed = State { v3: older.v3.clone(), ..state.clone() };
+                    self.callers
+                        .iter()
+                        .any(|it| authorize(it, &mixed) == Err(Refusal::NotPermitted))
+                })
+            })
+    }
+}

@@ -1,0 +1,141 @@
+//! The tokens that clients have got, and who the caller of a request may be.
+
+use std::collections::BTreeMap;
+
+use quorra_core::raft::Index;
+use quorra_core::store::v3::auth::{Caller, Refusal};
+
+use super::SECOND;
+use super::ledger::State;
+
+/// A canceled call may still reach the member for this long.
+const SLACK: u64 = SECOND / 4;
+
+/// What a call shows of its user.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Credential {
+    /// A position in [`Tokens::issued`].
+    pub(super) token: Option<usize>,
+    /// The token was unused for longer than its TTL when the call was sent.
+    pub(super) is_expired: bool,
+    /// The name in the connection's certificate.
+    pub(super) certificate: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// A simple token, with the entry of its login.
+    Login(Index),
+    /// A JWT, with the auth revision at which it was signed.
+    Signed(u64),
+    Forged,
+}
+
+pub(super) struct Token {
+    pub(super) text: String,
+    pub(super) user: String,
+    pub(super) proof: Proof,
+    valid_until: u64,
+    /// When the last call with it ended.
+    used_until: u64,
+}
+
+/// A login that the member has applied, and whose token no client has received yet.
+pub(super) struct Login {
+    pub(super) user: String,
+    pub(super) index: Index,
+    pub(super) time: u64,
+    /// The position of the state that it has led to.
+    pub(super) state: usize,
+}
+
+pub(super) struct Tokens {
+    /// `--auth-token-ttl`. None if tokens are signed.
+    pub(super) ttl: Option<u64>,
+    pub(super) issued: Vec<Token>,
+    /// The last entry before the member's start. A restart ends all simple tokens.
+    pub(super) forgotten: Index,
+    /// By the text of the token.
+    pub(super) logins: BTreeMap<String, Login>,
+}
+
+impl Tokens {
+    pub(super) fn new(ttl: Option<u64>) -> Self {
+        let mut tokens =
+            Self { ttl, issued: Vec::new(), forgotten: Index(0), logins: BTreeMap::new() };
+        // They name an entry that is applied, and one that never will be.
+        for text in ["forged.1", "forged.99999999"] {
+            tokens.add(text.into(), String::new(), Proof::Forged, 0);
+        }
+        tokens
+    }
+
+    fn add(&mut self, text: String, user: String, proof: Proof, time: u64) {
+        let valid_until = time + self.ttl.unwrap_or(0);
+        self.issued.push(Token { text, user, proof, valid_until, used_until: time });
+    }
+
+    /// A client has received a token, which was checked.
+    pub(super) fn on_token(&mut self, text: String) {
+        if let Some(Login { user, index, time, .. }) = self.logins.remove(&text) {
+            self.add(text, user, Proof::Login(index), time);
+        } else if let Some((user, revision)) = text.split_once('@') {
+            let proof = Proof::Signed(revision.parse().unwrap_or(0));
+            self.add(text.clone(), user.into(), proof, 0);
+        }
+    }
+
+    /// A call is over. If the member has accepted its token, `accepted` is when it was sent.
+    pub(super) fn on_use(&mut self, credential: Credential, accepted: Option<u64>, now: u64) {
+        let (Some(token), Some(ttl)) = (credential.token, self.ttl) else { return };
+        let token = &mut self.issued[token];
+        if !credential.is_expired {
+            token.used_until = now;
+        }
+        // The member restarts the time only after a sixteenth of it.
+        token.valid_until = token.valid_until.max(accepted.map_or(0, |sent| sent + ttl / 16 * 15));
+    }
+
+    /// Whether a token that no open call has is surely expired.
+    pub(super) fn is_expired(&self, token: usize, now: u64) -> bool {
+        self.ttl.is_some_and(|ttl| self.issued[token].used_until + ttl + SLACK < now)
+    }
+
+    /// The user that a credential names, whether or not it is valid.
+    pub(super) fn user(&self, credential: Credential) -> Option<&str> {
+        let token = credential.token.map(|token| &self.issued[token]);
+        token.filter(|it| it.proof != Proof::Forged).map(|it| it.user.as_str())
+    }
+
+    pub(super) fn newest(&self, user: &str) -> Option<usize> {
+        self.issued.iter().rposition(|token| token.user == user)
+    }
+
+    /// Whom the member may take a caller for in a state. The call is open until `now` at most.
+    pub(super) fn identify(
+        &self,
+        credential: Credential,
+        state: &State,
+        now: u64,
+    ) -> Vec<Result<Caller, Refusal>> {
+        let rights = &state.admin.rights;
+        let user =
+            |name: &str, revision| Ok(Caller::User { name: name.to_owned().into(), revision });
+        let Some(token) = credential.token.map(|token| &self.issued[token]) else {
+            let named = credential.certificate.map(|name| user(name, rights.revision()));
+            // Without authentication, only some requests are looked at for their certificate.
+            let is_unasked = named.is_none() || !rights.rules.enabled;
+            return named.into_iter().chain(is_unasked.then_some(Ok(Caller::Nobody))).collect();
+        };
+        let is_known = |index| index > self.forgotten && rights.logins.contains_key(&index);
+        match token.proof {
+            _ if !rights.rules.enabled => vec![Ok(Caller::Nobody)],
+            Proof::Signed(revision) => vec![user(&token.user, revision)],
+            Proof::Login(index) if is_known(index) && !credential.is_expired => {
+                let expired = (now >= token.valid_until).then_some(Err(Refusal::UnknownToken));
+                [user(&token.user, rights.revision())].into_iter().chain(expired).collect()
+            }
+            Proof::Login(_) | Proof::Forged => vec![Err(Refusal::UnknownToken)],
+        }
+    }
+}
