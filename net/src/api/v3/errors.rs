@@ -6,6 +6,8 @@ use quorra_core::store::membership::MembershipError;
 use quorra_core::store::v3::{Error, auth};
 
 use crate::grpc::{Code, Status, TOO_MANY_REQUESTS};
+use crate::http::{Body, Response};
+use crate::json;
 
 /// Why a request is nonsense before anything looks at the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +75,22 @@ impl From<Denial> for Status {
         };
         Self::new(code, text)
     }
+}
+
+/// Whether a response says that a user name is missing or a password is wrong. etcd gives these denials the
+/// code of an invalid request, so only the text identifies them.
+pub(crate) fn rejects_credentials(response: &Response) -> bool {
+    let message = response.headers.iter().find(|(name, _)| *name == "grpc-message");
+    let text = match (message, &response.body) {
+        (Some((_, text)), _) => text,
+        (None, Body::Full(text)) if response.status == 400 => text,
+        _ => return false,
+    };
+    let denials = [auth::Refusal::Nameless, auth::Refusal::WrongPassword].map(of_auth);
+    denials.iter().any(|it| match message {
+        Some(_) => text == it.message.as_bytes(),
+        None => *text == json::error(it),
+    })
 }
 
 /// A lease cannot be granted for so long.

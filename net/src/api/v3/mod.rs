@@ -37,6 +37,7 @@ mod unary;
 mod upgrade;
 mod watch;
 
+pub(crate) use errors::rejects_credentials;
 pub(super) use format::Format;
 pub(crate) use insight::Top;
 pub use parse::logged_write;

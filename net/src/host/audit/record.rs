@@ -14,7 +14,7 @@ use quorra_core::store::v3::{self, Answer};
 
 use super::{AuditLevel, put};
 use crate::api::View;
-use crate::api::v3::describe;
+use crate::api::v3::{describe, rejects_credentials};
 use crate::go::http::decoded;
 use crate::grpc::Code;
 use crate::host::accesses::{self, Operation};
@@ -292,6 +292,9 @@ impl Record {
                 (Outcome::Open, Some(Code::PermissionDenied | Code::Unauthenticated), _)
                 | (Outcome::Open, _, 401) => Outcome::Denied,
                 (Outcome::Open, _, 403) if !is_of_store => Outcome::Denied,
+                (Outcome::Open, ..) if !self.is_v2 && rejects_credentials(response) => {
+                    Outcome::Denied
+                }
                 (Outcome::Open, None, ..300) => Outcome::Ok,
                 (Outcome::Open, ..) => Outcome::Failed,
                 (decided, ..) => decided,

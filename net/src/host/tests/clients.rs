@@ -193,7 +193,7 @@ fn v2_authentication_guards_limits_and_its_denials_are_audited() {
         ["PUT /v2/auth/users/root", "test", null, "ok"],
         ["PUT /v2/auth/enable", "test", null, "ok"],
         ["PUT /v2/keys", "test", "root", "denied"],
-        ["/quorra.Admin/LimitSet", "test", null, "failed"],
+        ["/quorra.Admin/LimitSet", "test", null, "denied"],
         ["/quorra.Admin/LimitSet", "root", null, "ok"],
     ]);
     assert_eq!(queue.take(&["method", "identity", "claimed_user", "outcome"]), expected);
