@@ -37,17 +37,17 @@ pub(crate) type Authorship = (i64, Option<String>);
 pub(crate) struct Restored {
     /// The entry behind which the file says that it was made.
     pub(crate) index: Index,
-    revision: i64,
-    compact_revision: i64,
+    pub(crate) revision: i64,
+    pub(crate) compact_revision: i64,
     /// All keys at the oldest revision that can be read, and at the newest.
-    keys: [Vec<Record>; 2],
+    pub(crate) keys: [Vec<Record>; 2],
     /// What has changed between them.
-    changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// Of each revision among them.
-    authorships: Vec<Authorship>,
-    leases: Vec<LeaseId>,
-    rules: Rules,
-    v2: (u64, Option<v2::NodeView>),
+    pub(crate) authorships: Vec<Authorship>,
+    pub(crate) leases: Vec<LeaseId>,
+    pub(crate) rules: Rules,
+    pub(crate) v2: (u64, Option<v2::NodeView>),
 }
 
 impl std::fmt::Debug for Restored {
@@ -146,7 +146,12 @@ impl Restored {
                 other => panic!("a restored state answers {other:?} of revision {revision}"),
             }
         });
-        let nodes = match state.v2_get(v2::ListingId(0), &all_nodes(), None) {
+        let root = v2::auth::Claim {
+            caller: v2::auth::Caller::User("root".into()),
+            slash: true,
+            recursive: true,
+        };
+        let nodes = match state.v2_get(v2::ListingId(0), &all_nodes(), Some(&root)) {
             Outcome::V2(Ok(event)) => Some(event.node.clone()),
             Outcome::V2Listing(mut listing) => {
                 let mut nodes = v2::Assembly::default();

@@ -19,6 +19,7 @@ use quorra_net::proto::{self, AlarmAction, AlarmType, Declared, PermissionType};
 use super::ledger::State;
 use super::permissions::failure;
 use super::response::{Received, Response, one_of, owned};
+use super::tokens::{jwt, read_jwt};
 use super::v3::Oracle;
 use super::validation::{Failure, reject_if};
 use crate::check::{Verdict, require};
@@ -306,13 +307,13 @@ impl Oracle<'_> {
         let allowed = (self.sent.state..).zip(self.states).map(|(position, state)| {
             let verdict = state.admin.check_password(login);
             was_right |= verdict.is_ok();
-            let token = match self.tokens.ttl {
-                Some(_) if entry.is_some_and(|it| it.state == position) => text.to_owned(),
-                Some(_) => "the token of a login entry".into(),
-                None => format!("{}@{}", login.name, state.admin.rights.revision()),
+            let token = match read_jwt(text) {
+                Some((.., signed)) => jwt(&login.name, state.admin.rights.revision(), signed),
+                None if entry.is_some_and(|it| it.state == position) => text.to_owned(),
+                None => "the token of a login entry".into(),
             };
             // A JWT is still signed if authentication is disabled while the password is checked.
-            let is_signed = self.tokens.ttl.is_none() && was_right && received.is_ok();
+            let is_signed = self.tokens.are_signed && was_right && received.is_ok();
             match verdict {
                 Err(Refusal::NotEnabled) if is_signed => {}
                 _ => verdict.map_err(failure).map_err(owned)?,

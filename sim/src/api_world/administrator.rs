@@ -18,8 +18,8 @@ use crate::faults::{Part, Swarm};
 /// What is administered in a run.
 pub(super) struct Setup {
     pub(super) has_users: bool,
-    /// None if tokens are signed.
-    pub(super) token_ttl: Option<u64>,
+    pub(super) token_ttl: u64,
+    pub(super) signs_tokens: bool,
     /// The common name in the certificate of one connection.
     pub(super) certificate: Option<&'static str>,
     /// The kind of alarm that clients raise.
@@ -37,7 +37,8 @@ impl Setup {
         let is_administered = swarm.has(Part::Administrator);
         Self {
             has_users: chance.per_mille(450) && swarm.has(Part::Tenants),
-            token_ttl: chance.pick(&[None, Some(SECOND), Some(300 * SECOND)]),
+            token_ttl: chance.pick(&[1, 300, 300]) * SECOND,
+            signs_tokens: chance.per_mille(350),
             certificate: chance.pick(&[None, None, None, Some("cat"), Some("nobody")]),
             alarm: (chance.per_mille(200) && is_administered).then_some(alarm),
             has_limits: chance.per_mille(250) && is_administered,
@@ -45,7 +46,7 @@ impl Setup {
     }
 
     pub(super) fn has_lasting_tokens(&self) -> bool {
-        self.token_ttl.is_none_or(|ttl| ttl > 60 * SECOND)
+        self.token_ttl > 60 * SECOND
     }
 
     pub(super) fn allows(&self, activity: Activity) -> bool {

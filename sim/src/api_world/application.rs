@@ -8,16 +8,18 @@ use std::rc::Rc;
 use quorra_core::raft::{EntryKind, Index};
 use quorra_core::replica::Replica;
 use quorra_core::store::command::{Body, Command};
+use quorra_core::store::v2::auth::Claim;
 use quorra_core::store::v3::auth::{Caller, User};
-use quorra_core::store::v3::{LeaseId, Write};
+use quorra_core::store::v3::{Compare, CompareTarget, DeleteRange, Interval, LeaseId, Op, Write};
 use quorra_core::time::WallTime;
+use quorra_net::proto;
 
 use super::checker::{Checker, Entry, Request};
 use super::counters::DELETES;
 use super::ledger::State;
 use super::permissions::failure;
 use super::server::clock;
-use super::store::Origin;
+use super::store::{Origin, Store};
 use super::tokens::Login;
 use super::v3;
 use super::validation::Failure;
@@ -91,6 +93,7 @@ impl Checker {
                 (call.awaits, call.entry) = (None, Some(Entry { command, before, refusal }));
                 self.check_caller(token, &caller)?;
             }
+            None if self.is_scripted && self.apply_scripted(&command, &mut state) => {}
             None => self.apply_own(&command, proposed, &mut state)?,
         }
         self.ledger.states.push(state);
@@ -155,11 +158,7 @@ impl Checker {
             }
             (_, &Body::LeaseGrant { lease: LeaseId(id), ttl }) => {
                 state.admin.check_alarms(true)?;
-                let index = Index(state.index);
-                if *Rc::make_mut(&mut state.v3).leases.entry(id).or_insert(index) == index {
-                    self.leases.on_grant(index, id, ttl, self.ledger.now);
-                    self.counters.add("etcd_debugging_lease_granted_total", 1);
-                }
+                self.grant(state, id, ttl);
             }
             (_, Body::LeaseRevoke { lease, .. }) => {
                 state.admin.check_alarms(false)?;
@@ -221,6 +220,38 @@ impl Checker {
         Ok(())
     }
 
+    /// Returns false if no scripted call could cause the command.
+    fn apply_scripted(&mut self, command: &Command, state: &mut State) -> bool {
+        match &command.body {
+            Body::V2Auth(change) => {
+                let (indexes, _) =
+                    self.v2_users.apply(Claim::decode(&command.user).as_ref(), change);
+                (0..indexes).for_each(|_| Rc::make_mut(&mut state.v2).touch());
+            }
+            body @ (Body::V3Auth(_) | Body::ClientLimit(_)) => {
+                _ = Rc::make_mut(&mut state.admin).apply(body)
+            }
+            &Body::LeaseGrant { lease, ttl } => self.grant(state, lease.0, ttl),
+            Body::LeaseRevoke { lease, expired: None } => self.revoke(state, lease.0),
+            Body::V3(write) => {
+                let Some(op) = contest_write(write, &state.v3) else { return false };
+                if let Ok(response) = Rc::make_mut(&mut state.v3).execute(&op) {
+                    self.counters.on_v3_write(&response);
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn grant(&mut self, state: &mut State, id: i64, ttl: u64) {
+        let index = Index(state.index);
+        if *Rc::make_mut(&mut state.v3).leases.entry(id).or_insert(index) == index {
+            self.leases.on_grant(index, id, ttl, self.ledger.now);
+            self.counters.add("etcd_debugging_lease_granted_total", 1);
+        }
+    }
+
     fn revoke(&mut self, state: &mut State, id: i64) {
         let keys = state.v3.attached(id).len();
         if Rc::make_mut(&mut state.v3).revoke(id).is_ok() {
@@ -228,6 +259,42 @@ impl Checker {
             self.counters.add(DELETES, keys);
         }
     }
+}
+
+/// What a command of `Lock` or `Election` changes: one key, if that has a certain create revision.
+fn contest_write(write: &Write, store: &Store) -> Option<proto::RequestOpKind> {
+    let first = match write {
+        Write::DeleteRange(delete) => Some(Op::DeleteRange(delete.clone())),
+        Write::Txn(txn) => {
+            let holds = |compare: &Compare| {
+                let (Interval::Key(key), CompareTarget::Create(given)) =
+                    (&compare.interval, &compare.target)
+                else {
+                    return false;
+                };
+                store.newest().keys.get(key).map_or(0, |kv| kv.create_revision) == *given
+            };
+            txn.success.first().filter(|_| txn.compares.iter().all(holds)).cloned()
+        }
+        _ => return None,
+    };
+    Some(match first {
+        Some(Op::Put(put)) => proto::RequestOpKind::Put(proto::PutRequest {
+            key: put.key,
+            value: put.value?,
+            lease: put.lease.flatten().map_or(0, |lease| lease.0),
+            ignore_lease: put.lease.is_none(),
+            ..Default::default()
+        }),
+        Some(Op::DeleteRange(DeleteRange { interval: Interval::Key(key), .. })) => {
+            proto::RequestOpKind::DeleteRange(proto::DeleteRangeRequest {
+                key,
+                ..Default::default()
+            })
+        }
+        Some(_) => return None,
+        None => proto::RequestOpKind::Txn(Default::default()),
+    })
 }
 
 /// v2 TTLs count from the time in the entry, so that must be the true time.

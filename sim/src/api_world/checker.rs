@@ -38,6 +38,8 @@ pub(super) enum Request {
     KeepAlive,
     /// Of this page.
     Scrape(&'static str),
+    /// A scene checks its response. It has this method in the audit log.
+    Scripted(String),
 }
 
 pub(super) struct Call {
@@ -71,6 +73,7 @@ impl Call {
         match &self.request {
             Request::Watch(stream) => stream.is_waiting(),
             Request::V2Watch(_) => self.response.status == 0,
+            Request::Scripted(_) => false,
             _ => !self.is_stream(),
         }
     }
@@ -82,12 +85,16 @@ pub(super) struct Checker {
     pub(super) schedule: Schedule,
     pub(super) counters: Counters,
     pub(super) tokens: Tokens,
+    pub(super) v2_users: crate::model::auth::Model,
+    knobs: Knobs,
     pub(super) audit: Audit,
     pub(super) calls: BTreeMap<Token, Call>,
     /// If a scene wants them, the calls that are over, and since when.
     pub(super) finished: Option<BTreeMap<Token, (u64, Call)>>,
     /// A scene has caused an overload, and checks itself which requests are refused for it.
     pub(super) is_overloaded: bool,
+    /// A scene has sent scripted calls, and checks itself what their entries do.
+    pub(super) is_scripted: bool,
     /// The commands that are not applied yet, and when they were proposed.
     pub(super) proposed: VecDeque<(Index, u64, Command)>,
     pub(super) last_read: Index,
@@ -98,7 +105,7 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) fn new(knobs: &Knobs, token_ttl: Option<u64>, level: Option<AuditLevel>) -> Self {
+    pub(super) fn new(knobs: &Knobs, tokens: Tokens, level: Option<AuditLevel>) -> Self {
         Self {
             ledger: Ledger {
                 states: vec![State::default()],
@@ -115,7 +122,10 @@ impl Checker {
                 since: 0,
             },
             counters: Counters::default(),
-            tokens: Tokens::new(token_ttl),
+            tokens,
+            knobs: knobs.clone(),
+            v2_users: Default::default(),
+            is_scripted: false,
             audit: Audit::new(level),
             calls: BTreeMap::new(),
             finished: None,
@@ -137,7 +147,8 @@ impl Checker {
         credential.is_expired = credential.token.is_some_and(|shown| {
             let mut users = self.calls.values().map(|call| call.credential);
             self.tokens.is_expired(shown, self.ledger.now)
-                && !users.any(|it| it.token == Some(shown) && !it.is_expired)
+                && (self.tokens.are_signed
+                    || !users.any(|it| it.token == Some(shown) && !it.is_expired))
         });
         let (sent, response) = (self.ledger.sent_now(), Response::default());
         let call = Call { request, peer, credential, awaits, sent, entry: None, response };
@@ -247,6 +258,7 @@ impl Checker {
             self.is_overloaded && call.entry.is_none() && is_refused_for_load(&call.response);
         match &call.request {
             _ if is_excused => {}
+            Request::Scripted(_) => {}
             Request::V3(request) => {
                 self.check_v3(request, call, replica)?;
                 is_identified = request.has_caller()
@@ -323,9 +335,9 @@ impl Checker {
         if let Err(failure) = request.validate() {
             return one_of(&error, [Some(owned(failure))]);
         }
-        let (leases, tokens) = (&self.leases, &self.tokens);
+        let Self { leases, tokens, knobs, .. } = self;
         let command = call.entry.as_ref().map(|entry| &entry.command.body);
-        Oracle { ledger, leases, tokens, sent, states, command }
+        Oracle { ledger, leases, tokens, knobs, sent, states, command }
             .check(request, &mut call.response.clone())
     }
 
@@ -354,9 +366,11 @@ impl Checker {
     }
 }
 
-/// Whether a request is rejected for a full queue, a client's limit, or the memory limit.
+/// Whether a request is rejected for a full queue, a client's limit, the memory limit, or its deadline.
 pub(super) fn is_refused_for_load(response: &Response) -> bool {
-    response.has_error(THROTTLED.1) || response.has_error("has reached its memory limit")
+    [THROTTLED.1, "has reached its memory limit", "context deadline exceeded"]
+        .iter()
+        .any(|text| response.has_error(text))
 }
 
 /// The call has not ended with one of the judgement's refusals.

@@ -17,6 +17,7 @@ use super::watches::WatchStream;
 use super::{MILLISECOND, SECOND, v2, v3};
 use crate::chance::nanos;
 use crate::faults::Part;
+use crate::host_world::http1;
 use crate::host_world::http2::Habits;
 use crate::host_world::process::host_options;
 use crate::host_world::protocol::Talk;
@@ -46,6 +47,7 @@ pub(super) enum Activity {
     Txn,
     Compact,
     Hash,
+    Snapshot,
     Browse,
     Lease,
     KeepAlive,
@@ -64,7 +66,7 @@ pub(super) enum Activity {
 
 impl Activity {
     /// Each with its usual weight.
-    pub(super) const ALL: [(Self, usize); 20] = [
+    pub(super) const ALL: [(Self, usize); 21] = [
         (Self::Put, 5),
         (Self::Fill, 2),
         (Self::Range, 4),
@@ -73,6 +75,7 @@ impl Activity {
         (Self::Txn, 8),
         (Self::Compact, 2),
         (Self::Hash, 1),
+        (Self::Snapshot, 1),
         (Self::Browse, 4),
         (Self::Lease, 6),
         (Self::KeepAlive, 1),
@@ -105,9 +108,12 @@ impl Session<'_> {
             let mut habits = Habits::draw(&mut self.world.chance);
             // The pings of a client that reads late would count as too many.
             habits.pings = false;
+            (habits.compresses, habits.has_no_table) =
+                (self.world.chance.per_mille(200), self.world.chance.per_mille(200));
+            let chunk_bytes = self.world.chance.pick(&[None, None, Some(10), Some(3_000)]);
             let talk = match connection < CONNECTIONS {
                 true => Talk::http2(habits),
-                false => Talk::Http1(Default::default()),
+                false => Talk::Http1(http1::Talk::with_chunks(chunk_bytes)),
             };
             self.server.connect(
                 talk,
@@ -162,6 +168,8 @@ impl Session<'_> {
             }
             Activity::Compact => v3::Request::Compact(self.draw()),
             Activity::Hash => v3::Request::HashKv(self.draw()),
+            // It takes long to restore one.
+            Activity::Snapshot if self.world.chance.per_mille(250) => v3::Request::Snapshot,
             Activity::Browse => v3::Request::Browse(match self.world.chance.index(4) {
                 0 => Query::Children(self.draw()),
                 1 => Query::Find(self.draw()),
@@ -206,7 +214,8 @@ impl Session<'_> {
     pub(super) fn send_v3_as(&mut self, client: Client, request: v3::Request) -> Option<Token> {
         // etcd's shortest TTL is one and a half election timeouts, rounded up.
         let ttl_min = (nanos(self.world.swarm.knobs.election_timeout) * 3 / 2).div_ceil(SECOND);
-        let (call, command) = (request.call(client.prefers_json), request.command(ttl_min as i64));
+        let call = request.call(client.prefers_json.then_some(&mut self.world.chance));
+        let command = request.command(ttl_min as i64);
         self.send(client, call, Request::V3(request), command)
     }
 
@@ -223,6 +232,17 @@ impl Session<'_> {
             false => Request::V2(request),
         };
         self.send(Client { connection, ..Client::default() }, call, request, command)
+    }
+
+    /// Sends a call whose response and entries a scene checks itself.
+    pub(super) fn send_scripted(&mut self, call: Call) -> Token {
+        self.world.checker.is_scripted = true;
+        let method = match call.target.starts_with("/v2/") {
+            true => format!("{} {}", call.method, call.target),
+            false => call.target.clone(),
+        };
+        self.send(Client::default(), call, Request::Scripted(method), None)
+            .expect("it has no command")
     }
 
     pub(super) fn scrape(&mut self) {
@@ -253,7 +273,8 @@ impl Session<'_> {
     ) -> Option<Token> {
         let is_ambiguous =
             command.is_some() && self.world.checker.calls.values().any(|it| it.awaits == command);
-        if is_ambiguous || call.body.len() > REQUEST_BYTES_MAX {
+        if is_ambiguous || matches!(request, Request::V3(_)) && call.body.len() > REQUEST_BYTES_MAX
+        {
             return None;
         }
         let is_grpc = call.media == "application/grpc";
@@ -264,8 +285,11 @@ impl Session<'_> {
         let (token, peer) = (self.world.next_token(), self.server.connections[connection].peer);
         let credential =
             Credential { token: client.token, is_expired: false, certificate: peer.certificate };
-        call.authorization =
-            client.token.map(|it| self.world.checker.tokens.issued[it].text.clone());
+        if let Some(token) = client.token {
+            let scheme = self.world.chance.pick(&["", "", "Bearer "]);
+            call.authorization =
+                Some(format!("{scheme}{}", self.world.checker.tokens.issued[token].text));
+        }
         match &request {
             Request::V3(request) => self.world.note(token, &(peer, &call.authorization, request)),
             _ => self.world.note(token, &(peer, &call)),

@@ -177,6 +177,9 @@ impl Generator {
     }
 
     pub(super) fn value(&mut self) -> String {
+        if self.chance.per_mille(30) {
+            return "\"\\ \n\r\t\u{1}<&+%\u{e9}\u{2029}".repeat(self.chance.pick(&[1, 9]));
+        }
         let length = if self.chance.per_mille(self.large_values) { 5_000 } else { 1 };
         self.chance.pick(&["a", "b", "c"]).repeat(length)
     }

@@ -132,10 +132,12 @@ impl Leases {
     /// The process has stood still, and this much of that time does not count.
     pub(super) fn on_pause(&mut self, uncounted: u64, now: u64) {
         self.resumed = now;
-        for lifetime in self.lifetimes.values_mut().filter(|it| it.expired.is_none()) {
-            lifetime.promises.iter_mut().for_each(|(_, end)| *end += uncounted);
-            lifetime.inherited.1 += uncounted;
+        for lifetime in self.lifetimes.values_mut() {
             lifetime.latest_end += uncounted;
+            if lifetime.expired.is_none() {
+                lifetime.promises.iter_mut().for_each(|(_, end)| *end += uncounted);
+                lifetime.inherited.1 += uncounted;
+            }
         }
         self.abandoned.iter_mut().for_each(|(_, until)| *until += uncounted);
     }

@@ -62,6 +62,13 @@ impl Ledger {
         &self.states[sent.state..]
     }
 
+    /// Whether users, roles or the auth setting have changed since a request was sent.
+    pub(super) fn have_rules_changed(&self, sent: Sent) -> bool {
+        let rules =
+            |state: &State| (state.admin.rights.rules.enabled, state.admin.rights.revision());
+        rules(&self.states[sent.state]) != rules(self.newest())
+    }
+
     pub(super) fn revision_at(&self, time: u64) -> i64 {
         let after = self.states.partition_point(|state| state.time <= time);
         self.states[after.saturating_sub(1)].v3.revision()

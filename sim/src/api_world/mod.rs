@@ -6,11 +6,11 @@
 //! | module | job |
 //! | --- | --- |
 //! | `server` | drives the host |
-//! | `session`, `clients`, `administrator`, `generator` | when requests are sent, which ones, and with which fields |
+//! | `session`, `clients`, `administrator`, `generator`, `gateway` | when requests are sent, which ones, and with which fields |
 //! | `scenes` | overloads and sizes that the generator does not reach |
 //! | `application`, `ledger` | follow the log with the models |
 //! | `store`, `validation`, `operations`, `permissions`, `tokens` | the model of the v3 API |
-//! | `checker`, `v2`, `v3`, `admin`, `browsing`, `response` | compare responses; `response` lists the exceptions |
+//! | `checker`, `v2`, `v3`, `admin`, `browsing`, `snapshots`, `response` | compare responses; `response` lists the exceptions |
 //! | `watches`, `watch`, `v2_watches` | compare streams |
 //! | `leases`, `schedule`, `counters`, `audit` | check expiry, automatic compaction, metrics and the audit log |
 
@@ -22,6 +22,7 @@ mod browsing;
 mod checker;
 mod clients;
 mod counters;
+mod gateway;
 mod generator;
 mod leases;
 mod ledger;
@@ -32,6 +33,7 @@ mod scenes;
 mod schedule;
 mod server;
 mod session;
+mod snapshots;
 mod store;
 mod tokens;
 mod v2;
@@ -63,6 +65,7 @@ use clients::Activity;
 use generator::{Aim, Generator};
 use server::Server;
 use session::Session;
+use tokens::Tokens;
 
 const MILLISECOND: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLISECOND;
@@ -100,7 +103,8 @@ impl ApiWorld {
         };
         let levels = [AuditLevel::Admin, AuditLevel::Writes, AuditLevel::All, AuditLevel::All];
         let level = aside.per_mille(700).then(|| aside.pick(&levels));
-        let checker = Checker::new(&swarm.knobs, setup.token_ttl, level);
+        let checker =
+            Checker::new(&swarm.knobs, Tokens::new(setup.token_ttl, setup.signs_tokens), level);
         Self { swarm, trace, checker, generator, mix, setup, last_token: 0, chance }
     }
 

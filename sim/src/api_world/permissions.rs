@@ -13,8 +13,6 @@ use super::v3::Request;
 use super::validation::Failure;
 use crate::model::rights::Need;
 
-const DENIED: Failure = (7, "etcdserver: permission denied");
-
 pub(super) fn failure(refusal: Refusal) -> Failure {
     match refusal {
         Refusal::NoRootUser => (9, "etcdserver: root user does not exist"),
@@ -37,7 +35,7 @@ pub(super) fn failure(refusal: Refusal) -> Failure {
         Refusal::NotEnabled => (9, "etcdserver: authentication is not enabled"),
         Refusal::UnknownToken => (16, "etcdserver: invalid auth token"),
         Refusal::OldRevision => (3, "etcdserver: revision of auth store is old"),
-        Refusal::NotPermitted => DENIED,
+        Refusal::NotPermitted => (7, "etcdserver: permission denied"),
         Refusal::NoSigningKey | Refusal::TooLarge => unreachable!("no model gives {refusal:?}"),
     }
 }
@@ -72,6 +70,7 @@ impl Request {
         matches!(
             self,
             Self::HashKv(_)
+                | Self::Snapshot
                 | Self::TimeToLive(_)
                 | Self::Browse(_)
                 | Self::Admin(admin::Request::ListLimits | admin::Request::Top(_))
@@ -87,7 +86,7 @@ impl Request {
             Self::Op(_) | Self::RangeStream(_) | Self::Browse(_) => {
                 self.operations().iter().flat_map(Operation::needs).collect()
             }
-            Self::Compact(_) | Self::HashKv(_) => vec![Need::Root],
+            Self::Compact(_) | Self::HashKv(_) | Self::Snapshot => vec![Need::Root],
             Self::Revoke(revoke) if revoke.id != 0 => {
                 vec![Need::Lease(LeaseId(revoke.id), Access::Write)]
             }
@@ -171,14 +170,11 @@ impl Judgement {
         }
         // A lease counts with the keys that a delete in slices has not reached yet.
         let recent = ledger.states.iter().rev().take_while(|it| it.v3.revision() >= sent.watchable);
-        error == DENIED
-            && ledger.since(sent).iter().any(|state| {
-                recent.clone().filter(|it| it.index < state.index).any(|older| {
-                    let mixed = State { v3: older.v3.clone(), ..state.clone() };
-                    self.callers
-                        .iter()
-                        .any(|it| authorize(it, &mixed) == Err(Refusal::NotPermitted))
-                })
+        ledger.since(sent).iter().any(|state| {
+            recent.clone().filter(|it| it.index < state.index).any(|older| {
+                let mixed = State { v3: older.v3.clone(), ..state.clone() };
+                self.callers.iter().any(|it| authorize(it, &mixed).map_err(failure) == Err(error))
             })
+        })
     }
 }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::ClusterId;
-use quorra_core::replica::{Job, JobResult, Replica};
+use quorra_core::replica::{Bearer, Job, JobResult, Replica};
 use quorra_core::time::Now;
 use quorra_net::host::{Action, ConnectionId, Host, Identity, Input, Listener, Machine, Security};
 
 use super::MILLISECOND;
 use super::checker::Checker;
+use super::tokens::{jwt, read_jwt};
 use super::validation::TXN_OPS_MAX;
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict, Violation};
@@ -38,17 +39,21 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Every other connection comes from the same address.
+    /// Of the first four connections, every other one comes from the second address.
     pub(super) const ADDRESSES: [&str; 2] = ["10.0.0.9", "fd00::9"];
 
+    fn host(self) -> &'static str {
+        Self::ADDRESSES[usize::from(matches!(self.connection, 1 | 3))]
+    }
+
     pub(super) fn address(self) -> String {
-        let (host, port) = (Self::ADDRESSES[self.connection % 2], self.connection + 1);
+        let (host, port) = (self.host(), self.connection + 1);
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
     /// Who a client is that shows no token.
     pub(super) fn identity(self) -> &'static str {
-        self.certificate.unwrap_or(Self::ADDRESSES[self.connection % 2])
+        self.certificate.unwrap_or_else(|| self.host())
     }
 }
 
@@ -71,6 +76,7 @@ pub(super) struct Server {
     inputs: Vec<Input<'static>>,
     /// The results of jobs, and when each is done.
     jobs: Vec<(u64, Input<'static>)>,
+    token_ttl: u64,
     chance: Chance,
 }
 
@@ -85,7 +91,8 @@ impl Server {
         let bootstrap = member::bootstrap(CLUSTER, identity(0).id, vec![identity(0)]);
         let time = checker.ledger.now;
         let mut options = member::options(knobs, bootstrap.member, incarnation, chance.bits());
-        options.token_ttl = checker.tokens.ttl.map(Duration::from_nanos);
+        options.token_ttl =
+            (!checker.tokens.are_signed).then(|| Duration::from_nanos(checker.tokens.ttl));
         let replica = member::recover(&mut disk, options, (Some(bootstrap), false), clock(time))
             .map_err(|error| Rule::Starts.broken(&format!("m0 cannot start: {error}")))?;
         let mut options = host_options(0, incarnation, knobs);
@@ -95,7 +102,16 @@ impl Server {
             host = host.with_audit(level, checker.audit.queue());
         }
         let (connections, lanes, inputs, jobs) = Default::default();
-        Ok(Self { connections, host, disk, lanes, inputs, jobs, chance })
+        Ok(Self {
+            connections,
+            host,
+            disk,
+            lanes,
+            inputs,
+            jobs,
+            token_ttl: checker.tokens.ttl,
+            chance,
+        })
     }
 
     pub(super) fn cut_power(mut self) -> Disk {
@@ -216,7 +232,7 @@ impl Server {
                 // Users and roles may change while a password is hashed or a JWT is read.
                 Action::Job(id, job) => {
                     let done = time + self.chance.pick(&[0, 1, 10]) * MILLISECOND;
-                    self.jobs.push((done, Input::Job(id, job.simulated())));
+                    self.jobs.push((done, Input::Job(id, self.work(job, time))));
                 }
                 Action::Measure => self.inputs.push(Input::Measured(Box::default())),
                 Action::Close { .. } | Action::Stop(_) => {
@@ -226,6 +242,21 @@ impl Server {
             }
         }
         Ok(())
+    }
+
+    fn work(&self, job: Job, time: u64) -> JobResult {
+        match job {
+            Job::SignToken { user, revision } => JobResult::Token(Some(jwt(&user, revision, time))),
+            Job::ReadToken(text) => {
+                let valid = read_jwt(&text).filter(|(.., signed)| time < signed + self.token_ttl);
+                JobResult::Bearer(valid.map(|(user, revision, signed)| Bearer {
+                    user: user.into(),
+                    revision,
+                    end: clock(signed + self.token_ttl).wall,
+                }))
+            }
+            other => other.simulated(),
+        }
     }
 
     fn connection(&mut self, id: ConnectionId) -> &mut Connection {

@@ -2,9 +2,10 @@
 
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::Write;
-use quorra_net::proto::{RangeRequest, RequestOpKind as Op};
+use quorra_net::proto::{LeaseTimeToLiveRequest, RangeRequest, RequestOpKind as Op};
 
-use super::clients::Activity;
+use super::clients::{Activity, Client};
+use super::generator::USERS;
 use super::server::Server;
 use super::{ApiWorld, MILLISECOND, SECOND, admin, v3};
 use crate::chance::nanos;
@@ -105,7 +106,23 @@ impl Session<'_> {
 
     fn read_everything(&mut self) -> Verdict {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        // These tokens may have expired, or be from before a restart.
+        for token in USERS.map(|user| self.world.checker.tokens.newest(user)).into_iter().flatten()
+        {
+            self.send_admin(
+                Client { token: Some(token), ..Client::default() },
+                admin::Request::Status,
+            );
+        }
         let root = self.log_in("root")?;
+        for id in
+            Vec::from_iter(self.world.checker.ledger.newest().v3.leases.keys().copied().take(10))
+        {
+            self.send_v3_as(
+                root,
+                v3::Request::TimeToLive(LeaseTimeToLiveRequest { id, keys: true }),
+            );
+        }
         for request in [
             v3::Request::Op(Op::Range(all)),
             v3::Request::HashKv(Default::default()),
@@ -191,7 +208,7 @@ impl Session<'_> {
     fn aim(&mut self) -> Option<(&'static str, &'static [Activity])> {
         use Activity::{
             Auth, Browse, Cancel, Compact, Delete, Fill, Hash, KeepAlive, Lease, LogIn, Put, Range,
-            RangeStream, Txn, V2, V2Watch, Watch,
+            RangeStream, Snapshot, Txn, V2, V2Watch, Watch,
         };
 
         let (checker, aim) = (&self.world.checker, &mut self.world.generator.aim);
@@ -205,7 +222,7 @@ impl Session<'_> {
                     aim.revision = revision.clamp(0, checker.ledger.newest().v3.revision());
                     return Some((
                         "bursts at a compaction",
-                        &[Range, RangeStream, Txn, Watch, Hash, Compact],
+                        &[Range, RangeStream, Txn, Watch, Hash, Compact, Snapshot],
                     ));
                 }
                 Body::V3Auth(_) => {
@@ -227,7 +244,7 @@ impl Session<'_> {
             return Some(("bursts at a v2 listing", &[V2]));
         }
         let activities =
-            &[Put, Fill, Delete, Txn, Range, Compact, Hash, Browse, Lease, Watch, Cancel];
+            &[Put, Fill, Delete, Txn, Range, Compact, Hash, Browse, Lease, Watch, Cancel, Snapshot];
         state.has_work().then_some(("bursts at work in slices", activities))
     }
 

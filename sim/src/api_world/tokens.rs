@@ -36,7 +36,7 @@ pub(super) struct Token {
     pub(super) user: String,
     pub(super) proof: Proof,
     valid_until: u64,
-    /// When the last call with it ended.
+    /// When the last call with a simple token ended, or when a JWT was signed.
     used_until: u64,
 }
 
@@ -50,8 +50,9 @@ pub(super) struct Login {
 }
 
 pub(super) struct Tokens {
-    /// `--auth-token-ttl`. None if tokens are signed.
-    pub(super) ttl: Option<u64>,
+    /// `--auth-token-ttl`, or the TTL of a JWT.
+    pub(super) ttl: u64,
+    pub(super) are_signed: bool,
     pub(super) issued: Vec<Token>,
     /// The last entry before the member's start. A restart ends all simple tokens.
     pub(super) forgotten: Index,
@@ -60,9 +61,14 @@ pub(super) struct Tokens {
 }
 
 impl Tokens {
-    pub(super) fn new(ttl: Option<u64>) -> Self {
-        let mut tokens =
-            Self { ttl, issued: Vec::new(), forgotten: Index(0), logins: BTreeMap::new() };
+    pub(super) fn new(ttl: u64, are_signed: bool) -> Self {
+        let mut tokens = Self {
+            ttl,
+            are_signed,
+            issued: Vec::new(),
+            forgotten: Index(0),
+            logins: BTreeMap::new(),
+        };
         // They name an entry that is applied, and one that never will be.
         for text in ["forged.1", "forged.99999999"] {
             tokens.add(text.into(), String::new(), Proof::Forged, 0);
@@ -71,7 +77,7 @@ impl Tokens {
     }
 
     fn add(&mut self, text: String, user: String, proof: Proof, time: u64) {
-        let valid_until = time + self.ttl.unwrap_or(0);
+        let valid_until = time + self.ttl;
         self.issued.push(Token { text, user, proof, valid_until, used_until: time });
     }
 
@@ -79,15 +85,15 @@ impl Tokens {
     pub(super) fn on_token(&mut self, text: String) {
         if let Some(Login { user, index, time, .. }) = self.logins.remove(&text) {
             self.add(text, user, Proof::Login(index), time);
-        } else if let Some((user, revision)) = text.split_once('@') {
-            let proof = Proof::Signed(revision.parse().unwrap_or(0));
-            self.add(text.clone(), user.into(), proof, 0);
+        } else if let Some((user, revision, signed)) = read_jwt(&text) {
+            self.add(text.clone(), user.into(), Proof::Signed(revision), signed);
         }
     }
 
     /// A call is over. If the member has accepted its token, `accepted` is when it was sent.
     pub(super) fn on_use(&mut self, credential: Credential, accepted: Option<u64>, now: u64) {
-        let (Some(token), Some(ttl)) = (credential.token, self.ttl) else { return };
+        let Some(token) = credential.token.filter(|_| !self.are_signed) else { return };
+        let ttl = self.ttl;
         let token = &mut self.issued[token];
         if !credential.is_expired {
             token.used_until = now;
@@ -98,7 +104,7 @@ impl Tokens {
 
     /// Whether a token that no open call has is surely expired.
     pub(super) fn is_expired(&self, token: usize, now: u64) -> bool {
-        self.ttl.is_some_and(|ttl| self.issued[token].used_until + ttl + SLACK < now)
+        self.issued[token].used_until + self.ttl + SLACK < now
     }
 
     /// The user that a credential names, whether or not it is valid.
@@ -128,14 +134,25 @@ impl Tokens {
             return named.into_iter().chain(is_unasked.then_some(Ok(Caller::Nobody))).collect();
         };
         let is_known = |index| index > self.forgotten && rights.logins.contains_key(&index);
+        let expired = (now >= token.valid_until).then_some(Err(Refusal::UnknownToken));
+        let valid = |revision| [user(&token.user, revision)].into_iter().chain(expired).collect();
         match token.proof {
             _ if !rights.rules.enabled => vec![Ok(Caller::Nobody)],
-            Proof::Signed(revision) => vec![user(&token.user, revision)],
-            Proof::Login(index) if is_known(index) && !credential.is_expired => {
-                let expired = (now >= token.valid_until).then_some(Err(Refusal::UnknownToken));
-                [user(&token.user, rights.revision())].into_iter().chain(expired).collect()
-            }
+            _ if credential.is_expired => vec![Err(Refusal::UnknownToken)],
+            Proof::Signed(revision) => valid(revision),
+            Proof::Login(index) if is_known(index) => valid(rights.revision()),
             Proof::Login(_) | Proof::Forged => vec![Err(Refusal::UnknownToken)],
         }
     }
+}
+
+/// A simulated JWT.
+pub(super) fn jwt(user: &str, revision: u64, signed: u64) -> String {
+    format!("{user}@{revision}@{signed}")
+}
+
+/// The counterpart of [`jwt`].
+pub(super) fn read_jwt(text: &str) -> Option<(&str, u64, u64)> {
+    let mut parts = text.split('@');
+    Some((parts.next()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }

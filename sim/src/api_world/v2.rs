@@ -68,7 +68,9 @@ impl Request {
         let method = chance.pick(&["GET", "GET", "PUT", "PUT", "PUT", "PUT", "POST", "DELETE"]);
         if chance.per_mille(500) {
             let depth = chance.pick(&[0, 1, 1, 2, 2, 2, 3]);
-            aim.path = (0..depth).map(|_| chance.pick(&["/a", "/a", "/ab", "/c", "/_h"])).collect();
+            aim.path = (0..depth)
+                .map(|_| chance.pick(&["/a", "/a", "/a", "/ab", "/c", "/_h", "/a \u{e9}"]))
+                .collect();
         }
         let parent = aim.path.rsplit_once('/').unwrap_or_default().0;
         let path = if chance.per_mille(200) { parent } else { &aim.path }.to_owned();
@@ -146,13 +148,15 @@ impl Request {
     }
 
     pub(super) fn call(&self, prefers_body: bool) -> Call {
-        let pairs = self.parameters.iter().map(|(name, value)| format!("{name}={value}"));
+        let pairs = self
+            .parameters
+            .iter()
+            .map(|(name, value)| format!("{name}={}", escaped(value).replace("%20", "+")));
+        let path = escaped(&self.path);
         let (method, form) = (self.method, Vec::from_iter(pairs).join("&"));
-        // A longer URL does not fit one HTTP/2 frame.
-        let prefers_body = prefers_body || form.len() > 12_000;
         let (target, body) = match prefers_body && matches!(method, "PUT" | "POST") {
-            true => (format!("/v2/keys{}", self.path), form.into()),
-            false => (format!("/v2/keys{}?{form}", self.path), Bytes::new()),
+            true => (format!("/v2/keys{path}"), form.into()),
+            false => (format!("/v2/keys{path}?{form}"), Bytes::new()),
         };
         Call { method, target, media: FORM, authorization: None, body }
     }
@@ -305,6 +309,17 @@ impl Request {
         let is_brief = self.flag("noValueOnSuccess") && matches!(self.method, "PUT" | "POST");
         outcome.map_or_else(|error| show_error(&error), |event| show_event(&event, is_brief))
     }
+}
+
+fn escaped(text: &str) -> String {
+    let mut out = String::new();
+    for byte in text.bytes() {
+        match byte.is_ascii_alphanumeric() || b"/_-".contains(&byte) {
+            true => out.push(byte.into()),
+            false => out += &format!("%{byte:02x}"),
+        }
+    }
+    out
 }
 
 /// The member has committed at least the entry `index`.

@@ -1,12 +1,12 @@
 //! The v3 calls with one request: how they are sent, their log entries, and their responses.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_core::store::v3::{LeaseId, Write};
 use quorra_net::api::v3::logged_write;
-use quorra_net::json;
+
 use quorra_net::proto::{
     self, Declared, RangeRequest, RangeResponse, RequestOpKind as Op, ResponseOpKind,
 };
@@ -20,8 +20,10 @@ use super::response::{Received, Response, one_of, owned};
 use super::store::{COMPACTED, NO_LEASE, Store, sort_and_strip};
 use super::tokens::Tokens;
 use super::validation::{Failure, is_read_only, reject_if, validate, validate_stream};
-use super::{SECOND, admin};
+use super::{SECOND, admin, gateway, snapshots};
+use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
+use crate::faults::Knobs;
 use crate::host_world::talk::{Call, with_prefix};
 
 const TTL_MAX: i64 = 9_000_000_000;
@@ -36,6 +38,7 @@ pub(super) enum Request {
     Revoke(proto::LeaseRevokeRequest),
     TimeToLive(proto::LeaseTimeToLiveRequest),
     Leases(proto::LeaseLeasesRequest),
+    Snapshot,
     Browse(Query),
     Admin(admin::Request),
 }
@@ -59,6 +62,7 @@ impl Request {
             Self::Revoke(it) => ("Lease/LeaseRevoke", "lease/revoke", it),
             Self::TimeToLive(it) => ("Lease/LeaseTimeToLive", "lease/timetolive", it),
             Self::Leases(it) => ("Lease/LeaseLeases", "lease/leases", it),
+            Self::Snapshot => ("Maintenance/Snapshot", "", &proto::SnapshotRequest {}),
             Self::Browse(query) => query.route(),
             Self::Admin(request) => request.route(),
         }
@@ -70,14 +74,14 @@ impl Request {
         format!("/{}.{method}", if route.starts_with("quorra") { "quorra" } else { "etcdserverpb" })
     }
 
-    pub(super) fn call(&self, prefers_json: bool) -> Call {
+    /// It goes through the gateway if there is a source for the choices of its JSON.
+    pub(super) fn call(&self, json: Option<&mut Chance>) -> Call {
         let (_, route, message) = self.route();
-        if !prefers_json || route.is_empty() {
+        let Some(chance) = json.filter(|_| !route.is_empty()) else {
             return grpc(self.path(), with_prefix(&message.protobuf()));
-        }
-        let mut body = BytesMut::new();
-        json::put(&mut body, message);
-        Call { media: "application/json", ..grpc(format!("/v3/{route}"), body.freeze()) }
+        };
+        let body = gateway::spell(message, chance).to_string().into();
+        Call { media: "application/json", ..grpc(format!("/v3/{route}"), body) }
     }
 
     /// What is wrong with it in any state.
@@ -159,6 +163,7 @@ pub(super) struct Oracle<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) leases: &'a Leases,
     pub(super) tokens: &'a Tokens,
+    pub(super) knobs: &'a Knobs,
     pub(super) sent: Sent,
     /// For a write, the state before its entry. For a read, each state while the call was open in
     /// which it was permitted.
@@ -187,6 +192,9 @@ impl Oracle<'_> {
             Request::Browse(query) => self.check_query(query, response),
             Request::Leases(_) => self.check_leases(response.unary()?),
             Request::Admin(request) => self.check_admin(request, response),
+            Request::Snapshot => {
+                snapshots::check(response, (self.ledger, self.sent), self.knobs, true)
+            }
         }
     }
 
@@ -214,11 +222,9 @@ impl Oracle<'_> {
         let parts = Vec::from_iter(messages.map(|it| it.range_response.unwrap_or_default()));
         let received = (parts, response.failure()?);
         // The stream is cut if users or roles change while it is sent.
-        let rules =
-            |state: &State| (state.admin.rights.rules.enabled, state.admin.rights.revision());
         let old = owned(failure(Refusal::OldRevision));
-        let is_outdated = received.1.as_ref() == Some(&old)
-            && rules(&self.ledger.states[self.sent.state]) != rules(self.ledger.newest());
+        let is_outdated =
+            received.1.as_ref() == Some(&old) && self.ledger.have_rules_changed(self.sent);
         let allowed = self.states.iter().map(|State { v3: store, .. }| {
             if let Err(failure) = store.check_revision(range.revision.max(0)) {
                 return (Vec::new(), Some(owned(failure)));

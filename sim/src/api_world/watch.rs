@@ -1,11 +1,17 @@
 //! One v3 watch: the events, progress notifications and compaction that it must get.
 
+use prost::Message;
 use quorra_net::proto::{Event, EventType, FilterType, WatchCreateRequest, WatchResponse};
 
 use super::ledger::{Ledger, Sent};
 use super::response::one_of;
 use super::store::{Store, contains};
 use crate::check::{Verdict, Violation, require};
+
+/// `--max-request-bytes` and gRPC's overhead. A watch that asks for fragments gets no longer message.
+const FRAGMENT_BYTES: usize = (64 + 512) << 10;
+/// A response has at most so many revisions.
+const REVISIONS_MAX: usize = 1_000;
 
 pub(super) struct Watch {
     pub(super) request: WatchCreateRequest,
@@ -17,6 +23,8 @@ pub(super) struct Watch {
     pub(super) is_compacted: bool,
     pub(super) notifications: u64,
     pub(super) last_message: u64,
+    /// The events of the fragments that it has received so far.
+    pub(super) fragments: Vec<Event>,
 }
 
 impl Watch {
@@ -58,9 +66,33 @@ impl Watch {
     }
 
     pub(super) fn on_events(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
+        let fits = response.encoded_len() < FRAGMENT_BYTES;
+        require(if self.request.fragment { fits } else { !response.fragment }, || {
+            format!("{:?} gets a wrong fragment of {} bytes", self.request, response.encoded_len())
+        })?;
+        if !response.fragment && self.fragments.is_empty() {
+            return self.on_revisions(response, ledger);
+        }
+        self.fragments.extend_from_slice(&response.events);
+        if response.fragment {
+            return Ok(());
+        }
+        let whole =
+            WatchResponse { events: std::mem::take(&mut self.fragments), ..response.clone() };
+        require(whole.encoded_len() + 100 >= FRAGMENT_BYTES, || {
+            "a short response is split".into()
+        })?;
+        self.on_revisions(&whole, ledger)
+    }
+
+    fn on_revisions(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
         let store = &ledger.newest().v3;
         let last = if self.replays { revision(response) } else { modified(&response.events[0]) };
-        let last = last.min(store.revision());
+        let shown = last.min(store.revision());
+        // As in etcd, a full response has the newest revision in its header, although more events follow.
+        let mut revisions = response.events.chunk_by(|a, b| modified(a) == modified(b));
+        let full = revisions.nth(REVISIONS_MAX - 1).map(|events| modified(&events[0]));
+        let last = full.map_or(shown, |it| it.min(shown));
         let mut events = self.expected(ledger, last)?;
         for (event, received) in events.iter_mut().zip(&response.events) {
             event
@@ -68,7 +100,10 @@ impl Watch {
                 .take_if(|_| received.prev_kv.is_none() && modified(received) <= store.compacted());
         }
         self.next = last + 1;
-        one_of(response, [WatchResponse { header: ledger.header(last), events, ..empty(response) }])
+        one_of(
+            response,
+            [WatchResponse { header: ledger.header(shown), events, ..empty(response) }],
+        )
     }
 
     pub(super) fn on_progress(

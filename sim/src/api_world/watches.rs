@@ -184,6 +184,7 @@ impl WatchStream {
             is_compacted: false,
             notifications: 0,
             last_message: asking.ledger.now,
+            fragments: Vec::new(),
         };
         self.watches.insert(id, watch);
         Ok(Some(created))

@@ -8,6 +8,7 @@ use prost::Message;
 use quorra_core::raft::Term;
 use quorra_core::store::alarm::Kind;
 use quorra_net::host::Listener;
+use quorra_net::proto::insight::ClusterTopResponse;
 use quorra_net::proto::{HashKvResponse, StatusResponse};
 
 use super::errands::{self, Line};
@@ -197,6 +198,13 @@ impl HostWorld {
         }
         if error.is_none() && line.0.starts_with("Maintenance/Status") {
             self.check_status((call, seat), &decode(response)?)?;
+        } else if error.is_none() && line.0.starts_with("Insight/ClusterTop") {
+            let ClusterTopResponse { missing, .. } = decode(response)?;
+            // All members are connected to each other a second after the first election.
+            let is_connected = self.is_fast_since(asked.saturating_sub(1_000_000_000));
+            Rule::Counted.require(missing.is_empty() || !is_connected, || {
+                format!("m{seat} answers call {call} without the members {missing:?}")
+            })?;
         } else if error.is_none() && line.0.starts_with("Maintenance/HashKV") {
             let HashKvResponse { hash, compact_revision, hash_revision, .. } = decode(response)?;
             let hashes = &mut self.administrator(guest).hashes;

@@ -28,24 +28,39 @@ pub(crate) struct Talk {
     state: Expecting,
     /// What is not answered, and whether its answer has a body.
     open: VecDeque<Token>,
+    /// Request bodies are sent in chunks of this length, after `Expect: 100-continue`.
+    chunk_bytes: Option<usize>,
 }
 
 impl Talk {
+    pub(crate) fn with_chunks(chunk_bytes: Option<usize>) -> Self {
+        Self { chunk_bytes, ..Self::default() }
+    }
+
     pub(super) fn ask(&mut self, token: Token, call: &Call) {
         self.open.push_back(token);
+        let chunk_bytes = self.chunk_bytes.filter(|_| !call.body.is_empty());
+        let framing = match chunk_bytes {
+            Some(_) => "Expect: 100-continue\r\nTransfer-Encoding: chunked".into(),
+            None => format!("Content-Length: {}", call.body.len()),
+        };
         let head = format!(
-            "{} {} HTTP/1.1\r\nHost: member\r\nContent-Type: {}\r\nContent-Length: {}\r\n",
-            call.method,
-            call.target,
-            call.media,
-            call.body.len()
+            "{} {} HTTP/1.1\r\nHost: member\r\nContent-Type: {}\r\n{framing}\r\n",
+            call.method, call.target, call.media
         );
         self.output.extend_from_slice(head.as_bytes());
         if let Some(authorization) = &call.authorization {
             self.output.extend_from_slice(format!("Authorization: {authorization}\r\n").as_bytes());
         }
         self.output.extend_from_slice(b"\r\n");
-        self.output.extend_from_slice(&call.body);
+        let Some(chunk_bytes) = chunk_bytes else {
+            return self.output.extend_from_slice(&call.body);
+        };
+        for chunk in call.body.chunks(chunk_bytes) {
+            let size = format!("{:X}\r\n", chunk.len());
+            self.output.extend_from_slice(&[size.as_bytes(), chunk, b"\r\n"].concat());
+        }
+        self.output.extend_from_slice(b"0;last\r\nChecksum: none\r\n\r\n");
     }
 
     pub(super) fn hear(&mut self, bytes: &[u8], heard: &mut Vec<Heard>) -> Verdict {
@@ -69,6 +84,9 @@ impl Talk {
                 let token = self.token()?;
                 let Some((line, fields)) = self.fields()? else { return Ok(false) };
                 let status = status(&line)?;
+                if status == 100 && self.chunk_bytes.is_some() {
+                    return Ok(true);
+                }
                 self.state = body(&fields)?;
                 heard.push(Heard::Head(token, status, fields));
                 if matches!(self.state, Expecting::Length(0)) {

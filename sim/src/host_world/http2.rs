@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorra_net::http2::{PREFACE, hpack};
 
 use super::hpack::Encoder;
-use super::talk::{Call, Fields, Heard, PREFIX_BYTES, Token, with_prefix};
+use super::talk::{Call, Fields, Heard, PREFIX_BYTES, Token, compressed, with_prefix};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
 use crate::coverage::{Coverage, Item, Rare};
@@ -57,6 +57,12 @@ pub(crate) struct Habits {
     pub(super) interleaves: bool,
     /// It opens no window of a stream before [`Talk::open_windows`].
     pub(super) withholds: bool,
+    /// It compresses its gRPC messages with gzip.
+    pub(crate) compresses: bool,
+    /// It allows the member no HPACK table.
+    pub(crate) has_no_table: bool,
+    /// The `grpc-timeout` of its calls, unless it needs a leader.
+    pub(crate) timeout: Option<&'static str>,
 }
 
 impl Habits {
@@ -81,7 +87,7 @@ impl Habits {
             uses_huffman: chance.per_mille(500),
             pings: chance.per_mille(400),
             interleaves: chance.per_mille(400),
-            withholds: false,
+            ..Self::default()
         }
     }
 }
@@ -131,11 +137,14 @@ impl Talk {
         let (mut output, granted) = (BytesMut::from(PREFACE), habits.granted);
         put_settings(&mut output, granted);
         put_frame(&mut output, PING, 0, 0, PING_DATA);
+        if habits.has_no_table {
+            put_frame(&mut output, SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]);
+        }
         Self {
             output,
             coverage: Coverage::default(),
             habits,
-            unacknowledged: 2,
+            unacknowledged: 2 + usize::from(habits.has_no_table),
             has_response: false,
             input: BytesMut::new(),
             encoder: Encoder::new(habits.table_bytes, habits.uses_huffman),
@@ -153,8 +162,12 @@ impl Talk {
 
     pub(super) fn ask(&mut self, token: Token, call: &Call) {
         self.coverage.request(&call.target, call.body.get(PREFIX_BYTES..).unwrap_or_default());
+        let body = match self.habits.compresses && call.media == "application/grpc" {
+            true => compressed(&call.body[PREFIX_BYTES..]),
+            false => call.body.clone(),
+        };
         let (id, stream) = self.begin(token, call, false);
-        stream.unsent.extend_from_slice(&call.body);
+        stream.unsent.extend_from_slice(&body);
         self.waiting.push_front(id);
         if !self.habits.interleaves {
             self.pump();
@@ -174,7 +187,8 @@ impl Talk {
         if stream.unsent.is_empty() {
             self.waiting.push_back(*id);
         }
-        stream.unsent.extend_from_slice(&with_prefix(message));
+        let frame = if self.habits.compresses { compressed } else { with_prefix };
+        stream.unsent.extend_from_slice(&frame(message));
         self.pump();
     }
 
@@ -192,11 +206,15 @@ impl Talk {
         let authorization = call.authorization.as_deref().map(|said| ("authorization", said));
         let demands = [("hasleader", "true"), ("grpc-timeout", "1H")];
         let demands = demands.into_iter().filter(|_| self.habits.needs_leader);
-        let mut block = self.encoder.encode(fields.into_iter().chain(authorization).chain(demands));
-        if self.habits.pads {
-            put_frame(&mut self.output, HEADERS, 0, id, &block.split_to(block.len() / 2));
+        let timeout = self.habits.timeout.map(|timeout| ("grpc-timeout", timeout));
+        let encoding = self.habits.compresses.then_some(("grpc-encoding", "gzip"));
+        let optional = [authorization, timeout, encoding].into_iter().flatten();
+        let mut block = self.encoder.encode(fields.into_iter().chain(optional).chain(demands));
+        let mut kind = HEADERS;
+        while block.len() > FRAME_BYTES_MAX || self.habits.pads && kind == HEADERS {
+            let part = block.split_to(FRAME_BYTES_MAX.min(block.len() / 2));
+            put_frame(&mut self.output, std::mem::replace(&mut kind, CONTINUATION), 0, id, &part);
         }
-        let kind = if self.habits.pads { CONTINUATION } else { HEADERS };
         put_frame(&mut self.output, kind, END_HEADERS, id, &block);
         let (window, credit, path) = (self.first_window, self.granted, call.target.clone());
         let unsent = BytesMut::new();

@@ -53,6 +53,15 @@ pub(crate) fn with_prefix(message: &[u8]) -> Bytes {
     body.freeze()
 }
 
+/// The same, compressed with gzip.
+pub(crate) fn compressed(message: &[u8]) -> Bytes {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let packed = std::io::Write::write_all(&mut encoder, message).and_then(|()| encoder.finish());
+    let mut body = with_prefix(&packed.expect("memory takes all bytes")).to_vec();
+    body[0] = 1;
+    body.into()
+}
+
 /// Takes the first gRPC message out of a body, if it is complete.
 pub(crate) fn take_message(body: &mut BytesMut) -> Option<Bytes> {
     let &[_, length @ ..] = body.first_chunk::<PREFIX_BYTES>()?;

@@ -73,12 +73,27 @@ impl Audit {
         let Some((method, level)) = method(&call.request).filter(|_| self.level.is_some()) else {
             return Ok(());
         };
+        let times = (call.sent.time, asking.ledger.now);
         let draft = match &call.request {
+            Request::Scripted(_) => {
+                let outcomes: &[_] = match call.response.error() {
+                    None => &["ok"],
+                    Some((_, text))
+                        if is_denial(&text) || matches!(call.response.status, 401 | 403) =>
+                    {
+                        &["denied"]
+                    }
+                    Some(_) => &["failed"],
+                };
+                let is_required = self.level == Some(AuditLevel::All) || outcomes == ["denied"];
+                let (times, content) = (times.0..=times.1, Content::Outcome(outcomes));
+                self.add(call.peer, method, Expected { call: token, times, is_required, content });
+                return Ok(());
+            }
             Request::V3(request) => of_v3(request, call, asking, is_identified)?,
             Request::V2(request) => of_v2(request, call, asking.ledger)?,
             _ => plain(call, asking.ledger, json!({"ranges": [], "outcome": "ok"})),
         };
-        let times = (call.sent.time, asking.ledger.now);
         self.require((token, call.peer), method, times, Draft { level, ..draft });
         Ok(())
     }
@@ -99,7 +114,7 @@ impl Audit {
         // A watch stream has a record of its own only if it responds before its first watch.
         let is_required = matches!(call.request, Request::KeepAlive) && self.level >= Some(level);
         let content =
-            Content::Unseen(if self.level >= Some(level) { OF_READS } else { &["denied"] });
+            Content::Outcome(if self.level >= Some(level) { OF_READS } else { &["denied"] });
         let times = times.0..=times.1;
         self.add(call.peer, method, Expected { call: token, times, is_required, content });
     }
@@ -142,6 +157,7 @@ impl Audit {
             _ if !is_included => &["denied"],
             (Some(_), _) => OF_WRITES,
             (None, Some(_)) => ALL,
+            _ if matches!(call.request, Request::Scripted(_)) => ALL,
             (None, None) => OF_READS,
         };
         for _ in 0..watches + usize::from(!has_begun) {
@@ -149,7 +165,7 @@ impl Audit {
             let times = call.sent.time..=ledger.now + SECOND;
             let is_required = is_included && call.entry.is_some();
             let expected =
-                Expected { call: token, times, is_required, content: Content::Unseen(outcomes) };
+                Expected { call: token, times, is_required, content: Content::Outcome(outcomes) };
             self.add(call.peer, method.clone(), expected);
         }
     }
@@ -164,6 +180,7 @@ fn method(request: &Request) -> Option<(String, AuditLevel)> {
             (format!("{} /v2/keys", request.method), level)
         }
         Request::V2Watch(_) => ("GET /v2/keys".into(), All),
+        Request::Scripted(method) => (method.clone(), Admin),
         Request::Watch(_) => (WATCH.into(), All),
         Request::KeepAlive => ("/etcdserverpb.Lease/LeaseKeepAlive".into(), All),
         Request::Scrape(page) => (page.starts_with("/v2/").then(|| format!("GET {page}"))?, All),
@@ -174,7 +191,7 @@ fn method(request: &Request) -> Option<(String, AuditLevel)> {
                 v3::Request::Op(_) | v3::Request::Grant(_) | v3::Request::Revoke(_) => Writes,
                 v3::Request::Admin(admin::Request::Alarm(it)) if !admin::is_change(it) => All,
                 v3::Request::Admin(admin::Request::ListLimits | admin::Request::Top(_)) => All,
-                v3::Request::Admin(_) | v3::Request::Compact(_) => Admin,
+                v3::Request::Admin(_) | v3::Request::Compact(_) | v3::Request::Snapshot => Admin,
                 _ => All,
             };
             (request.path(), level)

@@ -49,8 +49,8 @@ enum Content {
         /// All other fields, as JSON. There is a second text where the member has a choice.
         fields: Vec<String>,
     },
-    /// The client has not seen the response. The record has one of these outcomes.
-    Unseen(&'static [&'static str]),
+    /// Only that it has one of these outcomes, for example because the client has not seen the response.
+    Outcome(&'static [&'static str]),
 }
 
 struct Record {
@@ -187,7 +187,7 @@ impl Expected {
                     && clients.contains(&record.client)
                     && record.revision.is_some_and(|it| revisions.contains(&it))
             }
-            Content::Unseen(outcomes) => outcomes.iter().any(|it| record.outcome == *it),
+            Content::Outcome(outcomes) => outcomes.iter().any(|it| record.outcome == *it),
         }
     }
 }
@@ -199,7 +199,7 @@ impl std::fmt::Display for Expected {
                 let clients = Value::from_iter(clients.iter().cloned());
                 write!(f, "{:.600} of {clients} at {revisions:?}", fields[0])
             }
-            Content::Unseen(outcomes) => write!(f, "with one of the outcomes {outcomes:?}"),
+            Content::Outcome(outcomes) => write!(f, "with one of the outcomes {outcomes:?}"),
         }
     }
 }

@@ -49,9 +49,7 @@ impl Session<'_> {
             self.send_v3_as(Client::default(), write(put(key, 33_000)));
         }
         self.settle()?;
-        let (connection, now) = (self.server.connections.len(), self.now());
-        self.server.connect(Talk::http2(Habits::withholding()), None, now);
-        let grpc = Client { connection, ..Client::default() };
+        let grpc = self.connect_again(Habits::withholding(), Client::default());
         let json = Client { prefers_json: true, ..grpc };
         let (class, client, limit) = self.world.chance.pick(&[
             (Class::List, grpc, 0),
@@ -81,7 +79,7 @@ impl Session<'_> {
         // Some make room by leaving, and the others by being read.
         let kept = self.world.chance.pick(&[4, 4, unread.len()]);
         unread[..unread.len() - kept].iter().for_each(|token| self.cancel_call(*token));
-        if let Talk::Http2(talk) = &mut self.server.connections[connection].talk {
+        if let Talk::Http2(talk) = &mut self.server.connections[grpc.connection].talk {
             talk.open_windows();
         }
         Ok(())

@@ -13,6 +13,7 @@ use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::Time;
+use crate::host_world::http2::Habits;
 use crate::host_world::talk::Token;
 
 /// An idle client may use this much of its rate at once. Each limit is set so that a request takes as long.
@@ -234,10 +235,32 @@ impl Session<'_> {
         for number in 0..13 {
             tokens.extend(self.send_v3_as(limited.client, write(put(format!("s{number}"), 1))));
         }
+        self.wait(20 * MILLISECOND)?;
+        self.miss_deadlines(limited.client)?;
         self.wait(DELAY_MAX)?;
         self.settle()?;
         self.check_pace(&tokens, start, SECOND / 2)?;
-        self.check_counts(&limited, (tokens.len(), tokens.len() - 11))
+        self.check_counts(&limited, (tokens.len() + 2, tokens.len() - 11))
+    }
+
+    /// Two calls that wait for the limit end when their own time is up.
+    fn miss_deadlines(&mut self, client: Client) -> Verdict {
+        let timeouts =
+            [("300m", 300 * MILLISECOND), ("250000u", 250 * MILLISECOND), ("1S", SECOND)];
+        let ((text, timeout), mut habits) = (self.world.chance.pick(&timeouts), Habits::plain());
+        habits.timeout = Some(text);
+        let (client, start) = (self.connect_again(habits, client), self.now());
+        let requests = [read(range("s", "")), v3::Request::RangeStream(range("s", ""))];
+        let tokens =
+            Vec::from_iter(requests.into_iter().filter_map(|it| self.send_v3_as(client, it)));
+        self.wait(timeout + PROMPT)?;
+        tokens.iter().try_for_each(|token| {
+            let is_on_time = self.finished(*token).is_some_and(|(time, call)| {
+                *time >= start + timeout && call.response.has_error("deadline exceeded")
+            });
+            Rule::Answered
+                .require(is_on_time, || format!("m0 does not end call {token} at its deadline"))
+        })
     }
 
     /// Opens and cancels watches of both APIs. One is refused exactly if the client has enough.

@@ -2,11 +2,14 @@
 //!
 //! Every response is still compared with the models. A scene adds its own checks of times and counts.
 
+mod contests;
 mod fairness;
 mod limits;
 mod process;
 mod sizes;
 mod top;
+mod v2_users;
+mod volume;
 
 use std::collections::BTreeMap;
 
@@ -14,21 +17,24 @@ use bytes::Bytes;
 use quorra_net::proto::{self, PutRequest, RangeRequest, RequestOpKind as Op};
 
 use super::checker::{Call, Request};
+use super::clients::Client;
 use super::session::Session;
 use super::v3;
 use crate::check::Verdict;
 use crate::faults::Part;
+use crate::host_world::http2::Habits;
+use crate::host_world::protocol::Talk;
 use crate::host_world::talk::Token;
 
 /// Its name, how often in 1,000 it is drawn, and whether authentication may stay enabled.
 type Scene<'a> = (&'static str, u64, bool, fn(&mut Session<'a>) -> Verdict);
 
 impl<'a> Session<'a> {
-    const SCENES: [Scene<'a>; 12] = [
-        ("scenes with a slow v2 list", 100, true, Self::list_slowly),
-        ("scenes with unread responses", 70, false, Self::leave_unread),
+    const SCENES: [Scene<'a>; 16] = [
+        ("scenes with a slow v2 list", 80, true, Self::list_slowly),
+        ("scenes with unread responses", 50, false, Self::leave_unread),
         ("scenes with guessed passwords", 80, true, Self::guess_passwords),
-        ("scenes with a rate limit", 200, true, Self::limit_rate),
+        ("scenes with a rate limit", 180, true, Self::limit_rate),
         ("scenes with a full limit queue", 30, true, Self::overload_limit),
         ("scenes with a watch limit", 70, true, Self::limit_watches),
         ("scenes with top", 130, true, Self::measure),
@@ -36,7 +42,11 @@ impl<'a> Session<'a> {
         ("scenes with a pause", 50, false, Self::pause),
         ("scenes with many watches", 30, true, Self::open_many_watches),
         ("scenes with many leases", 20, false, Self::grant_many_leases),
-        ("scenes with many keys", 40, false, Self::put_many_keys),
+        ("scenes with many keys", 35, false, Self::put_many_keys),
+        ("scenes with a long history", 7, false, Self::write_long_history),
+        ("scenes with large events", 20, false, Self::send_large_events),
+        ("scenes with a contest", 70, false, Self::contend),
+        ("scenes with v2 users", 30, false, Self::use_v2_users),
     ];
 
     pub(super) fn play_scenes(&mut self) -> Verdict {
@@ -55,6 +65,7 @@ impl<'a> Session<'a> {
                 play(self)?;
                 self.settle()?;
                 (self.world.checker.finished, self.world.checker.is_overloaded) = (None, false);
+                self.world.checker.is_scripted = false;
             }
         }
         Ok(())
@@ -68,6 +79,13 @@ impl<'a> Session<'a> {
     /// Runs until these calls have ended.
     fn await_calls(&mut self, tokens: &[Token], what: &str) -> Verdict {
         self.run_until(what, |session| tokens.iter().all(|it| session.finished(*it).is_some()))
+    }
+
+    /// The same client on a new HTTP/2 connection from the first address.
+    fn connect_again(&mut self, habits: Habits, client: Client) -> Client {
+        let (connection, now) = (self.server.connections.len(), self.now());
+        self.server.connect(Talk::http2(habits), None, now);
+        Client { connection, ..client }
     }
 
     fn cancel_watches(&mut self) -> Verdict {

@@ -1,7 +1,7 @@
-//! Scenes with more watches, leases or keys than the member handles in one go.
+//! Scenes with more watches or leases than the member handles in one go.
 
 use bytes::Bytes;
-use quorra_core::replica::AutoCompaction;
+
 use quorra_net::proto::{
     self, PutRequest, RequestOpKind as Op, WatchCreateRequest, WatchRequest, WatchRequestKind,
 };
@@ -14,10 +14,10 @@ use crate::api_world::{SECOND, admin, v3};
 use crate::chance::nanos;
 use crate::check::{Verdict, Violation};
 
-/// More than the 1,000 watches, leases or keys that make a batch.
+/// More than the 1,000 watches or leases that make a batch.
 const MANY: usize = 1_100;
 /// So many calls are open at once, which keeps the models fast.
-const BATCH: usize = 100;
+pub(super) const BATCH: usize = 100;
 
 impl Session<'_> {
     pub(super) fn put_keys(
@@ -41,10 +41,12 @@ impl Session<'_> {
         let client = self.add_watcher(root)?;
         let stream = self.open_watch_stream(client);
         let count = MANY * self.world.chance.pick(&[1, 1, 2]);
+        // So many watches of single keys get a filter in front of them.
+        let widths: &[usize] = self.world.chance.pick(&[&[0], &[0, 0, 1, 3, 40]]);
         let key = |number: usize| Bytes::from(format!("w{number:04}"));
         for _ in 0..count {
             let chance = &mut self.world.chance;
-            let (first, width) = (chance.index(count), chance.pick(&[0, 0, 1, 3, 40]));
+            let (first, width) = (chance.index(count), chance.pick(widths));
             let range_end = if width == 0 { Bytes::new() } else { key(first + width) };
             let (key, progress_notify) = (key(first), chance.per_mille(900));
             let create =
@@ -113,47 +115,5 @@ impl Session<'_> {
         }
         self.send_v3_as(client, v3::Request::Leases(Default::default()));
         self.wait(4 * SECOND)
-    }
-
-    /// Generated requests meet a store with several index pages and memory blocks.
-    pub(super) fn put_many_keys(&mut self) -> Verdict {
-        // With smaller slices, the calls would time out.
-        if self.world.swarm.knobs.slice_keys < 7 {
-            return Ok(());
-        }
-        self.cancel_watches()?;
-        let (client, count) = (Client::default(), 2 * MANY);
-        self.send_v3_as(client, grant(700, 60));
-        self.settle()?;
-        let mut numbers = Vec::from_iter(0..count);
-        self.world.chance.shuffle(&mut numbers);
-        let length = self.world.chance.pick(&[1, 1, 1_100]);
-        let puts = numbers.iter().map(|number| PutRequest {
-            lease: if number % 3 == 0 { 700 } else { 0 },
-            ..put(format!("k{number}"), length)
-        });
-        self.put_keys(client, puts)?;
-        self.compare_sizes(client)?;
-        let keys = std::mem::replace(&mut self.world.generator.keys, count as u64);
-        for round in 0..6 {
-            // The survivors of a compaction are moved out of sparse blocks.
-            if round == 3 && self.world.swarm.knobs.auto_compaction == AutoCompaction::Off {
-                self.send_v3_as(client, delete("k1", "k7"));
-                self.settle()?;
-                let revision = self.world.checker.ledger.newest().v3.revision();
-                let compact = proto::CompactionRequest { revision, physical: false };
-                self.send_v3_as(client, v3::Request::Compact(compact));
-            }
-            use Activity::{Browse, Hash, Put, Range, RangeStream, Txn};
-            self.burst(
-                "bursts at many keys",
-                &[Put, Range, Range, RangeStream, Txn, Txn, Hash, Browse],
-            );
-            self.settle()?;
-        }
-        self.world.generator.keys = keys;
-        self.send_v3_as(client, v3::Request::Revoke(proto::LeaseRevokeRequest { id: 700 }));
-        self.send_v3_as(client, delete("k2", "k9"));
-        Ok(())
     }
 }
