@@ -229,7 +229,7 @@ impl Checker {
                 (0..indexes).for_each(|_| Rc::make_mut(&mut state.v2).touch());
             }
             body @ (Body::V3Auth(_) | Body::ClientLimit(_)) => {
-                _ = Rc::make_mut(&mut state.admin).apply(body)
+                _ = Rc::make_mut(&mut state.admin).apply(body);
             }
             &Body::LeaseGrant { lease, ttl } => self.grant(state, lease.0, ttl),
             Body::LeaseRevoke { lease, expired: None } => self.revoke(state, lease.0),

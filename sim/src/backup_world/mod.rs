@@ -10,6 +10,7 @@ mod model;
 mod nemesis;
 mod operator;
 mod restores;
+mod schedule;
 
 use std::time::Duration;
 
@@ -79,6 +80,7 @@ pub(crate) struct BackupWorld {
     /// What a member with a wrong `--backup-to` writes to.
     other_target: Target,
     uploads: Queue<(usize, Upload)>,
+    visits: Vec<schedule::Visit>,
     model: Model,
     chance: Chance,
 }
@@ -94,6 +96,7 @@ impl BackupWorld {
             target: Target::new(chance.fork()),
             other_target: Target::new(chance.fork()),
             uploads: Queue::default(),
+            visits: Vec::new(),
             model: Model::new(nanos(settings.safeguards.retention.window)),
             settings,
             swarm,
@@ -114,7 +117,7 @@ impl BackupWorld {
             self.end_trouble()?;
             self.check_health()?;
         }
-        Ok(())
+        self.check_schedule()
     }
 
     fn note(&mut self, text: String) {
@@ -183,6 +186,7 @@ impl BackupWorld {
                 }
             }
         }
+        self.on_visit((number, &sender), &done, &changes)?;
         let cluster = &mut self.clusters[number];
         if cluster.members[sender.seat].incarnation == sender.incarnation {
             if is_shared && cluster.leader() == Some(sender.seat) {

@@ -65,7 +65,7 @@ pub(super) struct History {
     pub(super) encrypted: Option<(Term, u64)>,
 }
 
-fn is_heartbeat(name: &str) -> bool {
+pub(super) fn is_heartbeat(name: &str) -> bool {
     name.contains("-heartbeat-")
 }
 

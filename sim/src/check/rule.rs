@@ -31,6 +31,7 @@ pub enum Rule {
     Backup,
     ExactRestore,
     BackupHealth,
+    BackupSchedule,
     Retention,
     Encrypted,
     LastUpload,
@@ -94,6 +95,9 @@ impl Rule {
             }
             Self::BackupHealth => {
                 "A backup is restorable, or its cluster reports in time why it is not."
+            }
+            Self::BackupSchedule => {
+                "Backup tasks run at their intervals, and pause after a failure."
             }
             Self::Retention => {
                 "Retention deletes what is obsolete in its own history, and nothing else."

@@ -12,9 +12,10 @@ use quorra_net::proto::insight::ClusterTopResponse;
 use quorra_net::proto::{HashKvResponse, StatusResponse};
 
 use super::errands::{self, Line};
+use super::habits::Habits;
 use super::listening::{Ear, Told};
 use super::talk::field;
-use super::{Guest, HostWorld, http2, services};
+use super::{Guest, HostWorld, services};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::shortened;
@@ -117,7 +118,7 @@ impl HostWorld {
         let lines = script.lines().filter(|line| !line.contains("\"value\":\"\""));
         let lines = lines.map(|line| Line(line.into())).collect();
         let wire = self.call_up(guest, seat, Listener::Client);
-        let ear = Ear::over_http2(wire, http2::Habits::draw(&mut self.chance));
+        let ear = Ear::over_http2(wire, Habits::draw(&mut self.chance));
         let errand =
             Errand { ear, seat, lines, call: 0, asked: 0, status: 0, response: Vec::new() };
         self.administrator(guest).errand = Some(Box::new(errand));

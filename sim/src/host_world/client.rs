@@ -9,12 +9,13 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v2::ErrorKind;
 use quorra_net::host::Listener;
 
+use super::habits::Habits;
 use super::liveness::FAST_SILENCE;
 use super::protocol::{Exchanged, Talk};
 use super::step::Traffic;
 use super::talk::{Call, Fields, Heard, Token};
 use super::wires::{Owner, WireId};
-use super::{Event, Guest, HostWorld, http1, http2, leases, v2, v3 as words};
+use super::{Event, Guest, HostWorld, http1, leases, v2, v3 as words};
 use crate::callers;
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict};
@@ -272,7 +273,7 @@ impl HostWorld {
             if self.client(guest).frees_space { self.leader() } else { self.client(guest).probes };
         let seat = seat.unwrap_or_else(|| self.chance.index(self.members.len()));
         let wire = self.call_up(guest, seat, Listener::Client);
-        let (habits, active_at) = (http2::Habits::draw(&mut self.chance), self.now);
+        let (habits, active_at) = (Habits::draw(&mut self.chance), self.now);
         let client = self.client(guest);
         let talk = match client.dialect {
             Dialect::V3 => Talk::http2(habits),

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
+use super::habits::Habits;
+use super::http1;
 use super::protocol::{Exchanged, Talk};
 use super::talk::{Call, Fields, Heard, Token, field, take_message};
 use super::wires::{WireId, Wires};
 use super::{Guest, HostWorld};
-use super::{http1, http2};
 use crate::check::{Verdict, Violation};
 use crate::coverage::Coverage;
 
@@ -51,7 +52,7 @@ impl Ear {
         }
     }
 
-    pub(super) fn over_http2(wire: WireId, habits: http2::Habits) -> Self {
+    pub(super) fn over_http2(wire: WireId, habits: Habits) -> Self {
         Self { talk: Talk::http2(habits), ..Self::new(wire) }
     }
 

@@ -21,6 +21,7 @@ mod errands;
 mod event;
 mod finale;
 mod forger;
+pub(crate) mod habits;
 mod hostile;
 mod hpack;
 pub(crate) mod http1;

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 
+use super::habits::Habits;
 use super::talk::{Call, Heard, Token, field};
 use super::wires::{Read, WireId, Wires, Written};
 use super::{http1, http2};
@@ -25,7 +26,7 @@ pub(crate) enum Exchanged {
 }
 
 impl Talk {
-    pub(crate) fn http2(habits: http2::Habits) -> Self {
+    pub(crate) fn http2(habits: Habits) -> Self {
         Self::Http2(Box::new(http2::Talk::new(habits)))
     }
 

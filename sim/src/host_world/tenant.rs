@@ -9,11 +9,12 @@ use quorra_core::store::v3::Error;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_net::host::Listener;
 
+use super::habits::Habits;
 use super::protocol::{Exchanged, Talk};
 use super::step::Traffic;
 use super::talk::{Call, Fields, Heard, Token, field, take_message};
 use super::wires::WireId;
-use super::{Guest, HostWorld, http2, services};
+use super::{Guest, HostWorld, services};
 use crate::check::services::Observation;
 use crate::check::{Rule, Verdict};
 use crate::restore::restore;
@@ -111,9 +112,9 @@ impl HostWorld {
         if self.tenant(guest).line.is_none() {
             let seat = self.chance.index(self.members.len());
             let wire = self.call_up(guest, seat, Listener::Client);
-            let talk = Talk::http2(http2::Habits {
+            let talk = Talk::http2(Habits {
                 granted: self.chance.pick(&[8_000, 65_535]),
-                ..http2::Habits::draw(&mut self.chance)
+                ..Habits::draw(&mut self.chance)
             });
             let tenant = self.tenant(guest);
             (tenant.seat, tenant.line) = (seat, Some((wire, talk)));

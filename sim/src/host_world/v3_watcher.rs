@@ -13,11 +13,12 @@ use quorra_net::proto::{
     WatchRequest, WatchRequestKind, WatchResponse,
 };
 
+use super::habits::Habits;
 use super::listening::{Ear, Told};
 use super::liveness::FAST_SILENCE;
 use super::talk::{Call, field};
 use super::v3::{Form, ends, gateway_refusal, grpc_call, record, refusal, revision, text};
-use super::{Guest, HostWorld, http2};
+use super::{Guest, HostWorld};
 use crate::chance::Chance;
 use crate::check::watches::{End, Response, Watch};
 use crate::check::{Rule, Verdict, Violation};
@@ -185,7 +186,7 @@ impl HostWorld {
     fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Watch>) {
         let (wire, is_grpc) =
             (self.call_up(guest, seat, Listener::Client), self.chance.per_mille(700));
-        let habits = http2::Habits::draw(&mut self.chance);
+        let habits = Habits::draw(&mut self.chance);
         let mut stream = Stream {
             ear: if is_grpc { Ear::over_http2(wire, habits) } else { Ear::new(wire) },
             is_grpc,

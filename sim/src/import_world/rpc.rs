@@ -27,7 +27,7 @@ use super::{CONSOLE, COPY, Deployment, SECOND, lock};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation};
 use crate::coverage::Coverage;
-use crate::host_world::http2::Habits;
+use crate::host_world::habits::Habits;
 use crate::host_world::protocol::{Exchanged, Talk};
 use crate::host_world::talk::{
     Call, Fields, Heard, PREFIX_BYTES, Token, field, take_message, with_prefix,

@@ -18,7 +18,7 @@ use super::commands::Intent;
 use super::machine::address_of;
 use crate::check::Verdict;
 use crate::coverage::Coverage;
-use crate::host_world::http2::Habits;
+use crate::host_world::habits::Habits;
 use crate::host_world::protocol::{Exchanged, Talk};
 use crate::host_world::talk::{Call, Fields, Heard, field, take_message, with_prefix};
 use crate::host_world::wires::{Owner, WireId, Wires};

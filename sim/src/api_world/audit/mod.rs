@@ -112,7 +112,7 @@ impl Audit {
             };
             match event.as_str() {
                 "request" => {
-                    records.entry((address, method)).or_default().push(record(time, fields))
+                    records.entry((address, method)).or_default().push(record(time, fields));
                 }
                 "gap" => {}
                 _ => found.push(event),

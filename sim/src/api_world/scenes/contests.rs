@@ -195,7 +195,8 @@ impl Session<'_> {
         let token =
             self.call_contest("Election/Leader", &proto::LeaderRequest { name: NAME.into() });
         self.await_calls(&[token], "name the leader")?;
-        let expected = queue.into_iter().next().map(Some).ok_or((2, "election: no leader".into()));
+        let expected =
+            queue.into_iter().next().map(Some).ok_or_else(|| (2, "election: no leader".into()));
         one_of(&self.result::<proto::LeaderResponse>(token)?.map(|it| it.kv), [expected])
     }
 }

@@ -8,7 +8,7 @@ use crate::api_world::clients::{Activity, Client};
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict};
-use crate::host_world::http2::Habits;
+use crate::host_world::habits::Habits;
 use crate::host_world::protocol::Talk;
 
 /// So many large responses of one class are in progress on a connection.

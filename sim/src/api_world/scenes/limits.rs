@@ -13,7 +13,7 @@ use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::Time;
-use crate::host_world::http2::Habits;
+use crate::host_world::habits::Habits;
 use crate::host_world::talk::Token;
 
 /// An idle client may use this much of its rate at once. Each limit is set so that a request takes as long.

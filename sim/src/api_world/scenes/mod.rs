@@ -22,7 +22,7 @@ use super::session::Session;
 use super::v3;
 use crate::check::Verdict;
 use crate::faults::Part;
-use crate::host_world::http2::Habits;
+use crate::host_world::habits::Habits;
 use crate::host_world::protocol::Talk;
 use crate::host_world::talk::Token;
 

@@ -1,0 +1,60 @@
+//! How a client uses the freedom that HTTP/2 leaves to it.
+
+use crate::chance::Chance;
+
+/// See the module.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Habits {
+    /// How much a member may send on a stream at first.
+    pub(super) granted: u32,
+    /// It opens a window only when nothing is left of it.
+    pub(super) is_stingy: bool,
+    /// It opens the windows of streams by a larger initial size.
+    pub(super) uses_settings: bool,
+    /// It pads DATA frames, and sends header blocks in two frames.
+    pub(super) pads: bool,
+    /// Its calls have a deadline, and fail if the member has no leader.
+    pub(super) needs_leader: bool,
+    /// The size of its HPACK table.
+    pub(super) table_bytes: usize,
+    pub(super) uses_huffman: bool,
+    /// It pings whenever data arrives, as grpc-go does to estimate the bandwidth.
+    pub(crate) pings: bool,
+    /// It sends the headers of all new calls first, and then their bodies in reverse order.
+    pub(super) interleaves: bool,
+    /// It opens no window of a stream before [`Talk::open_windows`](super::http2::Talk::open_windows).
+    pub(super) withholds: bool,
+    /// It compresses its gRPC messages with gzip.
+    pub(crate) compresses: bool,
+    /// It allows the member no HPACK table.
+    pub(crate) has_no_table: bool,
+    /// The `grpc-timeout` of its calls, unless it needs a leader.
+    pub(crate) timeout: Option<&'static str>,
+}
+
+impl Habits {
+    /// Wide windows, and nothing unusual.
+    pub(crate) fn plain() -> Self {
+        Self { granted: 1 << 20, ..Self::default() }
+    }
+
+    /// It takes only the first 1,000 bytes of each response.
+    pub(crate) fn withholding() -> Self {
+        Self { granted: 1_000, withholds: true, ..Self::default() }
+    }
+
+    pub(crate) fn draw(chance: &mut Chance) -> Self {
+        Self {
+            granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
+            is_stingy: chance.per_mille(400),
+            uses_settings: chance.per_mille(250),
+            pads: chance.per_mille(250),
+            needs_leader: chance.per_mille(400),
+            table_bytes: chance.pick(&[0, 150, 400, 4_096, 4_096]),
+            uses_huffman: chance.per_mille(500),
+            pings: chance.per_mille(400),
+            interleaves: chance.per_mille(400),
+            ..Self::default()
+        }
+    }
+}
