@@ -135,7 +135,7 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
                      operator: first starts and procedures, which odd host seeds run as well;
                      backup: restores and forks, which core seeds that end in 3 run as well;
                      import: a live import, which every fourth host seed runs as well;
-                     api: generated requests, which the other even host seeds run as well
+                     api: generated requests, which all host seeds run as well
   --plant BUG        plant one of the bugs below
   --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
   --twice            run each seed twice, and compare the runs
