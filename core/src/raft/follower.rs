@@ -27,6 +27,8 @@ pub(super) struct Follower {
     owes_answer: bool,
     receiving: Option<(SnapshotId, u64)>,
     forwarded: Forwarded,
+    /// The leader has refused a read and sent nothing since. It may have resigned, so reads wait.
+    is_refused: bool,
 }
 
 impl Follower {
@@ -39,6 +41,7 @@ impl Follower {
             owes_answer: false,
             receiving: None,
             forwarded: Forwarded::default(),
+            is_refused: false,
         }
     }
 
@@ -67,6 +70,7 @@ impl Follower {
             return false;
         }
         self.heard_at = now;
+        self.is_refused = false;
         self.deadline = state.election_deadline(now);
         if state.mark.is_some() {
             // Its vote of this term may be lost as well: it went to nobody who could still win.
@@ -114,6 +118,7 @@ impl Follower {
             Message::Chunk { chunk, .. } => self.on_chunk(state, from, chunk, out),
             Message::TimeoutNow { .. } => return Ok(Self::on_timeout_now(state)),
             Message::ReadIndexAnswer { contexts, index, .. } if self.leader == Some(from) => {
+                self.is_refused |= index.is_none();
                 self.forwarded.answer(contexts, index, out);
             }
             // A read that was asked of this member when it led, or by mistake.
@@ -316,7 +321,7 @@ impl Follower {
             out.reads.extend(lost.map(|context| ReadReady { context, index: None }));
             return;
         };
-        if state.term_is_durable() {
+        if state.term_is_durable() && !self.is_refused {
             let contexts = mem::take(&mut state.reads);
             self.forwarded.add(&contexts, now, state.options.election_timeout);
             out.messages.push((leader, Message::ReadIndex { term: state.term(), contexts }));
