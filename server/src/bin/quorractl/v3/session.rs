@@ -14,7 +14,7 @@ use quorra_net::proto::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::client::{CallError, Client, Kind};
 use super::keep_alive::KeepAlive;
@@ -74,6 +74,24 @@ impl Place {
     /// Takes the last place in the queue for a name. Without renewals it is free again after that
     /// time.
     pub(super) async fn take(
+        client: &Client,
+        (name, value): (&str, &str),
+        time: Duration,
+        interrupts: &mut Interrupts,
+    ) -> Result<Self, Failure> {
+        let mut taken = pin!(Self::create(client, name, value, time));
+        tokio::select! {
+            place = &mut taken => return Ok(place?),
+            () = interrupts.next() => {}
+        }
+        // A key that is already on its way would block others for the whole time.
+        if let Ok(Ok(mut place)) = timeout(PAUSE, taken).await {
+            let _gone = place.leave().await;
+        }
+        Err(failed(ERROR, "context canceled"))
+    }
+
+    async fn create(
         client: &Client,
         name: &str,
         value: &str,
@@ -141,7 +159,7 @@ impl Place {
     /// Leaves the queue. Returns whether the key still existed.
     pub(super) async fn leave(&mut self) -> Result<bool, CallError> {
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
-        let method = "etcdserverpb.KV/DeleteRange";
+        let (method, asked) = ("etcdserverpb.KV/DeleteRange", self.client.pinned());
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
         let mut left = pin!(self.client.within(self.client.command_timeout(), left));
         // A client's limit can delay the deletion for longer than the TTL, so the renewals go on.
@@ -152,7 +170,11 @@ impl Place {
         match left {
             Ok(left) => Ok(left.deleted > 0),
             // A client's limit can refuse the deletion, but not a revocation.
-            Err(error) => self.lease.revoke().await.map(|()| true).or(Err(error)),
+            Err(error) => {
+                // Or that member hangs.
+                self.client.pass_over(asked);
+                self.lease.revoke().await.map(|()| true).or(Err(error))
+            }
         }
     }
 }
