@@ -160,9 +160,14 @@ impl Checker {
         let call = self.calls.remove(&token).expect("the call is open");
         self.tokens.on_use(call.credential, None, self.ledger.now);
         if matches!(call.request, Request::KeepAlive) {
-            self.leases.abandon_renewals(self.ledger.now);
+            self.end_renewals(token, &call);
         }
         self.audit.on_abandoned(token, &call, &self.ledger);
+    }
+
+    fn end_renewals(&mut self, token: Token, call: &Call) {
+        self.audit.on_last_renewals(token, call, (self.leases.renewals.len(), self.ledger.now));
+        self.leases.abandon_renewals(self.ledger.now);
     }
 
     pub(super) fn asking(&self, credential: Credential) -> Asking<'_> {
@@ -284,7 +289,7 @@ impl Checker {
             Request::Scrape(_) => self.counters.on_page(&call.response.body),
             Request::KeepAlive if error.is_some() => {
                 self.check_renewal(call.credential, &error)?;
-                self.leases.abandon_renewals(self.ledger.now);
+                self.end_renewals(token, call);
             }
             Request::Watch(_) | Request::KeepAlive => {
                 return Err(Rule::Answered.broken(&format!("the stream ends with {error:?}")));

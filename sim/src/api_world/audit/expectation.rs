@@ -119,6 +119,31 @@ impl Audit {
         self.add(call.peer, method, Expected { call: token, times, is_required, content });
     }
 
+    /// A keep-alive stream ends with so many renewals in flight. Each that is denied may have a record of
+    /// its own, and the one that ends the stream must.
+    pub(in crate::api_world) fn on_last_renewals(
+        &mut self,
+        token: Token,
+        call: &Call,
+        (count, now): (usize, u64),
+    ) {
+        let Some((method, _)) = method(&call.request).filter(|_| self.level.is_some()) else {
+            return;
+        };
+        let is_denied = call.response.error().is_some_and(|(_, text)| is_denial(&text));
+        let expected = self.expected.entry((call.peer.address(), method)).or_default();
+        // If the response has only just begun, the denial may be the stream's first record.
+        for head in expected.iter_mut().filter(|it| it.call == token && *it.times.end() == now) {
+            head.is_required &= !is_denied;
+        }
+        expected.extend((0..count).map(|position| {
+            let is_required = is_denied && position == 0;
+            // The member may read a cancellation late.
+            let times = call.sent.time..=if is_required { now } else { now + SECOND };
+            Expected { call: token, times, is_required, content: Content::Outcome(&["denied"]) }
+        }));
+    }
+
     pub(in crate::api_world) fn on_watch(
         &mut self,
         token: Token,

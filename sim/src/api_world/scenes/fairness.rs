@@ -12,7 +12,9 @@ use crate::host_world::habits::Habits;
 use crate::host_world::protocol::Talk;
 
 /// So many large responses of one class are in progress on a connection.
-const LARGE_RESPONSES_MAX: usize = 64;
+const LARGE_RESPONSES_MAX: usize = 1_024;
+/// So many of them are sent side by side.
+const LARGE_SENT_MAX: usize = 64;
 /// So many passwords wait for their check.
 const LOGINS_MAX: usize = 256;
 
@@ -43,7 +45,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A client reads none of its large responses. Its small calls of other classes are still answered.
+    /// A client reads none of its large responses. Its small calls are answered, unless their class is full.
     pub(super) fn leave_unread(&mut self) -> Verdict {
         for key in ["u1", "u2"] {
             self.send_v3_as(Client::default(), write(put(key, 33_000)));
@@ -59,25 +61,29 @@ impl Session<'_> {
             (Class::Transaction, grpc, 0),
             (Class::Transaction, json, 0),
         ]);
-        let mut unread = Vec::new();
-        for _ in 0..LARGE_RESPONSES_MAX + 3 {
+        let (mut unread, full) = (Vec::new(), self.world.chance.per_mille(600).then_some(class));
+        for left in (0..3 + full.map_or(LARGE_SENT_MAX, |_| LARGE_RESPONSES_MAX)).rev() {
             let list = RangeRequest { limit, serializable: true, ..range("u", "v") };
             let list =
                 if class == Class::Transaction { txn([Op::Range(list)]) } else { read(list) };
             unread.extend(self.send_v3_as(client, list));
-            self.wait(5 * MILLISECOND)?;
+            // Requests that arrive together are begun together, even beyond the limit.
+            if left < 32 || left % 32 == 0 {
+                self.wait(5 * MILLISECOND)?;
+            }
         }
         self.wait(50 * MILLISECOND)?;
         let calls = &self.world.checker.calls;
         let begun = unread.iter().filter(|it| calls[it].response.status != 0).count();
-        Rule::Bounded.require(begun <= LARGE_RESPONSES_MAX, || {
-            format!("m0 holds {begun} large responses for one connection")
+        let sending = unread.iter().filter(|it| !calls[it].response.body.is_empty()).count();
+        Rule::Bounded.require(begun <= LARGE_RESPONSES_MAX && sending <= LARGE_SENT_MAX, || {
+            format!("m0 holds {begun} large responses for one connection, and sends {sending}")
         })?;
 
-        self.call_beside(class, grpc)?;
-        self.call_beside(class, json)?;
+        self.call_beside(full, grpc)?;
+        self.call_beside(full, json)?;
         // Some make room by leaving, and the others by being read.
-        let kept = self.world.chance.pick(&[4, 4, unread.len()]);
+        let kept = self.world.chance.pick(&[4, 4, LARGE_SENT_MAX + 3]);
         unread[..unread.len() - kept].iter().for_each(|token| self.cancel_call(*token));
         if let Talk::Http2(talk) = &mut self.server.connections[grpc.connection].talk {
             talk.open_windows();
@@ -85,7 +91,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn call_beside(&mut self, full: Class, client: Client) -> Verdict {
+    fn call_beside(&mut self, full: Option<Class>, client: Client) -> Verdict {
         let none = || range("t", "u");
         let few = if client.prefers_json { Class::List } else { Class::Get };
         let time_to_live = proto::LeaseTimeToLiveRequest { id: 77, keys: false };
@@ -97,6 +103,11 @@ impl Session<'_> {
             (few, read(RangeRequest { limit: 16, ..none() })),
             (few, read(RangeRequest { count_only: true, ..range("u", "v") })),
             (Class::Transaction, txn([Op::Range(none())])),
+            (
+                if client.prefers_json { Class::Other } else { Class::Get },
+                txn([Op::Range(range("t", ""))]),
+            ),
+            (Class::Other, txn([Op::Put(put("s", 1))])),
             (Class::Other, write(put("s", 1))),
             (Class::Other, grant(0, 1)),
             (Class::Other, v3::Request::Admin(admin::Request::Status)),
@@ -107,10 +118,10 @@ impl Session<'_> {
             (Class::Other, v2::Request::new("PUT", "/small", "value", "a")),
         ];
         let mut tokens = Vec::new();
-        for (_, request) in v3.into_iter().filter(|(class, _)| *class != full) {
+        for (_, request) in v3.into_iter().filter(|(class, _)| Some(*class) != full) {
             tokens.extend(self.send_v3_as(client, request));
         }
-        for (_, request) in v2.into_iter().filter(|(class, _)| *class != full) {
+        for (_, request) in v2.into_iter().filter(|(class, _)| Some(*class) != full) {
             tokens.extend(self.send_v2_on(client.connection, request));
         }
         self.await_calls(&tokens, "answer small calls beside unread responses")
