@@ -166,7 +166,7 @@ impl Checker {
     }
 
     fn end_renewals(&mut self, token: Token, call: &Call) {
-        self.audit.on_last_renewals(token, call, (self.leases.renewals.len(), self.ledger.now));
+        self.audit.on_last_renewals(token, call, &self.leases.renewals, self.ledger.now);
         self.leases.abandon_renewals(self.ledger.now);
     }
 

@@ -1,5 +1,6 @@
 //! What the audit record of each kind of call must say, as `docs/security.md` describes it.
 
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use base64::Engine;
@@ -119,24 +120,26 @@ impl Audit {
         self.add(call.peer, method, Expected { call: token, times, is_required, content });
     }
 
-    /// A keep-alive stream ends with so many renewals in flight. Each that is denied may have a record of
+    /// A keep-alive stream ends with these renewals in flight. Each that is denied may have a record of
     /// its own, and the one that ends the stream must.
     pub(in crate::api_world) fn on_last_renewals(
         &mut self,
         token: Token,
         call: &Call,
-        (count, now): (usize, u64),
+        renewals: &VecDeque<(i64, Sent)>,
+        now: u64,
     ) {
         let Some((method, _)) = method(&call.request).filter(|_| self.level.is_some()) else {
             return;
         };
         let is_denied = call.response.error().is_some_and(|(_, text)| is_denial(&text));
         let expected = self.expected.entry((call.peer.address(), method)).or_default();
-        // If the response has only just begun, the denial may be the stream's first record.
-        for head in expected.iter_mut().filter(|it| it.call == token && *it.times.end() == now) {
+        // If it was denied before the response began, that is the stream's first record.
+        let sent = renewals.front().map_or(now, |(_, sent)| sent.time);
+        for head in expected.iter_mut().filter(|it| it.call == token && *it.times.end() >= sent) {
             head.is_required &= !is_denied;
         }
-        expected.extend((0..count).map(|position| {
+        expected.extend((0..renewals.len()).map(|position| {
             let is_required = is_denied && position == 0;
             // The member may read a cancellation late.
             let times = call.sent.time..=if is_required { now } else { now + SECOND };
