@@ -1,9 +1,12 @@
 //! The models' state after each entry that the member has applied.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use quorra_core::store::v2::Event;
 use quorra_net::proto::ResponseHeader;
 
+use super::admin::Admin;
 use super::server::CLUSTER;
 use super::store::Store;
 use crate::model;
@@ -16,6 +19,7 @@ pub(super) struct State {
     pub(super) index: u64,
     pub(super) v2: Rc<model::v2::Model>,
     pub(super) v3: Rc<Store>,
+    pub(super) admin: Rc<Admin>,
 }
 
 /// When a request was sent.
@@ -31,6 +35,10 @@ pub(super) struct Sent {
 pub(super) struct Ledger {
     /// The first one is the empty state.
     pub(super) states: Vec<State>,
+    /// Each v2 event by its index, with the store before it.
+    pub(super) v2_events: BTreeMap<u64, (Event, Rc<model::v2::Model>)>,
+    /// How many v2 indexes the member keeps for watches.
+    pub(super) v2_history: u64,
     pub(super) now: u64,
     pub(super) member: u64,
     pub(super) term: u64,
@@ -52,6 +60,13 @@ impl Ledger {
 
     pub(super) fn since(&self, sent: Sent) -> &[State] {
         &self.states[sent.state..]
+    }
+
+    /// Whether users, roles or the auth setting have changed since a request was sent.
+    pub(super) fn have_rules_changed(&self, sent: Sent) -> bool {
+        let rules =
+            |state: &State| (state.admin.rights.rules.enabled, state.admin.rights.revision());
+        rules(&self.states[sent.state]) != rules(self.newest())
     }
 
     pub(super) fn revision_at(&self, time: u64) -> i64 {

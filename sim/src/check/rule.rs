@@ -31,6 +31,7 @@ pub enum Rule {
     Backup,
     ExactRestore,
     BackupHealth,
+    BackupSchedule,
     Retention,
     Encrypted,
     LastUpload,
@@ -77,6 +78,7 @@ pub enum Rule {
     AutoCompaction,
     KeyEnds,
     Counted,
+    Throttle,
 }
 
 impl Rule {
@@ -93,6 +95,9 @@ impl Rule {
             }
             Self::BackupHealth => {
                 "A backup is restorable, or its cluster reports in time why it is not."
+            }
+            Self::BackupSchedule => {
+                "Backup tasks run at their intervals, and pause after a failure."
             }
             Self::Retention => {
                 "Retention deletes what is obsolete in its own history, and nothing else."
@@ -142,7 +147,7 @@ impl Rule {
             Self::Watch => {
                 "A watch delivers every event of its keys once, in order, by whole revisions."
             }
-            Self::Permission => "A watch delivers only events that its user may read.",
+            Self::Permission => "A client reads, watches and changes only what its roles allow.",
             Self::Limit => "A member at its quota or memory limit rejects writes that add data.",
             Self::Refusal => "A request is rejected only for a reason that holds.",
             Self::Answered => "Without faults, every call is answered and every stream advances.",
@@ -183,6 +188,7 @@ impl Rule {
                 "Automatic compaction keeps its retention, and drops older history on time."
             }
             Self::KeyEnds => "Without faults, a v2 key expires on time.",
+            Self::Throttle => "A client gets what its limit allows, no more and no less.",
             Self::Counted => "Metrics and statistics count what has happened.",
             Self::OneHistory => "Members of different histories never exchange entries or state.",
             Self::LastCopy => {

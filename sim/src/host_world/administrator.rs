@@ -8,12 +8,14 @@ use prost::Message;
 use quorra_core::raft::Term;
 use quorra_core::store::alarm::Kind;
 use quorra_net::host::Listener;
+use quorra_net::proto::insight::ClusterTopResponse;
 use quorra_net::proto::{HashKvResponse, StatusResponse};
 
 use super::errands::{self, Line};
+use super::habits::Habits;
 use super::listening::{Ear, Told};
 use super::talk::field;
-use super::{Guest, HostWorld, http2, services};
+use super::{Guest, HostWorld, services};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::shortened;
@@ -116,7 +118,7 @@ impl HostWorld {
         let lines = script.lines().filter(|line| !line.contains("\"value\":\"\""));
         let lines = lines.map(|line| Line(line.into())).collect();
         let wire = self.call_up(guest, seat, Listener::Client);
-        let ear = Ear::over_http2(wire, http2::Habits::draw(&mut self.chance));
+        let ear = Ear::over_http2(wire, Habits::draw(&mut self.chance));
         let errand =
             Errand { ear, seat, lines, call: 0, asked: 0, status: 0, response: Vec::new() };
         self.administrator(guest).errand = Some(Box::new(errand));
@@ -197,6 +199,13 @@ impl HostWorld {
         }
         if error.is_none() && line.0.starts_with("Maintenance/Status") {
             self.check_status((call, seat), &decode(response)?)?;
+        } else if error.is_none() && line.0.starts_with("Insight/ClusterTop") {
+            let ClusterTopResponse { missing, .. } = decode(response)?;
+            // All members are connected to each other a second after the first election.
+            let is_connected = self.is_fast_since(asked.saturating_sub(1_000_000_000));
+            Rule::Counted.require(missing.is_empty() || !is_connected, || {
+                format!("m{seat} answers call {call} without the members {missing:?}")
+            })?;
         } else if error.is_none() && line.0.starts_with("Maintenance/HashKV") {
             let HashKvResponse { hash, compact_revision, hash_revision, .. } = decode(response)?;
             let hashes = &mut self.administrator(guest).hashes;

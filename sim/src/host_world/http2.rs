@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorra_net::http2::{PREFACE, hpack};
 
+use super::habits::Habits;
 use super::hpack::Encoder;
-use super::talk::{Call, Fields, Heard, PREFIX_BYTES, Token, with_prefix};
-use crate::chance::Chance;
+use super::talk::{Call, Fields, Heard, PREFIX_BYTES, Token, compressed, with_prefix};
 use crate::check::{Verdict, Violation, require};
 use crate::coverage::{Coverage, Item, Rare};
 
@@ -34,49 +34,6 @@ const CANCEL: u32 = 8;
 const PADDED: u8 = 8;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 const PING_DATA: &[u8; 8] = b"simulate";
-
-/// How a client uses the freedom that the protocol leaves to it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Habits {
-    /// How much a member may send on a stream at first.
-    pub(super) granted: u32,
-    /// It opens a window only when nothing is left of it.
-    pub(super) is_stingy: bool,
-    /// It opens the windows of streams by a larger initial size.
-    pub(super) uses_settings: bool,
-    /// It pads DATA frames, and sends header blocks in two frames.
-    pub(super) pads: bool,
-    /// Its calls have a deadline, and fail if the member has no leader.
-    pub(super) needs_leader: bool,
-    /// The size of its HPACK table.
-    pub(super) table_bytes: usize,
-    pub(super) uses_huffman: bool,
-    /// It pings whenever data arrives, as grpc-go does to estimate the bandwidth.
-    pub(crate) pings: bool,
-    /// It sends the headers of all new calls first, and then their bodies in reverse order.
-    pub(super) interleaves: bool,
-}
-
-impl Habits {
-    /// Wide windows, and nothing unusual.
-    pub(crate) fn plain() -> Self {
-        Self { granted: 1 << 20, ..Self::default() }
-    }
-
-    pub(crate) fn draw(chance: &mut Chance) -> Self {
-        Self {
-            granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
-            is_stingy: chance.per_mille(400),
-            uses_settings: chance.per_mille(250),
-            pads: chance.per_mille(250),
-            needs_leader: chance.per_mille(400),
-            table_bytes: chance.pick(&[0, 150, 400, 4_096, 4_096]),
-            uses_huffman: chance.per_mille(500),
-            pings: chance.per_mille(400),
-            interleaves: chance.per_mille(400),
-        }
-    }
-}
 
 /// A call that is not over.
 #[derive(Debug)]
@@ -123,11 +80,14 @@ impl Talk {
         let (mut output, granted) = (BytesMut::from(PREFACE), habits.granted);
         put_settings(&mut output, granted);
         put_frame(&mut output, PING, 0, 0, PING_DATA);
+        if habits.has_no_table {
+            put_frame(&mut output, SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]);
+        }
         Self {
             output,
             coverage: Coverage::default(),
             habits,
-            unacknowledged: 2,
+            unacknowledged: 2 + usize::from(habits.has_no_table),
             has_response: false,
             input: BytesMut::new(),
             encoder: Encoder::new(habits.table_bytes, habits.uses_huffman),
@@ -145,8 +105,12 @@ impl Talk {
 
     pub(super) fn ask(&mut self, token: Token, call: &Call) {
         self.coverage.request(&call.target, call.body.get(PREFIX_BYTES..).unwrap_or_default());
+        let body = match self.habits.compresses && call.media == "application/grpc" {
+            true => compressed(&call.body[PREFIX_BYTES..]),
+            false => call.body.clone(),
+        };
         let (id, stream) = self.begin(token, call, false);
-        stream.unsent.extend_from_slice(&call.body);
+        stream.unsent.extend_from_slice(&body);
         self.waiting.push_front(id);
         if !self.habits.interleaves {
             self.pump();
@@ -166,7 +130,8 @@ impl Talk {
         if stream.unsent.is_empty() {
             self.waiting.push_back(*id);
         }
-        stream.unsent.extend_from_slice(&with_prefix(message));
+        let frame = if self.habits.compresses { compressed } else { with_prefix };
+        stream.unsent.extend_from_slice(&frame(message));
         self.pump();
     }
 
@@ -184,11 +149,15 @@ impl Talk {
         let authorization = call.authorization.as_deref().map(|said| ("authorization", said));
         let demands = [("hasleader", "true"), ("grpc-timeout", "1H")];
         let demands = demands.into_iter().filter(|_| self.habits.needs_leader);
-        let mut block = self.encoder.encode(fields.into_iter().chain(authorization).chain(demands));
-        if self.habits.pads {
-            put_frame(&mut self.output, HEADERS, 0, id, &block.split_to(block.len() / 2));
+        let timeout = self.habits.timeout.map(|timeout| ("grpc-timeout", timeout));
+        let encoding = self.habits.compresses.then_some(("grpc-encoding", "gzip"));
+        let optional = [authorization, timeout, encoding].into_iter().flatten();
+        let mut block = self.encoder.encode(fields.into_iter().chain(optional).chain(demands));
+        let mut kind = HEADERS;
+        while block.len() > FRAME_BYTES_MAX || self.habits.pads && kind == HEADERS {
+            let part = block.split_to(FRAME_BYTES_MAX.min(block.len() / 2));
+            put_frame(&mut self.output, std::mem::replace(&mut kind, CONTINUATION), 0, id, &part);
         }
-        let kind = if self.habits.pads { CONTINUATION } else { HEADERS };
         put_frame(&mut self.output, kind, END_HEADERS, id, &block);
         let (window, credit, path) = (self.first_window, self.granted, call.target.clone());
         let unsent = BytesMut::new();
@@ -202,6 +171,19 @@ impl Talk {
             self.streams.remove(&id);
             put_frame(&mut self.output, RST_STREAM, 0, id, &CANCEL.to_be_bytes());
         }
+    }
+
+    pub(crate) fn open_windows(&mut self) {
+        self.habits.withholds = false;
+        self.widen(1 << 20);
+    }
+
+    /// Opens the windows of all streams by a larger initial size.
+    fn widen(&mut self, more: i64) {
+        self.granted += more;
+        self.streams.values_mut().for_each(|stream| stream.credit += more);
+        put_settings(&mut self.output, self.granted as u32);
+        self.unacknowledged += 1;
     }
 
     /// Sends of the bodies what the windows allow.
@@ -356,12 +338,10 @@ impl Talk {
         if stream.credit == 0 {
             self.coverage.reach(Item::Rare(Rare::StreamWindowExhausted));
         }
-        let needs_credit = flags & END_STREAM == 0 && is_low(stream.credit, granted);
+        let needs_credit =
+            flags & END_STREAM == 0 && is_low(stream.credit, granted) && !self.habits.withholds;
         if needs_credit && self.habits.uses_settings && granted < 1 << 18 {
-            self.granted += granted;
-            self.streams.values_mut().for_each(|stream| stream.credit += granted);
-            put_settings(&mut self.output, self.granted as u32);
-            self.unacknowledged += 1;
+            self.widen(granted);
         } else if needs_credit {
             let more = granted - stream.credit;
             stream.credit = granted;
