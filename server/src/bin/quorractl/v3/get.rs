@@ -87,7 +87,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     match flags.is_set("stream") {
         true => stream(&client, &request, &mut take)?,
         false => {
-            pages(|it| client.call("etcdserverpb.KV/Range", it, Kind::Read), request, &mut take)?
+            pages(|it| client.call("etcdserverpb.KV/Range", it, Kind::Read), request, &mut take)?;
         }
     }
     match unprintable {
