@@ -11,6 +11,10 @@ use super::history::Slot;
 use super::key_index::contains;
 use super::{Authorship, Blocks, Interval, Record, Revision, Store};
 
+/// The changes that [`Store::first_unread`] looks at before it searches, and in its search.
+const QUICK_SLOTS_MAX: usize = 4;
+const HIT_VISITS_MAX: usize = 64;
+
 /// What happened to one key.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
@@ -82,6 +86,24 @@ impl Store {
             }
         }
         Reached::Nothing(from.max(shown + 1))
+    }
+
+    /// Checks a hit, which only says that an interval may have changed from this revision on. Returns
+    /// where its watcher has to read, or none if a short search shows that nothing has changed.
+    #[must_use]
+    pub fn first_unread(&self, interval: &Interval, from: i64) -> Option<i64> {
+        let shown = self.shown_revision();
+        // Most hits are exact, and the newest revisions are still in the CPU's cache.
+        let is_exact = || {
+            let mut slots = self.content.history.slots_of(from).take(QUICK_SLOTS_MAX);
+            slots.any(|slot| has_change(slot, interval))
+        };
+        if from <= shown && (!self.is_whole_from(from) || is_exact()) {
+            return Some(from);
+        }
+        let (Reached::Change(next) | Reached::Nothing(next)) =
+            self.next_change(interval, from, &mut { HIT_VISITS_MAX });
+        (next <= shown).then_some(next)
     }
 
     /// The first change of a key from a revision on.

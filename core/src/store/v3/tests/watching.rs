@@ -246,3 +246,13 @@ fn watchers_outlive_the_store_that_they_watched() {
     apply(&mut after, Write::Put(put("a", "4"))).expect("a put succeeds");
     assert_eq!(after.take_hits(), [Hit { watcher, revision: 5 }]);
 }
+
+#[test]
+fn a_hit_without_a_change_leaves_nothing_to_read() {
+    let mut store = store_of(&["a", "b", "b", "a", "b"].map(|key| (key, "v")));
+    store.take_hits();
+    for interval in [Interval::Key("a".into()), Interval::Between("a".into(), "b".into())] {
+        let found = [2, 3, 5, 6, 7].map(|from| store.first_unread(&interval, from));
+        assert_eq!(found, [Some(2), Some(5), Some(5), None, None]);
+    }
+}

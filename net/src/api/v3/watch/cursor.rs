@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorra_core::limits;
 use quorra_core::plant::Bug;
-use quorra_core::store::v3::Interval;
+use quorra_core::store::v3::{Interval, Store};
 
 use super::options::Options;
 use super::page::Page;
@@ -84,15 +84,16 @@ impl Cursor {
         self.start.is_some()
     }
 
-    /// Something may have changed for it from this revision on. Whether it had nothing to read
-    /// before.
-    pub(super) fn hit(&mut self, revision: i64) -> bool {
-        let wakes = self.stage == Stage::Live && self.start.is_none();
-        if wakes {
-            let told_before = if Bug::DoubledEvents.is_planted() { 0 } else { self.next };
-            self.start = Some(revision.max(told_before));
+    /// Something may have changed for it from this revision on. Whether it now has something to
+    /// read, and had nothing before.
+    pub(super) fn hit(&mut self, revision: i64, store: &Store) -> bool {
+        if self.stage != Stage::Live || self.start.is_some() {
+            return false;
         }
-        wakes
+        let told_before = if Bug::DoubledEvents.is_planted() { 0 } else { self.next };
+        // A compaction cancels a watch that has yet to read, so it must not wait for nothing.
+        self.start = store.first_unread(&self.interval, revision.max(told_before));
+        self.start.is_some()
     }
 
     /// Tells what was not heard, as far as there is room. Whether there is more.

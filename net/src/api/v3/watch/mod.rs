@@ -454,9 +454,10 @@ impl Watches {
 
     /// These have something to read.
     fn wake(&mut self, hits: &[Hit], view: View<'_>) -> Outcome {
+        let store = view.replica.state().v3();
         for hit in hits {
             let cursor = self.cursors.get_mut(&hit.watcher.number);
-            if cursor.is_some_and(|cursor| cursor.hit(hit.revision)) {
+            if cursor.is_some_and(|cursor| cursor.hit(hit.revision, store)) {
                 self.awake.push_back(hit.watcher.number);
             }
         }
