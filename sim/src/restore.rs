@@ -121,6 +121,12 @@ fn start_on(
     knobs: &Knobs,
     now: Now,
 ) -> Verdict {
+    let mut incomplete = disk.platter();
+    let checkpoint = File::Checkpoint(Bootstrap::FOUNDED_BEHIND.index.0);
+    incomplete.write_at_start(vec![DiskOp::Remove(checkpoint)]);
+    let started =
+        recover(&mut incomplete, options(knobs, bootstrap.member, 1, 0), (None, false), now);
+    require(started.is_err(), || "a restored member starts without its checkpoint".into())?;
     disk.condition.interrupts = true;
     let replica = loop {
         disk.crash(Crash::Power);

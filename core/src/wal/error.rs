@@ -4,6 +4,11 @@ use core::fmt;
 
 use crate::disk::File;
 
+/// Reasons for which the segment that shows them is not to blame.
+pub(super) const RESET_WITHOUT_SNAPSHOT: &str = "the log was reset to a snapshot that is missing";
+pub(super) const GAP_AFTER_SNAPSHOT: &str =
+    "there is a gap between the newest snapshot and the log";
+
 /// Why a log cannot be used. Nothing on disk has been changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryError {
@@ -30,6 +35,12 @@ impl fmt::Display for RecoveryError {
         match self {
             Self::NoLog => {
                 f.write_str("the WAL is missing, so this member's term and vote are lost")
+            }
+            Self::Corrupt {
+                reason: reason @ (RESET_WITHOUT_SNAPSHOT | GAP_AFTER_SNAPSHOT),
+                ..
+            } => {
+                write!(f, "the WAL lacks its snapshot (snap/) or its oldest segments: {reason}")
             }
             Self::Corrupt { file, offset, reason } => {
                 write!(f, "{file} is corrupt at offset {offset}: {reason}")

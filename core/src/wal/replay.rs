@@ -10,6 +10,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use super::error::{GAP_AFTER_SNAPSHOT, RESET_WITHOUT_SNAPSHOT};
 use super::record::{NUMBER_MAX, RecordHeader};
 use crate::raft::{Entry, HardState, Index, Position, Term};
 
@@ -142,7 +143,7 @@ impl Replay {
 
     fn reset(&mut self, base: Position) -> Result<(), &'static str> {
         if self.checkpoint.index < base.index {
-            return Err("the log was reset to a snapshot that is missing");
+            return Err(RESET_WITHOUT_SNAPSHOT);
         }
         if self.released > self.checkpoint.index {
             return Err("the log was reset below a committed entry");
@@ -218,7 +219,7 @@ impl Replay {
     /// The log has no more records. Everything committed must have been released.
     pub(super) fn end(self) -> Result<End, &'static str> {
         if self.begun && self.floor > self.checkpoint.index {
-            return Err("there is a gap between the newest snapshot and the log");
+            return Err(GAP_AFTER_SNAPSHOT);
         }
         let void = self.last.index < self.checkpoint.index || !self.is_joined();
         // A log that ends at its floor does not know that entry's term; the checkpoint does.

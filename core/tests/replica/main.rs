@@ -312,7 +312,7 @@ fn a_checkpoint_of_another_cluster_is_refused() {
 #[test]
 #[should_panic(
     expected = ".snap is corrupt at offset 0: the checksum of a snapshot chunk does not match. \
-                Recovery without this snapshot failed too: wal/"
+                Recovery without this snapshot failed too: the WAL lacks its snapshot"
 )]
 fn a_damaged_checkpoint_that_the_log_needs_is_named() {
     let mut cluster = Cluster::started(1);

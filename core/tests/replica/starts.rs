@@ -175,3 +175,23 @@ fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
     assert_eq!(replica.status().applied_index.next(), replica.raft().last().index);
     assert!(value_of(&cluster.call(second, range("k", true))).is_some());
 }
+
+/// It started as an empty cluster under the restored ID, without authentication.
+#[test]
+fn a_restored_member_does_not_start_without_its_checkpoint() {
+    let (began, file) = (flags(7, ME, &[1]), File::Checkpoint(1));
+    for (content, is_forced) in [(None, false), (None, true), (Some(vec![1; 99]), false)] {
+        let mut cluster = Cluster::new(1);
+        cluster.alone = is_forced;
+        let node = cluster.nodes.get_mut(&ME).expect("the only member");
+        node.write(began.operations());
+        node.files.extend(content.map(|bytes| (file, bytes)));
+        let before = node.files.clone();
+        let error = cluster.recover(ME, began.clone()).map(drop).expect_err("it has no data");
+        assert!(
+            error.to_string().starts_with(&format!("{file} with the restored data")),
+            "{error}"
+        );
+        assert_eq!(cluster.nodes[&ME].files, before);
+    }
+}

@@ -96,6 +96,11 @@ impl Origin {
         !self.bootstrap.members.is_empty()
     }
 
+    /// Whether it was written beside a checkpoint by [`Bootstrap::operations`], and not by a start.
+    pub(super) fn is_restored(&self) -> bool {
+        self.incarnation == Incarnation(0)
+    }
+
     /// The first entries of every member of a new cluster: its members, in the order of their ids,
     /// committed from the start, as in etcd. Equal on all of them, so it makes no difference who
     /// wrote them. None for a member that joins.

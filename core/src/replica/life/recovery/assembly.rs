@@ -83,6 +83,10 @@ impl Recovery {
             state.v3_mut().forget_compacted_revision();
         }
         let founding = self.origin.as_ref().filter(|_| last == Position::default());
+        // Without its checkpoint, a restored member would bootstrap an empty cluster.
+        if founding.is_some_and(Origin::is_restored) && self.options.incarnation.0 > 0 {
+            return Err(RecoveryError::without_restored_state(self.damage));
+        }
         let mut first = founding.and_then(Origin::first_batch);
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
         if first.is_none() && self.alone {

@@ -6,7 +6,11 @@ use core::fmt;
 use crate::disk::File;
 use crate::identity::MemberId;
 use crate::raft::Index;
+use crate::replica::life::origin::Bootstrap;
 use crate::wal;
+
+/// The checkpoint that a restore or a takeover writes.
+const RESTORED: File = File::Checkpoint(Bootstrap::FOUNDED_BEHIND.index.0);
 
 /// Why a data directory cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +87,13 @@ impl From<wal::RecoveryError> for RecoveryError {
 }
 
 impl RecoveryError {
+    /// A restored member has no log yet, and its checkpoint has this damage or is missing.
+    pub(super) fn without_restored_state(damage: Option<Damage>) -> Self {
+        let missing =
+            Damage { file: RESTORED, offset: 0, reason: "it is missing", is_garbled: false };
+        Self::Damaged(damage.unwrap_or(missing), wal::RecoveryError::NoLog)
+    }
+
     /// What was found, without the advice that follows it.
     #[must_use]
     pub fn finding(self) -> String {
@@ -120,6 +131,13 @@ impl fmt::Display for RecoveryError {
                 File::Mark
             ),
             Self::Unreadable(file) => write!(f, "{file} cannot be read. {REPLACE}"),
+            Self::Damaged(Damage { file: RESTORED, reason, .. }, wal::RecoveryError::NoLog) => {
+                write!(
+                    f,
+                    "{RESTORED} with the restored data cannot be used: {reason}. Copy the data \
+                     directory again, or move it away and repeat the restore"
+                )
+            }
             Self::Damaged(Damage { file, offset, reason, .. }, log) => {
                 write!(
                     f,
