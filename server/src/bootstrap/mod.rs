@@ -134,6 +134,13 @@ pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String>
     if config.initial_cluster.is_empty() {
         return Err("a restore cannot discover the members. List them in --initial-cluster".into());
     }
+    // These are the settings of a member that has joined others. Each host would become a cluster.
+    let has_peer_url = !config.initial_cluster.ends_with("=http://localhost:2380");
+    if !config.lists_members && config.initial_state != InitialState::New && has_peer_url {
+        return Err("initial-cluster-state is existing, but the settings list no members. List all \
+                    members of the restored cluster in initial-cluster, even if this is the only one"
+            .into());
+    }
     let cluster = InitialCluster::parse(&config.initial_cluster)?;
     cluster.check_unique()?;
     let first = described(&config.name, &cluster, &format!("{}{salt}", config.token))?;

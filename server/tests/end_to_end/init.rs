@@ -89,6 +89,10 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
     let at_home = restore("cluster/members/no").unwrap_or_else(|text| text);
     assert!(!at_home.contains("relative"), "{at_home}");
 
+    let joiner = "ctl cert member new=127.0.0.1:9; cd cluster/members/new
+        ctl restore \"$OLDPWD/saved\" --config-file quorra.yaml";
+    assert!(admin(joiner).expect_err("it would be alone").contains("list no members"));
+
     let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("cert-expiry");
     wait_for("the warning", || warns().then_some(()));
     admin("ctl cert renew root no 007 a.b").expect("all exist");

@@ -104,12 +104,14 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         })
         .to_string(),
         false => format!(
-            "{} revision {}{} to {directory}, with {keys} v3 {}.\nThe cluster has the ID {cluster}, and \
-             starts at revision {next}. {}",
+            "{} revision {}{} to {directory}, with {keys} v3 {}.\nThis is member {} of {}.\n\
+             The cluster has the ID {cluster}, and starts at revision {next}. {}",
             if is_dry { "Dry run: would restore" } else { "Restored" },
             point.revision,
             time.map(|time| format!(" (last write at {time})")).unwrap_or_default(),
             if keys == 1 { "key" } else { "keys" },
+            config.name,
+            quorra::redact_urls(&config.initial_cluster),
             match is_dry {
                 true => "The ID also depends on the member list and the cluster token.",
                 false => "Every member's restore must print this ID.",
