@@ -127,7 +127,7 @@ scene__getting_started__connect_from_a_program() {
 }
 
 scene__security() { hosts; }
-# The install script must refuse another member's host, another cluster's keys, unknown data and a broken copy.
+# The install script must refuse another member's host, another cluster's keys, unknown data, and a stale or broken copy.
 scene__security__rotate_or_revoke_a_certificate() {
   local install=$PWD/cluster/members/infra2/install
   on infra1 "$install" 2>&1 | grep "belongs to another member"
@@ -135,8 +135,17 @@ scene__security__rotate_or_revoke_a_certificate() {
   on infra1 "$install" 2>&1 | grep "already holds a member"
   quorractl init --dir other infra1=10.0.0.1
   on infra1 "$PWD/other/members/infra1/install" --no-start 2>&1 | grep "is not of this cluster"
+  mkdir -p elsewhere/member
+  echo "ETCD_DATA_DIR=$PWD/elsewhere" >unnamed
+  on infra1 cp "$PWD/unnamed" /etc/default/quorra
+  on infra1 "$install" --no-start 2>&1 | grep "belongs to the member in"
   on infra1 mv settings /etc/default/quorra
   cp -r cluster/members/infra1 broken
+  cp other/members/infra1/server.crt broken
+  on infra1 cp "$PWD/broken/server.crt" /etc/quorra/server.crt.old
+  on infra1 "$PWD/broken/install" 2>&1 | grep "was replaced before"
+  cp other/ca.crt broken
+  on infra1 "$PWD/broken/install" 2>&1 | grep "ca.crt differs"
   truncate --size 100 broken/server.crt
   on infra1 "$PWD/broken/install" 2>&1 | grep "missing or incomplete"
   cp -r cluster/members/infra1 broken

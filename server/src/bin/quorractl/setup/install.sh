@@ -26,9 +26,23 @@ done
   fail "$PWD/quorra.env is missing or incomplete. Copy the directory again."
 installed=$(identity $settings)
 data=$(value DATA_DIR quorra.env)
+previous=$(value DATA_DIR $settings)
 if [ -n "$installed" ]; then
   [ "$installed" = "$(identity quorra.env)" ] ||
     fail "$settings belongs to another member or cluster. To replace it, stop that member and move the file away."
+  # A renewal never changes a CA, and a running member would trust the replaced one at once.
+  for file in ca.crt peer-ca.crt; do
+    [ ! -e /etc/quorra/$file ] || cmp -s $file /etc/quorra/$file ||
+      fail "/etc/quorra/$file differs from $PWD/$file. Copy the one that is right over the other, and retry."
+  done
+  for file in server.crt peer.crt; do
+    for old in /etc/quorra/"$file".old*; do
+      cmp -s $file /etc/quorra/$file || ! cmp -s $file "$old" ||
+        fail "$PWD/$file was replaced before. Copy the directory again, or delete $old to return to it."
+    done
+  done
+elif [ "${previous:=$data}" != "$data" ] && [ -e "$previous/member" ]; then
+  fail "$settings belongs to the member in $previous. To replace it, stop that member and move the file away."
 elif [ $# = 0 ]; then
   [ ! -e "$data/member" ] ||
     fail "$data already holds a member. Stop it and move the directory away, or give --no-start to keep it."
