@@ -18,6 +18,15 @@ fn addresses(value: &str) -> String {
     Vec::from_iter(urls(value).split("://").map(|part| hide(part, end(part)))).join("://")
 }
 
+/// Hides the credentials in a usage error, which repeats a rejected value in quotes or as one word.
+pub(crate) fn usage(text: &str) -> String {
+    let redact = |(place, part): (usize, &str)| match place % 2 {
+        0 => part.split_inclusive([' ', '\n']).map(addresses).collect(),
+        _ => addresses(part),
+    };
+    urls(text).split_inclusive(['\'', '"']).enumerate().map(redact).collect()
+}
+
 fn hide(text: &str, end: Option<usize>) -> String {
     end.map_or_else(|| text.to_string(), |end| format!("{HIDDEN}{}", &text[end..]))
 }
@@ -86,6 +95,14 @@ mod tests {
         for text in ["http://h:1/a@b", "file:///a@b", "s3://bucket/a@b", "root@h"] {
             assert_eq!(urls(text), text);
         }
+    }
+
+    #[test]
+    fn a_usage_error_keeps_all_but_the_credentials() {
+        assert_eq!(
+            usage("error: invalid value 'u:p q@h' for --a: http://u:12/p@h is not /a@b"),
+            "error: invalid value 'xxxxx@h' for --a: http://xxxxx@h is not /a@b"
+        );
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(usage) => {
-            eprint!("{}", crate::redaction::urls(&usage.message));
+            eprint!("{}", crate::redaction::usage(&usage.message));
             ExitCode::from(usage.code)
         }
     }
