@@ -54,32 +54,44 @@ impl Connection {
     /// # Errors
     /// Nothing answers there in time, or one side does not trust the other.
     pub async fn open(url: &Url, dialer: &Dialer) -> Result<Self, ClientError> {
-        let dialed = match timeout(dialer.timeout, Self::dial(url, dialer)).await {
+        Self::open_probing(url, dialer, false).await
+    }
+
+    /// With `probes`, the server must also answer a ping: the kernel accepts connections for a
+    /// process that hangs.
+    pub(super) async fn open_probing(
+        url: &Url,
+        dialer: &Dialer,
+        probes: bool,
+    ) -> Result<Self, ClientError> {
+        let dialed = match timeout(dialer.timeout, Self::dial(url, dialer, probes)).await {
             Ok(dialed) => dialed,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")),
         };
         dialed.map_err(|error| ClientError::Dial(url.address.clone(), error))
     }
 
-    async fn dial(url: &Url, dialer: &Dialer) -> io::Result<Self> {
+    async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {
         match url.scheme {
             Scheme::Http | Scheme::Https => {
                 let stream = TcpStream::connect(&url.address).await?;
                 stream.set_nodelay(true)?;
-                Self::secure(stream, url, dialer).await
+                Self::secure(stream, url, dialer, probes).await
             }
             Scheme::Unix | Scheme::Unixs => {
-                Self::secure(UnixStream::connect(&url.address).await?, url, dialer).await
+                Self::secure(UnixStream::connect(&url.address).await?, url, dialer, probes).await
             }
         }
     }
 
-    async fn secure<S>(stream: S, url: &Url, dialer: &Dialer) -> io::Result<Self>
+    async fn secure<S>(stream: S, url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let host = match url.scheme {
-            Scheme::Http | Scheme::Unix => return Self::shake_hands(stream, url, dialer).await,
+            Scheme::Http | Scheme::Unix => {
+                return Self::shake_hands(stream, url, dialer, probes).await;
+            }
             Scheme::Https => url.host(),
             // A path is no name; what listens there is on this machine.
             Scheme::Unixs => "localhost",
@@ -91,10 +103,10 @@ impl Connection {
                 .for_http2(host)?,
         };
         let connected = TlsConnector::from(config).connect(name, stream).await;
-        Self::shake_hands(connected.map_err(tls::readable)?, url, dialer).await
+        Self::shake_hands(connected.map_err(tls::readable)?, url, dialer, probes).await
     }
 
-    async fn shake_hands<S>(stream: S, url: &Url, dialer: &Dialer) -> io::Result<Self>
+    async fn shake_hands<S>(stream: S, url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -107,6 +119,16 @@ impl Connection {
         let (requests, mut connection) = shaken.map_err(io::Error::other)?;
         let calls = Arc::new(());
         let mut pings = connection.ping_pong().expect("nobody has taken it before");
+        if probes {
+            let answered = tokio::select! {
+                biased;
+                ended = &mut connection => ended.map(|()| false),
+                pong = pings.ping(h2::Ping::opaque()) => pong.map(|_| true),
+            };
+            if !answered.map_err(io_error)? {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
         let (open, dialer_of) = (calls.clone(), dialer.clone());
         tokio::spawn(async move {
             let answers = async {
@@ -164,4 +186,9 @@ impl Connection {
         let (answer, out) = requests.send_request(request, false).map_err(lost)?;
         Ok(Call::new(answer, out, self.message_bytes_max, self.calls.clone()))
     }
+}
+
+/// Keeps the kind, which shows whether TLS has failed.
+fn io_error(error: h2::Error) -> io::Error {
+    io::Error::new(error.get_io().map_or(io::ErrorKind::Other, io::Error::kind), error)
 }

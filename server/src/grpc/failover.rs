@@ -182,7 +182,9 @@ impl Failover {
     pub async fn connect(&self) -> Result<(), CallError> {
         match &self.settings.user {
             Some((name, password)) if !name.is_empty() && !password.is_empty() => {
-                let logged_in = timeout(self.settings.dialer.timeout, self.log_in()).await;
+                let count = u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
+                let limit = self.settings.dialer.timeout.saturating_mul(count);
+                let logged_in = timeout(limit, self.log_in()).await;
                 logged_in.unwrap_or_else(|_| Err(self.deadline()))
             }
             _ => Ok(()),
@@ -363,8 +365,9 @@ impl Failover {
             return Err(Silence::Refused(Status::new(Code::Aborted, "the connection was lost")));
         }
         let url = &self.endpoints[at].url;
-        let opened = Connection::open(url, &self.settings.dialer).await;
-        let connection = opened.map_err(Silence::Unreached)?;
+        let has_others = self.endpoints.len() > 1;
+        let opened = Connection::open_probing(url, &self.settings.dialer, has_others).await;
+        let connection = opened.inspect_err(|_| self.pass_over(at)).map_err(Silence::Unreached)?;
         self.keep(at, connection.clone());
         connection.call(method, &metadata).await.map_err(Silence::Refused)
     }
@@ -405,6 +408,7 @@ impl Failover {
         metadata: &[(&'static str, String)],
     ) -> Result<(usize, Call), CallError> {
         loop {
+            let mut distrusted = 0;
             for at in self.order() {
                 match self.begin(at, method, metadata).await {
                     Ok(call) => {
@@ -415,10 +419,13 @@ impl Failover {
                         return Err(CallError::Refused(status));
                     }
                     Err(Silence::Refused(status)) => self.note(at, &status.message),
-                    Err(Silence::Unreached(error)) if reason::is_distrust(&error) => {
-                        return Err(CallError::Distrust(reason::describe(&error)));
+                    Err(Silence::Unreached(error)) => {
+                        distrusted += usize::from(reason::is_distrust(&error));
+                        if distrusted == self.endpoints.len() {
+                            return Err(CallError::Distrust(reason::describe(&error)));
+                        }
+                        self.note(at, &reason::describe(&error));
                     }
-                    Err(Silence::Unreached(error)) => self.note(at, &reason::describe(&error)),
                 }
             }
             sleep(PAUSE).await;
