@@ -78,7 +78,7 @@ impl KeepAlive {
         }
     }
 
-    /// The same for a lease that is known to last until `end`.
+    /// The same, but the first renewal may take until `end`.
     pub(super) fn lasting_until(self, end: Instant) -> Self {
         Self { deadline: watch::Sender::new(end), ..self }
     }

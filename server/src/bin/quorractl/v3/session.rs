@@ -124,6 +124,8 @@ impl Place {
     /// Our own place is gone: its lease was not renewed in time.
     pub(super) async fn reach_front(&mut self) -> Result<RangeResponse, Failure> {
         let expired = || failed(ERROR, "mutex: session is expired");
+        // The grant's response may have been late, so only a renewal shows how long the lease lasts.
+        self.lease.renewed().await.ok_or_else(expired)?;
         let turn = async {
             let has_waited = wait_for_turn(&self.client, &self.prefix, self.revision).await?;
             read(&self.client, &self.key).await.map(|own| (has_waited, own))
