@@ -126,7 +126,7 @@ export async function watch(page) {
         await past();
       }
       caught = true;
-      for await (const { events = [], canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
+      for await (const { events = [], fragment, canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
         { create_request: { ...below(prefix), start_revision: next } }, AbortSignal.any([signal, mine.signal]))) {
         if (Number(compacted ?? 0)) missed(Number(compacted));
         else if (canceled) throw Object.assign(new Error(why || 'The server canceled this watch.'), { kind: /PermissionDenied/.test(why) ? 'denied' : 'other' });
@@ -134,7 +134,7 @@ export async function watch(page) {
         trouble = '';
         for (const one of events) take({ ...fromEvent(one), live: true });
         // Not the header's revision: a watch that catches up is told the present one there.
-        if (events.length) next = Number(events.at(-1).kv.mod_revision) + 1;
+        if (events.length) next = Number(events.at(-1).kv.mod_revision) + (fragment ? 0 : 1);
       }
     } catch (error) {
       if (error.kind === 'denied') return void (trouble = 'You do not have permission to watch this prefix.');

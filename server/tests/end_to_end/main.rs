@@ -34,6 +34,7 @@ mod proxy;
 mod quorractl;
 mod quorractl_edges;
 mod reference;
+mod relay;
 mod released_data;
 mod secrets;
 mod skipped;

@@ -6,8 +6,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::background::Background;
 use crate::cluster::{Cluster, Member, wait_for};
-use crate::insight::said;
+use crate::insight::{quorractl, said};
 use crate::locks::{JOB, post};
+use crate::relay;
 
 fn signal(process: u32, signal: Signal) {
     kill_process(Pid::from_raw(process.cast_signed()).expect("a PID"), signal).expect("it runs");
@@ -123,4 +124,58 @@ fn ui_moves_to_a_member_that_runs() {
     wait_for("another member", || {
         post(address, secret, "/v3/quorra/overview", "{}").contains("verdict").then_some(())
     });
+}
+
+#[test]
+fn a_command_passes_over_a_first_endpoint_that_hangs() {
+    let cluster = Cluster::start("outages-first", 1);
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let endpoints = format!("{},{}", hung.local_addr().expect("bound"), cluster.endpoints());
+    for line in ["--command-timeout 30s put a 1", "--user a:b --dial-timeout 5s put a 2"] {
+        assert_eq!(said(&endpoints, line, 0), "OK\n");
+    }
+}
+
+/// Only a renewal shows how long a lease lasts whose grant was answered late.
+#[test]
+fn a_lock_is_renewed_before_its_queue_is_read() {
+    let cluster = Cluster::start("outages-renewal", 1);
+    let mut holder = Background::start(&cluster, "holder", &["--debug", "lock", "job", "true"]);
+    assert_eq!(holder.exit_code(), Some(0));
+    let calls = holder.output();
+    let (before, _) = calls.split_once("KV/Range at").expect("it reads the queue");
+    assert!(before.contains("LeaseKeepAlive at"), "{calls}");
+}
+
+#[test]
+fn a_mirror_and_an_import_get_all_fragments_of_a_revision() {
+    let (source, mirrored) =
+        (Cluster::start("fragments-from", 1), Cluster::start("fragments-to", 1));
+    let (from, to) = (source.endpoints(), mirrored.endpoints());
+    // The deletion of these keys makes 12 MB of events. The last key is in the second fragment.
+    for number in 0..100 {
+        said(&from, &format!("put k{number}{} v", "-".repeat(120_000)), 0);
+    }
+    said(&from, "put kz v", 0);
+    said(&to, "put kz v", 0);
+    let mut imported = Cluster::new("fragments-import", 1).with(&["--import-from", &from]);
+    imported.members[0].start();
+    let wait_for_key = |endpoints: &str, key: &str| {
+        wait_for(key, || {
+            (quorractl(endpoints, &["get", key]).0 == format!("{key}\nv\n")).then_some(())
+        });
+    };
+    wait_for_key(&imported.endpoints(), "kz");
+    let relay = relay::breaking_after(10 << 20, &source.members[0]);
+    let _mirror =
+        Background::start_at(&source, &relay, "mirror", &["make-mirror", "--rev=103", &to]);
+    said(&from, "del --prefix k", 0);
+    said(&from, "put after v", 0);
+    for copy in [&to, &imported.endpoints()] {
+        wait_for_key(copy, "after");
+        assert_eq!(said(copy, "get kz", 0), "");
+    }
+
+    said(&from, "compact 104", 0);
+    assert!(said(&from, &format!("make-mirror --rev 5 {to}"), 1).contains("without --rev"));
 }

@@ -22,12 +22,15 @@ pub(super) struct Changes<'a, E: Environment> {
     events: <E::Connection as Connection>::Events,
     /// Whole revisions.
     pending: VecDeque<Pair>,
+    /// The changes of a fragmented response, until its last fragment has arrived.
+    fragments: Vec<Pair>,
 }
 
 impl<'a, E: Environment> Changes<'a, E> {
     pub(super) async fn open(source: &'a Source<'a, E>, start: i64) -> Result<Self, String> {
         let events = source.watch(Bytes::from_static(&[0]), start).await?;
-        Ok(Self { start, source_revision: start - 1, source, events, pending: VecDeque::new() })
+        let (pending, fragments) = Default::default();
+        Ok(Self { start, source_revision: start - 1, source, events, pending, fragments })
     }
 
     /// The next whole revisions after this one. Empty if none arrives in time.
@@ -73,7 +76,7 @@ impl<'a, E: Environment> Changes<'a, E> {
         };
         let revision = response.header.unwrap_or_default().revision;
         self.source_revision = self.source_revision.max(revision);
-        self.pending.extend(response.events.into_iter().map(|event| {
+        self.fragments.extend(response.events.into_iter().map(|event| {
             let pair = pair_of(event.kv.unwrap_or_default());
             match event.kind {
                 EventType::DELETE => {
@@ -82,6 +85,9 @@ impl<'a, E: Environment> Changes<'a, E> {
                 _ => pair,
             }
         }));
+        if !response.fragment {
+            self.pending.extend(std::mem::take(&mut self.fragments));
+        }
         Ok(())
     }
 }

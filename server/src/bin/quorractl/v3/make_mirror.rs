@@ -127,10 +127,15 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         }
     };
     mirror.follow(&source, (key, range_end), &mut next, out).map_err(|mut failure| {
-        failure.message += &format!(
-            "To continue, add --rev {next}. A run without it keeps the keys that were deleted \
-             since.\n"
-        );
+        failure.message += &match failure.message.contains("has been compacted") {
+            true => {
+                "Delete the mirrored keys at the destination, and run again without --rev.\n".into()
+            }
+            false => format!(
+                "To continue, add --rev {next}. A run without it keeps the keys that were deleted \
+                 since.\n"
+            ),
+        };
         failure
     })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorra::grpc::Call;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::proto::{
-    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind, WatchResponse,
+    Event, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind, WatchResponse,
 };
 use tokio::time::sleep;
 
@@ -28,6 +28,8 @@ pub(super) struct Watches {
     at: usize,
     /// The watches that were confirmed on it.
     created: BTreeSet<i64>,
+    /// The events of each watch's fragmented response on it, until the last fragment has arrived.
+    fragments: BTreeMap<i64, Vec<Event>>,
     /// By their ids; `start_revision` is the next that is wanted.
     watches: BTreeMap<i64, WatchCreateRequest>,
     last_id: i64,
@@ -48,6 +50,7 @@ impl Watches {
             call: None,
             at: 0,
             created: BTreeSet::new(),
+            fragments: BTreeMap::new(),
             watches,
             last_id: 0,
             curious: false,
@@ -109,6 +112,7 @@ impl Watches {
                     self.client.pinned_stream("etcdserverpb.Watch/Watch", leader.as_slice());
                 let (at, call) = begun.await?;
                 (self.call, self.at, self.created) = (Some(call), at, BTreeSet::new());
+                self.fragments.clear();
                 for request in self.watches.values().cloned().collect::<Vec<_>>() {
                     self.send(WatchRequestKind::Create(request));
                 }
@@ -147,13 +151,21 @@ impl Watches {
     }
 
     /// Notes how far a watch has come. That it has begun is no news.
-    fn follow(&mut self, told: WatchResponse) -> Option<(i64, WatchResponse)> {
+    fn follow(&mut self, mut told: WatchResponse) -> Option<(i64, WatchResponse)> {
         let id = told.watch_id;
         let revision = told.header.as_ref().map_or(0, |header| header.revision);
+        let mut events = self.fragments.remove(&id).unwrap_or_default();
         if told.canceled {
             self.watches.remove(&id);
             return Some((id, told));
         }
+        events.append(&mut told.events);
+        // A watch can only resume at the start of a revision.
+        if told.fragment {
+            self.fragments.insert(id, events);
+            return None;
+        }
+        told.events = events;
         self.created.extend(told.created.then_some(id));
         let is_meant = |own: &i64| *own == id || id == ALL && self.created.contains(own);
         for (_, watch) in self.watches.iter_mut().filter(|(own, _)| is_meant(own)) {
