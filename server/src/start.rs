@@ -154,6 +154,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let loading = Loading::begin(config.memory_bytes_max.is_some())?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let found = data_dir.found()?;
+    data_dir.check_restore(&found)?;
     loading.expect(&found);
     let audit = config.audit.as_ref().map(logging::AuditWriter::start).transpose()?;
     let first = match first_start(config, &found, data_dir.has_run(), &tls)? {

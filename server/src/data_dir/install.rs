@@ -50,7 +50,7 @@ pub(crate) fn stage(paths: &Paths) -> Result<Paths, DataDirError> {
     let staged = Paths::flat(&paths.member.join(STAGED));
     durable::make(&staged.member)?;
     durable::make(&staged.snap())?;
-    Layout::new(paths).write(&staged.member)?;
+    Layout::with_data(paths).write(&staged.member)?;
     let archive = unused_name(&paths.member, "etcd");
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
     durable::write(&staged.member.join(ARCHIVE), &name)?;

@@ -26,6 +26,8 @@ pub(super) struct Layout {
     id: String,
     /// The last `--wal-dir`, as an absolute path.
     pub(super) wal_dir: Option<PathBuf>,
+    /// A restore, a takeover or a migration has created `member/`. Version 0.2.0 ignores this field.
+    pub(super) began_with_data: bool,
 }
 
 impl Layout {
@@ -33,7 +35,12 @@ impl Layout {
     pub(super) fn new(paths: &Paths) -> Self {
         // The keys of the standard hasher come from the system's random number generator.
         let id = format!("{:016x}", RandomState::new().hash_one(&paths.member));
-        Self { id, wal_dir: None }.with_wal_of(paths)
+        Self { id, wal_dir: None, began_with_data: false }.with_wal_of(paths)
+    }
+
+    /// For a new `member/` that is given existing data.
+    pub(super) fn with_data(paths: &Paths) -> Self {
+        Self { began_with_data: true, ..Self::new(paths) }
     }
 
     fn with_wal_of(self, paths: &Paths) -> Self {
@@ -46,7 +53,7 @@ impl Layout {
         // With the WAL in its default place, the `owner` file there holds all that is needed.
         let wal = Paths::flat(directory).wal;
         let id = owner(&wal).filter(|_| has_segments(&wal).unwrap_or(false));
-        Self::read_or(directory, id.map(|id| Self { id, wal_dir: None }))
+        Self::read_or(directory, id.map(|id| Self { id, wal_dir: None, began_with_data: false }))
     }
 
     /// The same, with what takes the place of a corrupt file.
@@ -60,7 +67,8 @@ impl Layout {
         let problem = match (fields["version"].as_u64(), fields["id"].as_str()) {
             (Some(VERSION), Some(id)) => {
                 let wal_dir = fields["wal_dir"].as_str().map(PathBuf::from);
-                return Ok(Some(Self { id: id.to_owned(), wal_dir }));
+                let began_with_data = fields["began_with_data"] == true;
+                return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data }));
             }
             (Some(version), _) if version > VERSION => {
                 "was written by a newer version of Quorra. Start that version, or restore a snapshot"
@@ -76,7 +84,9 @@ impl Layout {
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), DataDirError> {
         let wal_dir = self.wal_dir.as_ref().map(|path| path.to_string_lossy());
-        let fields = json!({ "version": VERSION, "id": self.id, "wal_dir": wal_dir });
+        let fields = json!({
+            "version": VERSION, "id": self.id, "wal_dir": wal_dir, "began_with_data": self.began_with_data,
+        });
         durable::write(&directory.join(LAYOUT), &format!("{fields}\n"))
     }
 

@@ -294,6 +294,22 @@ impl DataDir {
         self.paths.member.join(INCARNATION).exists()
     }
 
+    /// Refuses what is left of a restored directory, which could otherwise be taken for a new one.
+    pub(crate) fn check_restore(&self, found: &[Found]) -> Result<(), DataDirError> {
+        let names_member = found.iter().any(|it| !matches!(it.file, File::Checkpoint(_)));
+        if names_member || self.has_run() {
+            return Ok(());
+        }
+        match Layout::read(&self.paths.member)? {
+            Some(layout) if layout.began_with_data => Err(DataDirError::Conflict(format!(
+                "{} with the restored data cannot be used: files are missing. Copy the data \
+                 directory again, or move it away and repeat the restore",
+                self.paths.member.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// The number for this start: above every one that was counted here.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use crate::api::Api;
 use crate::binaries;
 use crate::cluster::{Cluster, Directory, Member, free_urls, wait_for};
+use crate::insight::said;
 
 /// The exit code and stderr of a start that must fail by itself.
 fn failed_start(directory: &Directory, flags: &[&str]) -> (Option<i32>, String) {
@@ -257,5 +258,29 @@ fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing()
     for entry in fs::read_dir(&member.data_dir).expect("it is there").flatten() {
         let mode = entry.metadata().expect("it is there").permissions().mode();
         assert_eq!(mode & 0o077, 0, "{entry:?}");
+    }
+}
+
+/// It bootstrapped an empty cluster without authentication.
+#[test]
+fn an_incomplete_copy_of_a_restored_directory_does_not_start() {
+    let mut cluster = Cluster::start("start-incomplete", 1);
+    let (saved, data) = (cluster.path().join("saved"), cluster.path().join("infra0"));
+    said(&cluster.endpoints(), &format!("snapshot save {}", saved.display()), 0);
+    cluster.members[0].terminate();
+    let snapshot = "snap/0000000000000001.snap";
+    for (round, missing) in
+        [&[snapshot][..], &["origin"], &[snapshot, "origin"]].into_iter().enumerate()
+    {
+        fs::remove_dir_all(&data).expect("it exists");
+        let restore = format!("restore {} --data-dir {}", saved.display(), data.display());
+        said(&cluster.endpoints(), &restore, 0);
+        for name in missing {
+            fs::remove_file(data.join("member").join(name)).expect("it was written");
+        }
+        let member = &mut cluster.members[0];
+        member.start();
+        assert_eq!(member.wait_for_end().code(), Some(1));
+        assert_eq!(member.log().matches("restored data cannot be used").count(), round + 1);
     }
 }
