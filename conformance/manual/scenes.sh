@@ -127,7 +127,7 @@ scene__getting_started__connect_from_a_program() {
 }
 
 scene__security() { hosts; }
-# The install script must refuse another member's host, another cluster's keys, unknown data, and a stale or broken copy.
+# The install script must refuse another member's host, another cluster's keys, unknown data, and a mixed or broken copy.
 scene__security__rotate_or_revoke_a_certificate() {
   local install=$PWD/cluster/members/infra2/install
   on infra1 "$install" 2>&1 | grep "belongs to another member"
@@ -142,8 +142,9 @@ scene__security__rotate_or_revoke_a_certificate() {
   on infra1 mv settings /etc/default/quorra
   cp -r cluster/members/infra1 broken
   cp other/members/infra1/server.crt broken
-  on infra1 cp "$PWD/broken/server.crt" /etc/quorra/server.crt.old
-  on infra1 "$PWD/broken/install" 2>&1 | grep "was replaced before"
+  on infra1 "$PWD/broken/install" 2>&1 | grep "is not the key of"
+  cp other/members/infra1/server.key broken
+  on infra1 "$PWD/broken/install" 2>&1 | grep "has not signed it"
   cp other/ca.crt broken
   on infra1 "$PWD/broken/install" 2>&1 | grep "ca.crt differs"
   truncate --size 100 broken/server.crt

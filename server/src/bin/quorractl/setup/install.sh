@@ -8,19 +8,33 @@ settings=/etc/default/quorra
 files="ca.crt peer-ca.crt server.key server.crt peer.key peer.crt"
 
 fail() { echo "Error: $*" >&2; exit 1; }
-value() { [ ! -e "$2" ] || sed -n "s/^ETCD_$1=//p" "$2" | tail -n 1 | tr -d "\"'"; }
+value() { [ ! -e "$2" ] || sed -n "s/^ *ETCD_$1=//p" "$2" | tail -n 1 | tr -d "\"'"; }
 identity() { value NAME "$1"; value INITIAL_CLUSTER_TOKEN "$1"; value CONFIG_FILE "$1"; }
 # A running member never sees half a file.
 put() { install -o root -g quorra -m "$1" "$2" "$3.new"; chown "$4" "$3.new"; mv "$3.new" "$3"; }
+issued() { date +%s -d "$(openssl x509 -noout -startdate -in "$1" | cut -d = -f 2)"; }
+is_valid() { openssl verify -partial_chain -untrusted "$1" -CAfile "$2" "$1" >/dev/null 2>&1; }
+# A valid certificate is replaced only by a valid one that is no older.
+check_renewal() { # CERTIFICATE CA
+  is_valid "/etc/quorra/$1" "$2" || return 0
+  is_valid "$1" "$2" || fail "$PWD/$1 has expired, or $2 has not signed it. Renew it, and copy the directory again."
+  [ "$(issued "$1")" -ge "$(issued "/etc/quorra/$1")" ] ||
+    fail "$PWD/$1 is older than the installed certificate. Copy the directory again."
+}
 
 case "$*" in "" | --no-start) ;; *) fail "usage: sudo $0 [--no-start]" ;; esac
 [ "$(id -u)" = 0 ] || fail "run this script with sudo."
 id quorra >/dev/null 2>&1 || fail "there is no user quorra. Install the package first."
+command -v openssl >/dev/null || fail "install openssl first, which checks the certificates."
 for nested in */install; do
   [ ! -e "$nested" ] || fail "$PWD holds a second copy, $nested. Delete both, and copy the directory again."
 done
 for file in $files; do
   grep -qs '^-----END .*-----' "$file" || fail "$PWD/$file is missing or incomplete. Copy the directory again."
+done
+for name in server peer; do
+  [ "$(openssl x509 -noout -pubkey -in $name.crt)" = "$(openssl pkey -pubout -in $name.key)" ] ||
+    fail "$PWD/$name.key is not the key of $name.crt. Copy the directory again."
 done
 [ -n "$(value PEER_TRUSTED_CA_FILE quorra.env)" ] ||
   fail "$PWD/quorra.env is missing or incomplete. Copy the directory again."
@@ -35,12 +49,8 @@ if [ -n "$installed" ]; then
     [ ! -e /etc/quorra/$file ] || cmp -s $file /etc/quorra/$file ||
       fail "/etc/quorra/$file differs from $PWD/$file. Copy the one that is right over the other, and retry."
   done
-  for file in server.crt peer.crt; do
-    for old in /etc/quorra/"$file".old*; do
-      cmp -s $file /etc/quorra/$file || ! cmp -s $file "$old" ||
-        fail "$PWD/$file was replaced before. Copy the directory again, or delete $old to return to it."
-    done
-  done
+  check_renewal server.crt ca.crt
+  check_renewal peer.crt peer-ca.crt
 elif [ "${previous:=$data}" != "$data" ] && [ -e "$previous/member" ]; then
   fail "$settings belongs to the member in $previous. To replace it, stop that member and move the file away."
 elif [ $# = 0 ]; then
