@@ -307,17 +307,30 @@ impl Failover {
                     }
                     Err(Silence::Refused(status)) => return Err(CallError::Refused(status)),
                     Err(Silence::Unreached(error)) => {
-                        let text = reason::describe(&error);
-                        distrust.extend(reason::is_distrust(&error).then(|| text.clone()));
-                        self.note(at, &text);
+                        self.note_unreached(at, &error, &mut distrust);
                     }
                 }
             }
-            if distrust.len() == self.endpoints.len() {
-                return Err(CallError::Distrust(distrust.swap_remove(0)));
-            }
-            sleep(PAUSE).await;
+            self.end_round(distrust).await?;
         }
+    }
+
+    /// `distrust` collects the TLS errors of one round. They say more than a member that is down.
+    fn note_unreached(&self, at: usize, error: &ClientError, distrust: &mut Vec<String>) {
+        let text = reason::describe(error);
+        if distrust.is_empty() {
+            self.note(at, &text);
+        }
+        distrust.extend(reason::is_distrust(error).then_some(text));
+    }
+
+    /// Pauses after no endpoint has served a call. If TLS fails with most, the client's settings are wrong.
+    async fn end_round(&self, mut distrust: Vec<String>) -> Result<(), CallError> {
+        if distrust.len() > self.endpoints.len() / 2 {
+            return Err(CallError::Distrust(distrust.swap_remove(0)));
+        }
+        sleep(PAUSE).await;
+        Ok(())
     }
 
     /// The places of the endpoints, the one first that answered last.
@@ -408,7 +421,7 @@ impl Failover {
         metadata: &[(&'static str, String)],
     ) -> Result<(usize, Call), CallError> {
         loop {
-            let mut distrusted = 0;
+            let mut distrust = Vec::new();
             for at in self.order() {
                 match self.begin(at, method, metadata).await {
                     Ok(call) => {
@@ -420,15 +433,11 @@ impl Failover {
                     }
                     Err(Silence::Refused(status)) => self.note(at, &status.message),
                     Err(Silence::Unreached(error)) => {
-                        distrusted += usize::from(reason::is_distrust(&error));
-                        if distrusted == self.endpoints.len() {
-                            return Err(CallError::Distrust(reason::describe(&error)));
-                        }
-                        self.note(at, &reason::describe(&error));
+                        self.note_unreached(at, &error, &mut distrust);
                     }
                 }
             }
-            sleep(PAUSE).await;
+            self.end_round(distrust).await?;
         }
     }
 }

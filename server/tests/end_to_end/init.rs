@@ -93,6 +93,15 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
         ctl restore \"$OLDPWD/saved\" --config-file quorra.yaml";
     assert!(admin(joiner).expect_err("it would be alone").contains("list no members"));
 
+    let down = free_urls(1).remove(0).address;
+    for line in ["get k", "watch k", "lock k true"] {
+        let script = format!(
+            "ETCDCTL_ENDPOINTS=$ETCDCTL_ENDPOINTS,https://{down} ETCDCTL_CACERT=cluster/peer-ca.crt ctl {line}"
+        );
+        let error = admin(&script).expect_err("it trusts no member");
+        assert!(error.contains("tls: "), "{line}: {error}");
+    }
+
     let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("cert-expiry");
     wait_for("the warning", || warns().then_some(()));
     admin("ctl cert renew root no 007 a.b").expect("all exist");

@@ -175,7 +175,7 @@ pub(crate) fn global() -> Vec<Arg> {
         boolean("hex", "Print v3 keys and values in hexadecimal."),
         duration(
             "dial-timeout",
-            "Timeout for connecting to a v3 endpoint. 0 means no timeout [default: 2s].",
+            "Timeout for connecting to a v3 endpoint, before the next is tried. 0 means no timeout [default: 2s].",
         ),
         duration(
             "command-timeout",

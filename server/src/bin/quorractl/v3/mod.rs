@@ -65,7 +65,7 @@ const BAD_ARGUMENTS: u8 = 128;
 /// What they mean, for the man page and the reference.
 pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (ERROR, "The request failed or timed out, or a subcommand or flag is unknown."),
-    (BAD_CONNECTION, "Connecting or logging in failed, or a lease could not be read or renewed."),
+    (BAD_CONNECTION, "Logging in failed, or a lease could not be read or renewed."),
     (INVALID_INPUT, "The input of txn or watch is invalid, or the prefix of check has keys."),
     (BAD_FEATURE, "The value of a flag, such as the output format, is not supported."),
     (INTERRUPTED, "The member canceled a watch, or snapshot save failed."),
