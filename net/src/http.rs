@@ -455,6 +455,10 @@ pub trait Protocol {
     /// be given those that it has not refused.
     fn hold(&mut self, _stream: StreamId, _is_held: bool) {}
 
+    /// The next pieces of a [`Body::Pulled`] are one message of exactly this length, unless the body
+    /// is aborted.
+    fn announce(&mut self, _stream: StreamId, _bytes: usize) {}
+
     /// More of a [`Body::Stream`] or [`Body::Pulled`]; goes out at once.
     fn data(&mut self, stream: StreamId, bytes: Bytes);
 

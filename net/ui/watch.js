@@ -127,7 +127,7 @@ export async function watch(page) {
       }
       caught = true;
       for await (const { events = [], fragment, canceled, compact_revision: compacted, cancel_reason: why } of stream('watch',
-        { create_request: { ...below(prefix), start_revision: next } }, AbortSignal.any([signal, mine.signal]))) {
+        { create_request: { ...below(prefix), start_revision: next, fragment: true } }, AbortSignal.any([signal, mine.signal]))) {
         if (Number(compacted ?? 0)) missed(Number(compacted));
         else if (canceled) throw Object.assign(new Error(why || 'The server canceled this watch.'), { kind: /PermissionDenied/.test(why) ? 'denied' : 'other' });
         if (canceled) break;

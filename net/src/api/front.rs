@@ -241,6 +241,11 @@ impl Call {
         self.exchange.on_pull(bytes, view)
     }
 
+    /// See [`Exchange::take_preparation`].
+    pub(crate) fn take_preparation(&mut self) -> super::Preparation {
+        self.exchange.take_preparation()
+    }
+
     /// See [`Exchange::on_errand`].
     pub fn on_errand(&mut self, view: View<'_>) -> Outcome {
         with_origin(self.origin.as_ref(), self.exchange.on_errand(view))

@@ -136,6 +136,16 @@ impl Outcome {
     }
 }
 
+/// What a pull has done for a message that is too large for one piece.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Preparation {
+    /// The bytes that were encoded only to measure it. They count for the turn as if they were sent.
+    pub measured_bytes: usize,
+    /// Its length, if it begins with the next piece.
+    pub message_bytes: Option<usize>,
+}
+
 /// What an API can have a driver do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errand {
@@ -186,6 +196,11 @@ pub trait Exchange: std::fmt::Debug {
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     fn on_pull(&mut self, _bytes: usize, _view: View<'_>) -> Outcome {
         Outcome::Abort
+    }
+
+    /// Called once after each [`Self::on_pull`].
+    fn take_preparation(&mut self) -> Preparation {
+        Preparation::default()
     }
 
     /// What [`Outcome::Run`] wanted is done.

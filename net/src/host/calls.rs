@@ -393,7 +393,7 @@ impl Host {
         connection.pullable = false;
         let room = connection.protocol().and_then(|protocol| protocol.next_pull());
         let Some((stream, room)) = room else { return 0 };
-        let (mut bytes, mut sleeps) = (PULL_BYTES_MIN, false);
+        let (mut bytes, mut sleeps, mut announced) = (PULL_BYTES_MIN, false, None);
         self.tell(now, id, stream, |call, view| {
             let outcome = call.call.on_pull(room, view);
             match &outcome {
@@ -402,8 +402,17 @@ impl Host {
                 Outcome::Wait | Outcome::Ask(_) => (bytes, sleeps) = (LAST_PULL_BYTES_MIN, true),
                 _ => {}
             }
+            let preparation = call.call.take_preparation();
+            bytes += preparation.measured_bytes;
+            announced = preparation.message_bytes;
             outcome
         });
+        if let Some(message_bytes) = announced
+            && let Some(protocol) =
+                self.clients.connections.get_mut(&id).and_then(Connection::protocol)
+        {
+            protocol.announce(stream, message_bytes);
+        }
         let connection = self.clients.connections.get_mut(&id).filter(|_| sleeps);
         if let Some(protocol) = connection.and_then(Connection::protocol) {
             protocol.sleep(stream);

@@ -18,6 +18,7 @@ mod contests;
 mod findings;
 mod greed;
 mod insight;
+mod large_revisions;
 mod listings;
 mod reflection;
 mod setup;

@@ -54,6 +54,8 @@ pub struct Connection {
     /// All that has come was looked at, and makes no request yet.
     is_exhausted: bool,
     output: BytesMut,
+    /// The bytes that an announced chunk still lacks.
+    chunk_remaining: usize,
     state: RequestPhase,
     streams: u32,
     /// By when the client must have gone on.
@@ -102,6 +104,7 @@ impl Connection {
             scanned: 0,
             is_exhausted: false,
             output: BytesMut::new(),
+            chunk_remaining: 0,
             state: RequestPhase::Head,
             streams: 0,
             deadline: None,
@@ -400,9 +403,25 @@ impl Protocol for Connection {
         }
     }
 
+    fn announce(&mut self, stream: StreamId, bytes: usize) {
+        let delimiter = self.content(stream).and_then(|content| content.delimiter());
+        if delimiter == Some(Delimiter::Chunked) && bytes > 0 {
+            write::put_chunk_size(&mut self.output, bytes);
+            self.chunk_remaining = bytes;
+        }
+    }
+
     fn data(&mut self, stream: StreamId, bytes: Bytes) {
         let delimiter = self.content(stream).and_then(|content| content.delimiter());
         match delimiter {
+            Some(Delimiter::Chunked) if self.chunk_remaining > 0 => {
+                let remaining = self.chunk_remaining.checked_sub(bytes.len());
+                self.chunk_remaining = remaining.expect("a message is as long as announced");
+                self.output.extend_from_slice(&bytes);
+                if self.chunk_remaining == 0 {
+                    self.output.extend_from_slice(b"\r\n");
+                }
+            }
             // Some clients take each chunk for one document, as etcd sends them.
             Some(Delimiter::Chunked) => bytes
                 .split_inclusive(|byte| *byte == b'\n')

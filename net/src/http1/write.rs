@@ -115,9 +115,14 @@ pub(super) fn put_chunk(out: &mut BytesMut, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
     }
-    out.extend_from_slice(format!("{:x}\r\n", bytes.len()).as_bytes());
+    put_chunk_size(out, bytes.len());
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
+}
+
+/// The line that begins a chunk.
+pub(super) fn put_chunk_size(out: &mut BytesMut, bytes: usize) {
+    out.extend_from_slice(format!("{bytes:x}\r\n").as_bytes());
 }
 
 /// The end of a chunked body.

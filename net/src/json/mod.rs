@@ -22,6 +22,7 @@ mod writer;
 pub use answer::answer;
 pub use error::{error, stream_error};
 pub use lease::{lease, leases};
+pub(crate) use watch::{WATCH_TAIL, put_watch_head};
 pub use watch::{put_event, put_watch};
 pub use writer::{Dialect, Json, put};
 

@@ -7,8 +7,28 @@ use super::answer::{put_header, put_pair};
 use super::object::Object;
 use crate::proto::WatchAnswer;
 
+/// What follows the last event of a response.
+pub(crate) const WATCH_TAIL: &[u8] = b"]}}\n";
+
 /// Appends an answer as a line of the gateway's; `events` are what [`put_event`] has written.
 pub fn put_watch(out: &mut BytesMut, answer: &WatchAnswer, events: &[u8]) {
+    // A comma stands before each event.
+    if let Some((_comma, events)) = events.split_first() {
+        put_watch_head(out, answer);
+        out.put_slice(events);
+        out.put_slice(WATCH_TAIL);
+    } else {
+        put_fields(out, answer).close();
+        out.put_slice(b"}\n");
+    }
+}
+
+/// Appends everything before the first event.
+pub(crate) fn put_watch_head(out: &mut BytesMut, answer: &WatchAnswer) {
+    put_fields(out, answer).name("events").put_u8(b'[');
+}
+
+fn put_fields<'a>(out: &'a mut BytesMut, answer: &WatchAnswer) -> Object<'a> {
     out.put_slice(b"{\"result\":");
     let mut object = Object::open(out);
     put_header(object.name("header"), &answer.header);
@@ -18,15 +38,7 @@ pub fn put_watch(out: &mut BytesMut, answer: &WatchAnswer, events: &[u8]) {
     object.number("compact_revision", answer.compact_revision);
     object.text("cancel_reason", answer.cancel_reason);
     object.truth("fragment", answer.fragment);
-    // A comma stands before each event.
-    if let Some((_comma, events)) = events.split_first() {
-        let list = object.name("events");
-        list.put_u8(b'[');
-        list.put_slice(events);
-        list.put_u8(b']');
-    }
-    object.close();
-    out.put_slice(b"}\n");
+    object
 }
 
 /// Appends one event, behind a comma.

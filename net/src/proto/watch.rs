@@ -35,6 +35,17 @@ impl WatchAnswer {
         let bytes = self.bytes() + events.len();
         out.reserve(grpc::PREFIX_BYTES + bytes);
         grpc::put_prefix(out, bytes);
+        self.put_fields(out);
+        out.put_slice(events);
+    }
+
+    /// Appends everything before the events, which have this length.
+    pub(crate) fn put_head(&self, out: &mut BytesMut, events_bytes: usize) {
+        grpc::put_prefix(out, self.bytes() + events_bytes);
+        self.put_fields(out);
+    }
+
+    fn put_fields(&self, out: &mut BytesMut) {
         self.header.put(out);
         put_number(out, 2, self.watch_id as u64);
         put_number(out, 3, self.created.into());
@@ -42,7 +53,6 @@ impl WatchAnswer {
         put_number(out, 5, self.compact_revision as u64);
         put_text(out, 6, self.cancel_reason.as_bytes());
         put_number(out, 7, self.fragment.into());
-        out.put_slice(events);
     }
 
     /// How long the message is without events.

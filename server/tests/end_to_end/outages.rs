@@ -148,11 +148,11 @@ fn a_lock_is_renewed_before_its_queue_is_read() {
 }
 
 #[test]
-fn a_mirror_and_an_import_get_all_fragments_of_a_revision() {
+fn a_mirror_and_an_import_get_all_events_of_a_large_revision() {
     let (source, mirrored) =
         (Cluster::start("fragments-from", 1), Cluster::start("fragments-to", 1));
     let (from, to) = (source.endpoints(), mirrored.endpoints());
-    // The deletion of these keys makes 12 MB of events. The last key is in the second fragment.
+    // The deletion of these keys makes 12 MB of events. The relay breaks before the last key.
     for number in 0..100 {
         said(&from, &format!("put k{number}{} v", "-".repeat(120_000)), 0);
     }

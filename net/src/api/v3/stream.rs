@@ -70,6 +70,8 @@ pub(super) struct Stream {
     is_counted: Cell<bool>,
     /// Its answer has begun.
     speaks: bool,
+    /// A message was announced and is not complete, so no line with an error can follow.
+    pub(super) is_within_message: bool,
     deadline: Option<Instant>,
     /// For a client that wants to know when there is no leader (`hasleader`).
     lookout: Option<Lookout>,
@@ -108,6 +110,7 @@ impl Stream {
             traced,
             is_counted: Cell::new(false),
             speaks: false,
+            is_within_message: false,
             deadline,
             lookout,
         })
@@ -191,6 +194,7 @@ impl Stream {
         match (ended, self.format) {
             (Err(status), format) if !self.speaks => Outcome::Respond(format.failed(&status)),
             (Err(status), Format::Grpc) => Outcome::End(status.trailers()),
+            (_, Format::Json) if self.is_within_message => Outcome::Abort,
             (Err(status), Format::Json) => Outcome::Last(json::stream_error(&status)),
             (Ok(()), format) if !self.speaks => {
                 Outcome::Respond(format.succeeded(Body::Full(Bytes::new())))

@@ -222,7 +222,8 @@ fn what_a_large_removal_tells_comes_in_parts() {
         driver.send(writer, post("kv/put", &format!(r#"{{"key":"{key}"}}"#)).as_bytes());
         driver.settle();
     }
-    driver.send(C, post("watch", &WATCH.repeat(2)).as_bytes());
+    let watch = WATCH.replace("}}", r#","fragment":true}}"#);
+    driver.send(C, post("watch", &watch.repeat(2)).as_bytes());
     driver.settle();
     driver.text(C);
     driver.send(writer, post("kv/deleterange", r#"{"key":"YQ==","range_end":"Yg=="}"#).as_bytes());

@@ -10,6 +10,7 @@
 //! has heard everything up to it.
 
 mod cursor;
+mod large;
 mod options;
 mod page;
 mod reading;
@@ -26,12 +27,13 @@ use quorra_core::store::v3::{Hit, Interval};
 use quorra_core::time::{Duration, Instant};
 
 use self::cursor::Cursor;
+use self::large::LargeResponse;
 use self::options::Options;
 use self::page::Page;
 use super::format::{Format, of_member};
 use super::stream::Stream;
 use super::{errors, rights};
-use crate::api::{Begun, Exchange, Left, Outcome, View};
+use crate::api::{Begun, Exchange, Left, Outcome, Preparation, View};
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Request;
 use crate::proto::{self, Header, WatchAnswer, WatchRequestKind};
@@ -91,6 +93,9 @@ struct Watches {
     /// The client wants to know how far all watches have come.
     is_asked: bool,
     notices: Notices,
+    /// The message that is being sent in slices. All others wait for its end.
+    large: Option<Box<LargeResponse>>,
+    preparation: Preparation,
 }
 
 /// When watches are told how far they have come that had no event.
@@ -131,6 +136,8 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         late: BTreeSet::new(),
         is_asked: false,
         notices: Notices { interval, next, last: None },
+        large: None,
+        preparation: Preparation::default(),
     };
     (watches.take_requests(view), Some(Box::new(watches)))
 }
@@ -194,6 +201,9 @@ impl Exchange for Watches {
     }
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
+        if let Some(large) = self.large.take() {
+            return self.send_slice(large, bytes, view);
+        }
         // A wrong state is shown to nobody; all are woken once it is right.
         if view.replica.is_fenced() {
             return Outcome::Wait;
@@ -224,7 +234,13 @@ impl Exchange for Watches {
                 }
             }
         }
-        let has_said_all = self.answers.is_empty() && self.awake.is_empty();
+        self.large = page.large.take();
+        self.stream.is_within_message = self.large.is_some();
+        self.preparation = Preparation {
+            measured_bytes: page.measured_bytes,
+            message_bytes: self.large.as_ref().map(|large| large.bytes()),
+        };
+        let has_said_all = self.answers.is_empty() && self.awake.is_empty() && self.large.is_none();
         let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
             page.put(&WatchAnswer { header, watch_id: NO_WATCH, ..WatchAnswer::default() }, &[]);
@@ -239,12 +255,17 @@ impl Exchange for Watches {
         }
     }
 
+    fn take_preparation(&mut self) -> Preparation {
+        std::mem::take(&mut self.preparation)
+    }
+
     fn on_stop(&mut self, view: View<'_>) -> Outcome {
         self.stream.stop(view)
     }
 
     fn on_left(&mut self, _reply: Option<Reply>, view: View<'_>) -> Left {
         self.awake.clear();
+        self.large = None;
         self.report_backlog(view);
         self.stream.left(view)
     }
@@ -265,6 +286,29 @@ impl Exchange for Watches {
 }
 
 impl Watches {
+    /// Continues a large message, even if its watch was canceled in the meantime.
+    fn send_slice(
+        &mut self,
+        mut large: Box<LargeResponse>,
+        bytes: usize,
+        view: View<'_>,
+    ) -> Outcome {
+        let messages = usize::from(!large.has_begun());
+        let slice = match view.replica.is_fenced() {
+            true => Err(large.interrupted()),
+            false => large.next_slice(view.replica.state().v3(), bytes),
+        };
+        match slice {
+            Ok(slice) => {
+                self.stream.count_sent(messages, &slice, view);
+                self.large = (!large.is_complete()).then_some(large);
+                self.stream.is_within_message = self.large.is_some();
+                Outcome::Data(slice.freeze())
+            }
+            Err(status) => self.stream.end(Err(status), view),
+        }
+    }
+
     /// The replica has answered for a watch: what was asked behind it has its turn.
     fn go_on(&mut self, id: i64, outcome: Outcome, view: View<'_>) -> Outcome {
         let was_opening = self.opening.take_if(|opening| *opening == id).is_some();
@@ -467,7 +511,8 @@ impl Watches {
 
     fn report_backlog(&mut self, view: View<'_>) {
         let all = &view.statistics.requests.watch_backlog;
-        all.set(&mut self.backlog, self.awake.len(), view.now.monotonic);
+        let behind = self.awake.len().max(usize::from(self.large.is_some()));
+        all.set(&mut self.backlog, behind, view.now.monotonic);
     }
 }
 

@@ -1,0 +1,180 @@
+//! Revisions that are too large to encode at once. In these tests that is more than 8 KiB.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::greed::{call, frame};
+use super::watches::post;
+use super::*;
+use crate::http2;
+use crate::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse};
+
+const WRITER: ConnectionId = ConnectionId(2);
+const KEYS: usize = 300;
+/// The revision that deletes them.
+const DELETION: i64 = 302;
+
+impl Driver {
+    fn with_values_of(bytes: usize) -> Self {
+        let mut driver = Self::new();
+        driver.open(C);
+        driver.open(WRITER);
+        for key in 0..KEYS {
+            let (key, value) = (format!("a{key:03}"), "v".repeat(bytes));
+            driver.write(
+                "put",
+                &json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)}),
+            );
+        }
+        driver
+    }
+
+    fn write(&mut self, method: &str, request: &Value) {
+        self.send(WRITER, post(&format!("kv/{method}"), &request.to_string()).as_bytes());
+        self.settle();
+        self.take(WRITER, usize::MAX);
+        assert!(self.text(WRITER).starts_with("HTTP/1.1 200"));
+    }
+
+    fn delete_and_put(&mut self) {
+        self.write("deleterange", &json!({"key": "YQ==", "range_end": "Yg=="}));
+        self.write("put", &json!({"key": "YQ=="}));
+    }
+
+    fn watch_as_json(&mut self, start_revision: i64, prev_kv: bool) {
+        let create = json!({"key": "YQ==", "range_end": "Yg==", "start_revision": start_revision, "prev_kv": prev_kv});
+        self.send(C, post("watch", &json!({"create_request": create}).to_string()).as_bytes());
+        self.settle();
+    }
+
+    fn watch_over_grpc(&mut self, fragment: bool) {
+        let (key, range_end) = ("a".into(), "b".into());
+        let create =
+            WatchCreateRequest { key, range_end, fragment, prev_kv: true, ..Default::default() };
+        let watch = WatchRequest { request: Some(WatchRequestKind::Create(create)) };
+        let windows = [frame(4, 0, 0, &[0, 4, 1, 0, 0, 0]), frame(8, 0, 0, &[1, 0, 0, 0])];
+        self.send(C, &[http2::PREFACE, &windows.concat()].concat());
+        self.send(C, &call(1, "/etcdserverpb.Watch/Watch", &[watch.encode_to_vec()]));
+        self.settle();
+    }
+
+    fn read_all(&mut self) -> Vec<u8> {
+        self.takes = true;
+        self.take(C, usize::MAX);
+        self.settle();
+        self.written.remove(&C).unwrap_or_default()
+    }
+
+    /// The header's revision and the number of events in each complete chunk, but for the first.
+    fn read_chunks(&mut self) -> Vec<(i64, usize)> {
+        let text = String::from_utf8(self.read_all()).expect("JSON is text");
+        assert!(!text.contains("fragment") && !text.contains("error"));
+        let (_, mut rest) = text.split_once("\r\n\r\n").expect("there is a head");
+        let mut responses = Vec::new();
+        while let Some((size, behind)) = rest.split_once("\r\n")
+            && let Some((chunk, behind)) =
+                behind.split_at_checked(usize::from_str_radix(size, 16).expect("a size"))
+        {
+            let result =
+                &serde_json::from_str::<Value>(chunk).expect("a chunk is a document")["result"];
+            let revision = result["header"]["revision"].as_str().map_or(Ok(0), str::parse);
+            responses.push((
+                revision.expect("a number"),
+                result["events"].as_array().map_or(0, Vec::len),
+            ));
+            rest = behind.strip_prefix("\r\n").expect("a chunk ends");
+        }
+        responses.split_off(1)
+    }
+
+    /// The number of events in each complete message but the first, and the text of the header frames.
+    fn read_messages(&mut self) -> (Vec<usize>, String) {
+        let (bytes, mut data, mut fields) = (self.read_all(), Vec::new(), String::new());
+        let length = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
+        let mut rest = &bytes[..];
+        while let Some((head, behind)) = rest.split_at_checked(9) {
+            let (payload, behind) = behind.split_at(length(&head[..3]));
+            match head[3] {
+                0 => data.extend_from_slice(payload),
+                1 => fields += &String::from_utf8_lossy(payload),
+                _ => {}
+            }
+            rest = behind;
+        }
+        let (mut rest, mut events) = (&data[..], Vec::new());
+        while let Some((prefix, behind)) = rest.split_at_checked(5)
+            && let Some((message, behind)) = behind.split_at_checked(length(prefix))
+        {
+            events.push(WatchResponse::decode(message).expect("it is valid").events.len());
+            rest = behind;
+        }
+        (events.split_off(1), fields)
+    }
+}
+
+/// It came in fragments. A client that ignored the flag and resumed between two of them lost events.
+#[test]
+fn a_revision_is_one_message_and_a_slow_reader_holds_little_of_it() {
+    for is_grpc in [false, true] {
+        let mut driver = Driver::with_values_of(3_000);
+        if is_grpc {
+            driver.watch_over_grpc(false);
+        } else {
+            driver.watch_as_json(0, true);
+        }
+        driver.takes = false;
+        driver.delete_and_put();
+        driver.write("compaction", &json!({"revision": DELETION - 1, "physical": true}));
+        let held = driver.host.clients.budget.bytes().0 + driver.host.calls_bytes;
+        assert!(held < 400_000, "{held}");
+        if is_grpc {
+            assert_eq!(driver.read_messages().0, [KEYS, 1]);
+        } else {
+            assert_eq!(driver.read_chunks(), [(DELETION, KEYS), (DELETION + 1, 1)]);
+        }
+    }
+}
+
+#[test]
+fn a_watch_that_catches_up_gets_the_revisions_around_it() {
+    let mut driver = Driver::with_values_of(1);
+    driver.delete_and_put();
+    driver.watch_as_json(DELETION - 2, false);
+    assert_eq!(driver.read_chunks(), [(DELETION - 1, 2), (DELETION, KEYS), (DELETION + 1, 1)]);
+}
+
+#[test]
+fn a_compaction_within_the_message_ends_the_stream_without_any_of_its_events() {
+    for revision in [DELETION, DELETION + 1] {
+        let [mut json, mut grpc] = [3_000; 2].map(Driver::with_values_of);
+        json.watch_as_json(0, true);
+        grpc.watch_over_grpc(false);
+        for driver in [&mut json, &mut grpc] {
+            driver.takes = false;
+            driver.delete_and_put();
+            driver.write("compaction", &json!({"revision": revision, "physical": true}));
+        }
+        assert_eq!(json.read_chunks(), []);
+        assert!(json.closed.contains_key(&C));
+        let (events, fields) = grpc.read_messages();
+        assert!(events.is_empty() && fields.contains("revision 302; resume the watch"), "{fields}");
+    }
+}
+
+#[test]
+fn a_revision_above_the_message_limit_needs_fragments() {
+    for fragment in [false, true] {
+        let mut driver = Driver::with_values_of(4_000);
+        driver.watch_over_grpc(fragment);
+        driver.delete_and_put();
+        let (events, fields) = driver.read_messages();
+        assert_eq!(events.iter().sum::<usize>(), if fragment { KEYS + 1 } else { 0 });
+        assert_eq!(
+            fields.contains("trying to send message larger than max"),
+            !fragment,
+            "{fields}"
+        );
+    }
+}
