@@ -112,7 +112,7 @@ fn without_checksum(file: Bytes) -> Bytes {
 }
 
 impl Connection for SourceMember {
-    type Events = Stream;
+    type Events = Watch;
     type Snapshot = Bytes;
 
     fn endpoint(&self) -> String {
@@ -138,9 +138,10 @@ impl Connection for SourceMember {
         Ok(decode(message))
     }
 
-    async fn watch(&self, request: WatchCreateRequest) -> Result<Stream, CallError> {
+    async fn watch(&self, request: WatchCreateRequest) -> Result<Watch, CallError> {
         let request = WatchRequest { request: Some(WatchRequestKind::Create(request)) };
-        Ok(self.channel.stream("etcdserverpb.Watch/Watch", &request.encode_to_vec()))
+        let stream = self.channel.stream("etcdserverpb.Watch/Watch", &request.encode_to_vec());
+        Ok(Watch { stream, last_fragment: None })
     }
 
     async fn snapshot(&self) -> Result<Bytes, CallError> {
@@ -161,9 +162,27 @@ impl Connection for SourceMember {
     }
 }
 
-impl Events for Stream {
+/// Splits responses into fragments without being asked, as Quorra 0.2.0 does with large revisions.
+struct Watch {
+    stream: Stream,
+    last_fragment: Option<WatchResponse>,
+}
+
+impl Events for Watch {
     async fn next(&mut self) -> Result<WatchResponse, String> {
-        let message = self.pop().await.map_err(|error| error.text)?;
-        message.map(decode).ok_or_else(|| "the source has closed it".into())
+        if self.last_fragment.is_some() {
+            madsim::time::sleep(Duration::from_millis(5)).await;
+        }
+        if let Some(fragment) = self.last_fragment.take() {
+            return Ok(fragment);
+        }
+        let message = self.stream.pop().await.map_err(|error| error.text)?;
+        let mut response: WatchResponse = decode(message.ok_or("the source has closed it")?);
+        if response.events.len() > 1 {
+            let events = response.events.split_off(1);
+            self.last_fragment = Some(WatchResponse { events, ..response.clone() });
+            response.fragment = true;
+        }
+        Ok(response)
     }
 }

@@ -4,6 +4,7 @@
 
 mod contests;
 mod fairness;
+mod large_revision;
 mod limits;
 mod process;
 mod sizes;
@@ -30,7 +31,7 @@ use crate::host_world::talk::Token;
 type Scene<'a> = (&'static str, u64, bool, fn(&mut Session<'a>) -> Verdict);
 
 impl<'a> Session<'a> {
-    const SCENES: [Scene<'a>; 16] = [
+    const SCENES: [Scene<'a>; 17] = [
         ("scenes with a slow v2 list", 80, true, Self::list_slowly),
         ("scenes with unread responses", 50, false, Self::leave_unread),
         ("scenes with guessed passwords", 80, true, Self::guess_passwords),
@@ -47,6 +48,7 @@ impl<'a> Session<'a> {
         ("scenes with large events", 20, false, Self::send_large_events),
         ("scenes with a contest", 70, false, Self::contend),
         ("scenes with v2 users", 30, false, Self::use_v2_users),
+        ("scenes with a large revision", 40, false, Self::send_large_revision),
     ];
 
     pub(super) fn play_scenes(&mut self) -> Verdict {

@@ -22,18 +22,18 @@ const LEASE: i64 = 700;
 
 impl Session<'_> {
     /// Unless the member compacts by itself.
-    fn compact(&mut self, revision: i64) {
+    pub(super) fn compact(&mut self, revision: i64) {
         if self.world.swarm.knobs.auto_compaction == AutoCompaction::Off {
             let compact = proto::CompactionRequest { revision, physical: false };
             self.send_v3_as(Client::default(), v3::Request::Compact(compact));
         }
     }
 
-    fn revision(&self) -> i64 {
+    pub(super) fn revision(&self) -> i64 {
         self.world.checker.ledger.newest().v3.revision()
     }
 
-    fn create_watch(&mut self, stream: Token, create: WatchCreateRequest) {
+    pub(super) fn create_watch(&mut self, stream: Token, create: WatchCreateRequest) {
         self.send_watch(stream, WatchRequest { request: Some(WatchRequestKind::Create(create)) });
     }
 
