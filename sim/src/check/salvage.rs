@@ -30,6 +30,14 @@ pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledg
 }
 
 /// Compares a salvaged state with a replay of the committed log, and returns its index.
+/// The state at this index was outvoted and is replaced. Its copy must survive a power cut.
+pub(crate) fn check_outvoted(seat: usize, disk: &Disk, index: Index, ledger: &Ledger) -> Verdict {
+    let kept = disk.salvage_outvoted().map(|it| check(seat, it, ledger)).transpose()?;
+    Rule::SetAside.require(kept == Some(index), || {
+        format!("m{seat} replaces its state at entry {index}, and has a copy of {kept:?}")
+    })
+}
+
 fn check(
     seat: usize,
     salvaged: Result<Salvaged, RecoveryError>,

@@ -8,7 +8,7 @@ use super::CoreWorld;
 use super::event::Event;
 use super::figure_8::Heard;
 use super::step::{Summary, Traffic};
-use crate::check::{Verdict, Violation};
+use crate::check::{Rule, Verdict, Violation};
 
 /// How often connections are looked after.
 const DIAL_INTERVAL: u64 = 20_000_000;
@@ -27,6 +27,7 @@ impl CoreWorld {
             let receiver = self.members[to_seat].replica().map(Replica::raft);
             self.shared.durability.sent((self.members[from].id(), to), message, receiver)?;
             self.check_claim(from, to, message)?;
+            self.check_size(from, message)?;
         }
         let heard = self.overhear(from, to_seat, &message);
         let abdicates = matches!(message, Message::Raft(raft::Message::TimeoutNow { .. }));
@@ -60,13 +61,33 @@ impl CoreWorld {
         Ok(())
     }
 
+    /// A large message delays the heartbeats behind it. Only a single entry may exceed the target.
+    fn check_size(&self, from: usize, message: &raft::Message) -> Verdict {
+        let (bytes, limit) = match message {
+            raft::Message::Append { entries, .. } if entries.len() > 1 => (
+                entries.iter().map(|it| it.payload.len()).sum(),
+                self.swarm.knobs.append_bytes_target,
+            ),
+            raft::Message::Chunk { chunk, .. } => {
+                (chunk.bytes.len(), self.swarm.knobs.snapshot_part_bytes)
+            }
+            _ => return Ok(()),
+        };
+        Rule::Bounded.require(bytes <= limit, || {
+            format!("m{from} sends a message with {bytes} bytes, and the limit is {limit}")
+        })
+    }
+
     pub(super) fn on_delivery(
         &mut self,
         (from, id): (usize, MemberId),
         to: usize,
         incarnation: u64,
-        message: Message,
+        mut message: Message,
     ) {
+        if let Some(divergence) = self.divergence {
+            divergence.distort(to, &mut message);
+        }
         let step = Traffic::Arrived { from, to, message: Summary::of(&message) };
         self.trace.record(self.now, &step);
         let input = Input::Peer(id, message);

@@ -64,6 +64,10 @@ impl CoreWorld {
                 disks::submit(self, seat, (lane, ticket, ops));
             }
             Effect::Read(id, read) => {
+                // The result of an abandoned read could be taken for that of a later one.
+                let process = self.members[seat].process.as_mut();
+                let is_new = process.is_none_or(|process| process.reads.insert(id.0));
+                Rule::Protocol.require(is_new, || format!("m{seat} uses {id:?} twice"))?;
                 self.trace.read(read);
                 let (low, high) = self.swarm.disk_latency;
                 let done = self.now + nanos(self.chance.time(low, high));

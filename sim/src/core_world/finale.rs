@@ -115,11 +115,13 @@ impl CoreWorld {
     fn play_scenes(&mut self) -> Verdict {
         if self.swarm.is_fast() {
             self.answer_promptly()?;
+            self.wait_for_leader()?;
         }
         self.grow()?;
         self.depose()?;
         self.repair()?;
         self.outvote()?;
+        self.diverge()?;
         self.shrink()?;
         self.compact_all()?;
         self.force_copy()?;
@@ -278,7 +280,12 @@ impl CoreWorld {
             self.run_until(|world| world.members.iter().any(is_free) || world.now >= deadline)?;
             let seat =
                 self.renew_removed().ok_or_else(|| Violation("who was removed stays".into()))?;
-            self.members[seat].standing = Standing::Successor;
+            if self.chance.per_mille(300) {
+                self.promote_automatically(seat)?;
+            }
+            if self.members[seat].standing.is_free() {
+                self.members[seat].standing = Standing::Successor;
+            }
             self.come_to_rest("a member was added")?;
         }
         self.trace.strike(Fault::DownToOneAndBack);

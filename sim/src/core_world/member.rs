@@ -1,5 +1,6 @@
 //! A member of a core world: its disk, its clock and, while it runs, its replica.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -47,6 +48,8 @@ pub(crate) struct Process {
     /// Another member told it the cluster's time in an earlier turn.
     pub(crate) knows_time: bool,
     pub(crate) leases: InheritedLeases,
+    /// The IDs of all disk reads that it has requested.
+    pub(crate) reads: BTreeSet<u64>,
 }
 
 /// Whether a member is meant to run.

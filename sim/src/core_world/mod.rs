@@ -18,6 +18,7 @@ mod claims;
 mod clients;
 pub(crate) mod clock;
 mod connections;
+mod divergence;
 mod effects;
 mod event;
 mod figure_8;
@@ -29,6 +30,7 @@ mod membership;
 mod moments;
 mod nemesis;
 mod process;
+mod promotion;
 mod scenes;
 mod slow_apply;
 mod step;
@@ -58,6 +60,7 @@ use crate::world::{self, Shared, World};
 use backups::Backups;
 use clients::Client;
 use clock::{Clock, Skew};
+use divergence::Divergence;
 use event::Event;
 use figure_8::Figure8;
 use member::{Member, Standing};
@@ -102,6 +105,7 @@ pub struct CoreWorld {
     jinx: bool,
     /// Other faults wait while it is on.
     figure_8: Option<Figure8>,
+    divergence: Option<Divergence>,
     /// The operator's last call to free space.
     remedy: Option<usize>,
     /// Puts that arrived while their member was at its quota or memory limit.
@@ -161,6 +165,7 @@ impl CoreWorld {
             troubled: true,
             jinx: false,
             figure_8: None,
+            divergence: None,
             remedy: None,
             doomed: BTreeSet::new(),
             shared: Shared::default(),

@@ -34,7 +34,8 @@ impl CoreWorld {
         }
         member.incarnation += 1;
         member.disk.is_backed_up = self.backups.is_some();
-        let Some(mut replica) = processes::recover(self, seat, |_| {})? else { return Ok(()) };
+        let replica = processes::recover(self, seat, |it| it.learners.auto_promote = true)?;
+        let Some(mut replica) = replica else { return Ok(()) };
         self.backups.iter().for_each(|backups| backups.enable(&mut replica));
         self.members[seat].process = Some(Process {
             replica,
@@ -46,6 +47,7 @@ impl CoreWorld {
             votes: false,
             knows_time: false,
             leases: Default::default(),
+            reads: Default::default(),
         });
         if self.troubled && self.swarm.draws(Fault::Kill) && self.chance.per_mille(100) {
             // In the middle of what a start writes.

@@ -15,6 +15,7 @@ use crate::check::{Rule, Verdict, Violation, require};
 use crate::describe::Time;
 use crate::disk::{Crash, Disk};
 use crate::faults::Fault;
+use crate::history::Outcome;
 use crate::workload::Workload;
 use crate::world::{Step, World, disks, nemesis};
 
@@ -27,14 +28,14 @@ const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
     /// In some worlds that can do without a member: the leader, and a follower.
-    fn cast(&mut self, scene: &'static str) -> Option<(usize, usize)> {
+    pub(super) fn cast(&mut self, scene: &'static str) -> Option<(usize, usize)> {
         let leader = self.leader().filter(|_| self.chance.per_mille(300))?;
         let follower = self.follower_to_spare(leader)?;
         self.trace.record(self.now, &Step::Phase(scene));
         Some((leader, follower))
     }
 
-    fn pass_timeouts(&mut self, count: u32) -> Verdict {
+    pub(super) fn pass_timeouts(&mut self, count: u32) -> Verdict {
         let end = self.now + nanos(self.swarm.knobs.election_timeout * count);
         self.run_until(|world| world.now >= end)
     }
@@ -56,6 +57,25 @@ impl CoreWorld {
             })?;
         }
         self.come_to_rest("a member was asked")
+    }
+
+    /// In a fast world, a write that arrives while there is no leader completes soon after the election.
+    pub(super) fn wait_for_leader(&mut self) -> Verdict {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        let Some(follower) = self.follower_to_spare(leader) else { return Ok(()) };
+        self.trace.record(self.now, &Step::Phase("a write waits for a leader"));
+        self.crash(leader, Crash::Process);
+        let request = self.workload.v2_probe();
+        let write = self.witness(follower, request);
+        self.run_until(|world| world.leader().is_some() || world.waiting.is_empty())?;
+        let (elected, deadline) = (self.leader(), self.now + 3 * PROMPT);
+        self.run_until(|world| world.waiting.is_empty() || world.now >= deadline)?;
+        let is_open = matches!(self.outcome(write), Outcome::Open);
+        Rule::Prompt.require(!is_open || self.leader() != elected, || {
+            format!("m{follower} does not pass a waiting write to the new leader")
+        })?;
+        self.start(leader)?;
+        self.come_to_rest("the leader has restarted")
     }
 
     /// A leader hands over, and does not hear that its successor serves.

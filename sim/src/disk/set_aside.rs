@@ -59,6 +59,33 @@ impl Disk {
         self.set_aside.states.keys().copied().collect()
     }
 
+    /// The outvoted states that were set aside since the last start, oldest first.
+    fn outvoted(&self) -> impl Iterator<Item = (u64, &Image)> {
+        self.files.iter().filter_map(|(file, slot)| match file {
+            File::Outvoted(number) => Some((*number, slot.published.as_ref()?)),
+            _ => None,
+        })
+    }
+
+    /// The numbers that a running member finds.
+    pub(crate) fn all_set_aside_numbers(&self) -> Vec<u64> {
+        self.set_aside.states.keys().copied().chain(self.outvoted().map(|it| it.0)).collect()
+    }
+
+    /// An operator deletes a state, also while the member runs.
+    pub(crate) fn delete_oldest_set_aside(&mut self) {
+        if let Some(oldest) = self.all_set_aside_numbers().first() {
+            self.set_aside.states.remove(oldest);
+            self.files.remove(&File::Outvoted(*oldest));
+        }
+    }
+
+    /// Salvages the newest outvoted state of the running member, after the worst power cut.
+    pub(crate) fn salvage_outvoted(&self) -> Option<Result<Salvaged, RecoveryError>> {
+        let (number, image) = self.outvoted().last()?;
+        Some(salvage_files([(&File::Outvoted(number), image)].into_iter()))
+    }
+
     /// An operator deletes the oldest state if there is no room for another.
     pub(crate) fn make_room_for_repair(&mut self) {
         if self.set_aside.states.len() >= SET_ASIDE_STATES_MAX {

@@ -38,7 +38,7 @@ impl Access {
 /// The newest state that any member of a cluster has applied.
 #[derive(Debug, Default)]
 pub(super) struct View {
-    applied: u64,
+    pub(super) applied: u64,
     pub(super) revision: i64,
     pub(super) keys: Vec<Pair>,
     pub(super) leases: usize,

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use quorra_core::identity::ClusterId;
 use quorra_core::store::live_import::Phase;
-use quorra_net::proto::PutRequest;
 use quorra_net::proto::admin::ImportResponse;
+use quorra_net::proto::{DeleteRangeRequest, PutRequest};
 
 use super::checker::{BOUND, PASSWORD_BOUND};
 use super::clients::TTL_MAX;
@@ -162,7 +162,9 @@ impl ImportWorld {
             TheCopy => self.servers.calls.is_redirected = true,
         }
         if matches!(replacement, Wiped | Restored) && self.chance.per_mille(600) {
-            self.outgrow_copy().await?;
+            let has_keys = !self.copy_view().keys.is_empty();
+            let passes_log = matches!(replacement, Wiped) && has_keys && self.chance.per_mille(600);
+            self.outgrow_copy(passes_log).await?;
         }
         self.wait_calm(0).await?;
         let status = self.command("finish").await?;
@@ -179,17 +181,26 @@ impl ImportWorld {
         if phase == "finished" { Ok(()) } else { self.check_not_ready().await }
     }
 
-    /// Unseen by the import, the new cluster passes the copy's revision, and is compacted.
-    async fn outgrow_copy(&mut self) -> Verdict {
+    /// Unseen by the import, the new cluster passes the copy's revision. Then it is compacted, or it
+    /// passes the source's Raft index as well, so that only its keys tell it from the source.
+    async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
         self.separate(BOUND);
-        let wanted = self.checker.source().revision;
+        let (wanted, entries) = (self.checker.source().revision, self.checker.source().applied);
         self.repeat("a write to the new cluster", async move |dialer| {
             let source = dialer.open(SOURCE);
             let request = PutRequest { key: "new".into(), ..Default::default() };
             for _ in 0..wanted {
                 source.ask::<()>("KV/Put", request.clone()).await?;
             }
-            compact(&source).await.map(drop)
+            if !passes_log {
+                return compact(&source).await.map(drop);
+            }
+            // Each of these takes an entry, but no revision.
+            let request = DeleteRangeRequest { key: "none".into(), ..Default::default() };
+            for _ in 0..entries {
+                source.ask::<()>("KV/DeleteRange", request.clone()).await?;
+            }
+            Some(())
         })
         .await
     }

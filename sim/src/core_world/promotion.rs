@@ -1,0 +1,59 @@
+//! A scene: `--auto-promote` gives a learner its vote once it has kept up for ten election timeouts.
+//!
+//! All members of this world have the flag. It acts only on a learner that has published its name,
+//! which none does outside this scene.
+
+use quorra_core::store::membership::{Change, Member as Identity};
+
+use super::membership::by_operator;
+use super::{CoreWorld, Waiting};
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
+use crate::disk::Crash;
+use crate::world::World;
+
+impl CoreWorld {
+    /// Adds the member in a free seat as a learner, which starts late and may stop once.
+    pub(super) fn promote_automatically(&mut self, seat: usize) -> Verdict {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        let identity = self.members[seat].identity.clone();
+        let learner = Identity { name: format!("m{seat}"), is_learner: true, ..identity };
+        self.members[seat].held_down = true;
+        self.ask(leader, by_operator(Change::Add(learner)), Waiting::Nemesis);
+        self.stay_learner(seat, 12)?;
+        if self.is_learner(seat).is_none() {
+            self.members[seat].held_down = false;
+            return Ok(());
+        }
+        for is_last in [false, true].into_iter().skip(self.chance.index(2)) {
+            self.members[seat].held_down = false;
+            self.start(seat)?;
+            // A leader's clock may run a quarter too fast.
+            self.stay_learner(seat, if is_last { 7 } else { 5 })?;
+            if !is_last {
+                self.crash(seat, Crash::Process);
+                self.members[seat].held_down = true;
+                self.stay_learner(seat, 12)?;
+            }
+        }
+        self.come_to_rest("a learner has joined")?;
+        let deadline = self.now + nanos(self.swarm.knobs.election_timeout * 40);
+        let is_promoted = |world: &Self| world.is_learner(seat) == Some(false);
+        self.run_until(|world| is_promoted(world) || world.now >= deadline)?;
+        self.trace.count("automatic promotions");
+        Rule::Completes.require(is_promoted(self), || format!("m{seat} keeps up, and gets no vote"))
+    }
+
+    /// None unless a leader lists the member.
+    fn is_learner(&self, seat: usize) -> Option<bool> {
+        let members = &self.members[self.leader()?].replica()?.membership().members;
+        members.get(&self.members[seat].id()).map(|it| it.is_learner)
+    }
+
+    fn stay_learner(&mut self, seat: usize, timeouts: u32) -> Verdict {
+        self.pass_timeouts(timeouts)?;
+        Rule::MeantMember.require(self.is_learner(seat) != Some(false), || {
+            format!("m{seat} is promoted before it has kept up for ten election timeouts")
+        })
+    }
+}
