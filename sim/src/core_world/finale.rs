@@ -115,8 +115,8 @@ impl CoreWorld {
     fn play_scenes(&mut self) -> Verdict {
         if self.swarm.is_fast() {
             self.answer_promptly()?;
-            self.wait_for_leader()?;
         }
+        self.wait_for_leader()?;
         self.grow()?;
         self.depose()?;
         self.repair()?;

@@ -59,16 +59,17 @@ impl CoreWorld {
         self.come_to_rest("a member was asked")
     }
 
-    /// In a fast world, a write that arrives while there is no leader completes soon after the election.
+    /// A write that arrives while there is no leader completes soon after the election.
     pub(super) fn wait_for_leader(&mut self) -> Verdict {
-        let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(follower) = self.follower_to_spare(leader) else { return Ok(()) };
-        self.trace.record(self.now, &Step::Phase("a write waits for a leader"));
+        let Some((leader, follower)) = self.cast("a write waits for a leader") else {
+            return Ok(());
+        };
         self.crash(leader, Crash::Process);
         let request = self.workload.v2_probe();
         let write = self.witness(follower, request);
         self.run_until(|world| world.leader().is_some() || world.waiting.is_empty())?;
-        let (elected, deadline) = (self.leader(), self.now + 3 * PROMPT);
+        let patience = self.swarm.knobs.election_timeout + self.swarm.disk_latency.1 * 10;
+        let (elected, deadline) = (self.leader(), self.now + nanos(patience));
         self.run_until(|world| world.waiting.is_empty() || world.now >= deadline)?;
         let is_open = matches!(self.outcome(write), Outcome::Open);
         Rule::Prompt.require(!is_open || self.leader() != elected, || {

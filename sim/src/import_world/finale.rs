@@ -184,7 +184,7 @@ impl ImportWorld {
     /// Unseen by the import, the new cluster passes the copy's revision. Then it is compacted, or it
     /// passes the source's Raft index as well, so that only its keys tell it from the source.
     async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
-        self.separate(BOUND);
+        self.separate(if passes_log { PATIENCE / 2 } else { BOUND });
         let (wanted, entries) = (self.checker.source().revision, self.checker.source().applied);
         self.repeat("a write to the new cluster", async move |dialer| {
             let source = dialer.open(SOURCE);
