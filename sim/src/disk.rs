@@ -429,6 +429,15 @@ impl Disk {
         named.filter(|(file, _)| matches!(file, File::Checkpoint(_))).count()
     }
 
+    /// The index of the newest checkpoint, or zero.
+    pub(crate) fn newest_checkpoint(&self) -> u64 {
+        let indexes = self.files.iter().filter_map(|(file, slot)| match file {
+            File::Checkpoint(index) if slot.published.is_some() => Some(*index),
+            _ => None,
+        });
+        indexes.max().unwrap_or(0)
+    }
+
     /// The longest payload of a checkpoint's chunk. Its length stands in front, and a checksum.
     #[must_use]
     pub fn longest_chunk(&self) -> u64 {

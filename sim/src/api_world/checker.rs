@@ -291,11 +291,6 @@ impl Checker {
                 self.check_renewal(call.credential, &error)?;
                 self.end_renewals(token, call);
             }
-            Request::Watch(stream)
-                if error.as_ref().is_some_and(|it| stream.may_end_with(it, &self.ledger)) =>
-            {
-                self.audit.on_abandoned(token, call, &self.ledger);
-            }
             Request::Watch(_) | Request::KeepAlive => {
                 return Err(Rule::Answered.broken(&format!("the stream ends with {error:?}")));
             }

@@ -10,8 +10,6 @@ use crate::check::{Verdict, Violation, require};
 
 /// `--max-request-bytes` and gRPC's overhead. A watch that asks for fragments gets no longer message.
 const FRAGMENT_BYTES: usize = (64 + 512) << 10;
-/// A larger revision is encoded while it is sent.
-const AT_ONCE_BYTES: usize = 4 * FRAGMENT_BYTES;
 /// A response has at most so many revisions.
 const REVISIONS_MAX: usize = 1_000;
 
@@ -58,15 +56,6 @@ impl Watch {
             event.prev_kv = None;
         }
         Ok(events)
-    }
-
-    /// Whether this large revision is its next one, and a compaction has removed a part of its events.
-    pub(super) fn is_interrupted(&self, revision: i64, store: &Store) -> bool {
-        let bytes = |last| self.pending(store, last).map(Message::encoded_len).sum::<usize>();
-        !self.request.fragment
-            && revision - i64::from(self.request.prev_kv) < store.compacted()
-            && bytes(revision - 1) == 0
-            && bytes(revision) >= AT_ONCE_BYTES
     }
 
     pub(super) fn check_delivered(&self, ledger: &Ledger, last: i64) -> Verdict {

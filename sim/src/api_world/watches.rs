@@ -261,14 +261,6 @@ impl WatchStream {
         watch.on_progress(response, watch.sent, ledger)
     }
 
-    /// Whether the error names a large revision that a compaction has changed before it was delivered.
-    pub(super) fn may_end_with(&self, (code, text): &(u64, String), ledger: &Ledger) -> bool {
-        let revision = text.strip_suffix("; resume the watch").and_then(|it| it.rsplit(' ').next());
-        let Some(Ok(revision)) = revision.map(str::parse) else { return false };
-        *code == quorra_net::grpc::Code::Unavailable as u64
-            && self.watches.values().any(|it| it.is_interrupted(revision, &ledger.newest().v3))
-    }
-
     /// The member is idle, and the stream's last request, sent while it was idle too, asked for progress.
     pub(super) fn check_complete(&self, ledger: &Ledger) -> Verdict {
         one_of(&None, [self.requests.front().map(|(request, _)| request)])?;

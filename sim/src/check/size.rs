@@ -38,6 +38,8 @@ pub fn overgrown(
     let sizes = |from: Index| ledger.range(from.next()..).map(|(_, entry)| entry.payload.len());
     // The newest checkpoint stands here, or earlier if the log is shorter than what may be kept.
     let checkpoint = Index(base.0 + knobs.entries_kept(status.member));
+    // A snapshot that replaces an outvoted state leaves the log as it is.
+    let checkpoint = checkpoint.max(Index(disk.newest_checkpoint()));
     let uncovered = sizes(checkpoint).sum::<usize>() as u64;
     let due = knobs.checkpoint_log_bytes.max(status.state_bytes);
     if uncovered > due {

@@ -72,10 +72,6 @@ impl CoreWorld {
 
     fn replace_state(&mut self, seat: usize, index: Index) -> Verdict {
         let read = self.witness(seat, Workload::read_all(true));
-        self.run_until(|world| world.waiting.is_empty() || !world.is_fenced(seat))?;
-        let is_served = self.is_fenced(seat) && matches!(self.outcome(read), Outcome::Answered(..));
-        Rule::SameState.require(!is_served, || format!("m{seat} serves an outvoted state"))?;
-
         let is_replaced = |world: &Self| world.applied_by(seat) != Some(index);
         let condition = &mut self.members[seat].disk.condition;
         condition.full = self.swarm.draws(Fault::FullDisk) && self.chance.per_mille(500);
@@ -85,6 +81,8 @@ impl CoreWorld {
         self.run_until(|world| is_replaced(world) || world.now >= end)?;
         let condition = &mut self.members[seat].disk.condition;
         (condition.full, condition.unreadable) = (false, false);
+        let is_served = self.is_fenced(seat) && matches!(self.outcome(read), Outcome::Answered(..));
+        Rule::SameState.require(!is_served, || format!("m{seat} serves an outvoted state"))?;
 
         if !is_replaced(self) && self.chance.per_mille(250) {
             self.crash(seat, Crash::Power);

@@ -6,7 +6,6 @@ use quorra_core::limits;
 use quorra_core::plant::Bug;
 use quorra_core::store::v3::{Interval, Store};
 
-use super::large::{LargeResponse, LargeRevision};
 use super::options::Options;
 use super::page::Page;
 use super::reading::Wanted;
@@ -43,18 +42,10 @@ pub(super) struct Cursor {
     start: Option<i64>,
     /// So many changes of that revision were told.
     told: usize,
-    /// That revision, while it is measured.
-    measuring: Option<Box<LargeRevision>>,
 }
 
 /// Revisions that a live watch may lag before it reads many at a time.
 const LAG_MAX: i64 = 1_000;
-/// How much of one revision is encoded at once, as a multiple of the largest request and in bytes. All
-/// events of a million deleted keys would take the memory and the time that other clients need.
-const PART_REQUESTS: usize = 4;
-const PART_BYTES_MAX: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
-/// How much of a larger revision is measured at once.
-const MEASURED_BYTES: usize = PART_BYTES_MAX / 128;
 
 impl Cursor {
     /// From `start` on; zero is the next revision.
@@ -69,7 +60,6 @@ impl Cursor {
             next: start,
             start: None,
             told: 0,
-            measuring: None,
         }
     }
 
@@ -115,7 +105,6 @@ impl Cursor {
             Stage::Live => !store.is_whole_from(from),
             _ => from < compact_revision,
         };
-        let measuring = self.measuring.take().filter(|it| it.is_unchanged(store));
         if is_lost {
             (self.stage, self.start) = (Stage::Ended, None);
             let header = Header { revision: 0, ..page.header };
@@ -132,17 +121,9 @@ impl Cursor {
             );
             return false;
         }
-        if let Some(revision) = measuring {
-            self.measure(id, revision, page, view);
-            return self.start.is_some();
-        }
+        let wanted =
+            Wanted { interval: &self.interval, options: self.options, from: (from, self.told) };
         let bytes_max = view.options.request_bytes_max + limits::REQUEST_OVERHEAD_BYTES;
-        let wanted = Wanted {
-            interval: &self.interval,
-            options: self.options,
-            from: (from, self.told),
-            part_bytes: PART_BYTES_MAX.min(PART_REQUESTS * bytes_max),
-        };
         let Page { events, format, bytes, visits, .. } = page;
         // Who wants long answers in parts gets long ones.
         let bytes = if self.options.fragment { bytes_max } else { *bytes };
@@ -153,37 +134,7 @@ impl Cursor {
         page.put_events(id, is_behind, self.options.fragment.then_some(bytes_max));
         self.read_up_to(next, page.header.revision);
         self.told = told;
-        if let Some(read) = page.events.dropped {
-            let revision =
-                LargeRevision::new(self.interval.clone(), self.options, next, read, store);
-            self.measuring = Some(Box::new(revision));
-            page.measured_bytes += read.bytes;
-        }
         self.start.is_some()
-    }
-
-    /// Measures a slice of the next revision. After the last one, the stream sends the revision before
-    /// anything else, so the cursor moves past it.
-    fn measure(
-        &mut self,
-        id: i64,
-        mut revision: Box<LargeRevision>,
-        page: &mut Page,
-        view: View<'_>,
-    ) {
-        let (events, is_last) =
-            revision.read(view.replica.state().v3(), page.format, MEASURED_BYTES);
-        page.measured_bytes += events.len();
-        if !is_last {
-            self.measuring = Some(revision);
-            return;
-        }
-        self.had_event = true;
-        view.statistics.requests.events.add(revision.events() as u64);
-        let header = Header { revision: self.next, ..page.header };
-        let answer = WatchAnswer { header, watch_id: id, ..WatchAnswer::default() };
-        page.large = Some(Box::new(LargeResponse::new(*revision, &answer, page.format)));
-        self.read_up_to(self.next + 1, page.header.revision);
     }
 
     /// Whether it was told a revision in part: nothing else may come between.

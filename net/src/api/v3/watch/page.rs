@@ -2,7 +2,6 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::large::LargeResponse;
 use super::reading::EncodedEvents;
 use crate::api::v3::Format;
 use crate::json;
@@ -21,10 +20,6 @@ pub(super) struct Page {
     pub(super) events: EncodedEvents,
     /// How many more changes may be looked at.
     pub(super) visits: usize,
-    /// The bytes that were encoded only to measure a large revision. That ends the page.
-    pub(super) measured_bytes: usize,
-    /// The message that follows this page.
-    pub(super) large: Option<Box<LargeResponse>>,
     out: BytesMut,
     /// The number of messages in `out`.
     messages: usize,
@@ -33,25 +28,12 @@ pub(super) struct Page {
 impl Page {
     pub(super) fn new(format: Format, header: Header, bytes: usize) -> Self {
         let (events, out) = (EncodedEvents::default(), BytesMut::new());
-        Self {
-            format,
-            header,
-            bytes,
-            events,
-            visits: VISITS_MAX,
-            measured_bytes: 0,
-            large: None,
-            out,
-            messages: 0,
-        }
+        Self { format, header, bytes, events, visits: VISITS_MAX, out, messages: 0 }
     }
 
     /// Whether more is wanted, and there is time for it.
     pub(super) fn has_room(&self) -> bool {
-        self.out.len() < self.bytes
-            && self.visits > 0
-            && self.measured_bytes == 0
-            && self.large.is_none()
+        self.out.len() < self.bytes && self.visits > 0
     }
 
     /// Appends an answer with its events.

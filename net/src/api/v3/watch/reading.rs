@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorra_core::plant::Bug;
-use quorra_core::store::v3::{Change, Interval, Reached, Store};
+use quorra_core::store::v3::{Interval, Reached, Store};
 
 use super::options::Options;
 use crate::api::v3::Format;
@@ -13,13 +13,10 @@ use crate::proto::{self, WatchAnswer};
 const REVISIONS_MAX: usize = 1_000;
 /// So many operations of a revision that is read count as one visit: they may make no bytes at all.
 const OPERATIONS_PER_VISIT: usize = 4;
-
-/// A number of events, and their encoded length.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Extent {
-    pub(super) events: usize,
-    pub(super) bytes: usize,
-}
+/// What of one revision is told at once. The removal of a million keys goes in several answers,
+/// marked as fragments whether or not they were wanted: all at once would take the memory, and the
+/// time, that others need.
+const PART_BYTES: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
 
 /// What a watch wants to hear next.
 #[derive(Clone, Copy)]
@@ -28,8 +25,6 @@ pub(super) struct Wanted<'a> {
     pub(super) options: Options,
     /// The first revision, and how many changes of it were told.
     pub(super) from: (i64, usize),
-    /// How much of one revision is encoded at once.
-    pub(super) part_bytes: usize,
 }
 
 /// What was read last.
@@ -44,8 +39,6 @@ pub(super) struct EncodedEvents {
     revisions: Vec<(i64, usize)>,
     /// Everything before this revision was read, and so many changes of it.
     pub(super) next: (i64, usize),
-    /// Set if the next revision is too large and must not be split: what was read of it and dropped.
-    pub(super) dropped: Option<Extent>,
 }
 
 impl EncodedEvents {
@@ -66,7 +59,7 @@ impl EncodedEvents {
         bytes: usize,
         visits: &mut usize,
     ) {
-        let Wanted { interval, options, from, .. } = wanted;
+        let Wanted { interval, options, from } = wanted;
         let is_same = |(of, with, start): &(Interval, Options, (i64, usize))| {
             of == interval && *with == options && *start == from
         };
@@ -77,7 +70,7 @@ impl EncodedEvents {
         self.events.clear();
         self.ends.clear();
         self.revisions.clear();
-        (self.next, self.dropped) = (from, None);
+        self.next = from;
         while *visits > 0
             && self.next.0 <= store.shown_revision()
             && self.events.len() < bytes
@@ -94,7 +87,7 @@ impl EncodedEvents {
                         Some(told) => (revision, told),
                         None => (revision + 1, 0),
                     };
-                    if self.next.0 == revision {
+                    if self.is_cut() {
                         return;
                     }
                 }
@@ -116,28 +109,26 @@ impl EncodedEvents {
         store: &Store,
         format: Format,
     ) -> Option<usize> {
-        let Options { fragment, filter, .. } = wanted.options;
+        let Options { previous, filter, .. } = wanted.options;
         let (before, start) = (self.ends.len(), self.events.len());
         let mut changes = store.filtered_changes(wanted.interval, filter, revision, told);
         let mut is_cut = false;
         while !is_cut && let Some(change) = changes.next() {
             told += 1;
-            put_event(&mut self.events, change, wanted.options, store, format);
+            let previous = previous.then(|| store.previous(change)).flatten();
+            let put = match format {
+                Format::Grpc => proto::put_event,
+                Format::Json => json::put_event,
+            };
+            put(&mut self.events, change, previous.as_ref());
             self.ends.push(self.events.len());
             is_cut = self.events.len() - start
-                >= if Bug::SplitRevisions.is_planted() { 1 } else { wanted.part_bytes };
-        }
-        let has_more = is_cut && changes.next().is_some();
-        if has_more && !fragment && !Bug::SplitRevisions.is_planted() {
-            self.dropped = Some(Extent { events: told, bytes: self.events.len() - start });
-            self.events.truncate(start);
-            self.ends.truncate(before);
-            return Some(0);
+                >= if Bug::SplitRevisions.is_planted() { 1 } else { PART_BYTES };
         }
         if self.ends.len() > before {
             self.revisions.push((revision, self.ends.len()));
         }
-        has_more.then_some(told)
+        (is_cut && changes.next().is_some()).then_some(told)
     }
 
     /// Tells the answers that this makes, each with its events: all revisions in one for a watch that
@@ -192,21 +183,6 @@ impl EncodedEvents {
             tell(&answer, &self.events[end_of(first)..end_of(behind)]);
             first = behind;
         }
-    }
-}
-
-/// Appends the event of a change.
-pub(super) fn put_event(
-    out: &mut BytesMut,
-    change: Change<'_>,
-    options: Options,
-    store: &Store,
-    format: Format,
-) {
-    let previous = options.previous.then(|| store.previous(change)).flatten();
-    match format {
-        Format::Grpc => proto::put_event(out, change, previous.as_ref()),
-        Format::Json => json::put_event(out, change, previous.as_ref()),
     }
 }
 
