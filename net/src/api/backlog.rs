@@ -7,11 +7,16 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::kept_revisions::KeptRevisions;
 use crate::machine::ConnectionId;
 
 /// The events that wait for somebody.
 #[derive(Debug, Default)]
-pub struct Backlog(Rc<RefCell<Ledger>>);
+pub struct Backlog {
+    ledger: Rc<RefCell<Ledger>>,
+    /// Those of v3, which have their own limit.
+    pub(crate) revisions: RefCell<KeptRevisions>,
+}
 
 /// # Invariants
 /// - Each [`Share`] is counted among the watchers of its event, and for its connection.
@@ -43,25 +48,26 @@ impl Backlog {
     /// A watcher on that connection begins to wait for the event of an index, which takes so much: not
     /// nothing.
     pub(super) fn share(&self, connection: ConnectionId, index: u64, bytes: usize) -> Share {
-        let ledger = &mut *self.0.borrow_mut();
+        let ledger = &mut *self.ledger.borrow_mut();
         let event = ledger.events.entry(index).or_insert_with(|| {
             ledger.bytes += bytes;
             Event { bytes, watchers: 0 }
         });
         event.watchers += 1;
         *ledger.connections.entry(connection).or_default() += event.bytes;
-        Share { ledger: Rc::clone(&self.0), connection, index }
+        Share { ledger: Rc::clone(&self.ledger), connection, index }
     }
 
     /// What the events take that wait.
     pub(crate) fn bytes(&self) -> usize {
-        self.0.borrow().bytes
+        self.ledger.borrow().bytes
     }
 
     /// The connections for which something waits: who has most left to read first, and of equals the newest.
     pub(crate) fn laggards(&self) -> Vec<ConnectionId> {
-        let mut all =
-            Vec::from_iter(self.0.borrow().connections.iter().map(|(id, bytes)| (*bytes, *id)));
+        let mut all = Vec::from_iter(
+            self.ledger.borrow().connections.iter().map(|(id, bytes)| (*bytes, *id)),
+        );
         all.sort_unstable();
         all.into_iter().rev().map(|(_, id)| id).collect()
     }

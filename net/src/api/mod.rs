@@ -9,6 +9,7 @@ pub mod discovery;
 pub mod front;
 pub mod gateway;
 mod health;
+mod kept_revisions;
 mod metrics;
 mod newcomers;
 pub(crate) mod origins;

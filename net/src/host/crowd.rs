@@ -50,6 +50,14 @@ impl Host {
 
     /// Sends those away who do not take their events, if too many of these wait.
     pub(super) fn limit_backlog(&mut self, now: Now) {
+        let store = self.replica.state().v3();
+        if let Some(revision) = self.backlog.revisions.get_mut().maintain(now.monotonic, store) {
+            let line = format!(
+                "aborted the watch responses for the compacted revision {revision}, because their \
+                 clients read too slowly"
+            );
+            self.complain(now, "slow watchers", line);
+        }
         if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
             return;
         }

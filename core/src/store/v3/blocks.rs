@@ -77,6 +77,15 @@ impl<T> Blocks<T> {
         self.open.last_mut()
     }
 
+    /// Replaces an entry. A shared block is copied first.
+    pub(super) fn set(&mut self, at: usize, entry: T)
+    where
+        T: Clone,
+    {
+        let full = self.full.get_mut(at / BLOCK_ENTRIES);
+        full.map_or(&mut self.open, Rc::make_mut)[at % BLOCK_ENTRIES] = entry;
+    }
+
     /// Drops the last one; of a block that is shared, the handle. Whether there was one.
     pub(super) fn pop(&mut self) -> bool {
         let was_there = self.open.pop().is_some();

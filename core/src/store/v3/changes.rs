@@ -138,36 +138,9 @@ impl Store {
         interval: &'a Interval,
         filter: Filter,
         revision: i64,
-        mut told: usize,
+        told: usize,
     ) -> impl Iterator<Item = Change<'a>> {
-        let slots = self.content.history.slots_of(revision).filter(move |slot| match slot {
-            Slot::Put(_) => !filter.no_puts,
-            Slot::Removal(_) => !filter.no_removals,
-        });
-        slots.flat_map(move |slot| {
-            let (put, ended) = match slot {
-                Slot::Put(record) => (Some(record), None),
-                Slot::Removal(removed) => (None, Some(&removed.ended)),
-            };
-            let put = put.filter(|record| contains(interval, record.key())).filter(|_| {
-                let was_told = told > 0;
-                told -= usize::from(was_told);
-                !was_told
-            });
-            let put = put.map(|record| Change { revision, record, is_removal: false });
-            let places = ended.map_or(0..0, |ended| {
-                let within = within(ended, interval);
-                let passed = told.min(within.len());
-                told -= passed;
-                within.start + passed..within.end
-            });
-            let ended = places.filter_map(move |at| Some(&ended?[at]));
-            put.into_iter().chain(ended.map(move |record| Change {
-                revision,
-                record,
-                is_removal: true,
-            }))
-        })
+        changes_in(self.content.history.slots_of(revision), interval, filter, revision, told)
     }
 
     /// When a revision was made, and by whom; none if nothing of it is left.
@@ -187,15 +160,61 @@ impl Store {
         if before < self.content.compact_revision {
             return None;
         }
-        // What a transaction has put and removed again was never there before it.
-        if change.is_removal && change.record.mod_revision() < change.revision {
-            return Some(change.record.clone());
-        }
-        if !change.is_removal && change.record.version() == 1 {
-            return None;
-        }
-        self.content.find(change.record.key(), Revision::end_of(before)).cloned()
+        previous_of(change, |key| self.content.find(key, Revision::end_of(before)))
     }
+}
+
+/// [`Store::filtered_changes`] of a revision with these operations.
+pub(super) fn changes_in<'a>(
+    slots: impl Iterator<Item = &'a Slot>,
+    interval: &'a Interval,
+    filter: Filter,
+    revision: i64,
+    mut told: usize,
+) -> impl Iterator<Item = Change<'a>> {
+    let slots = slots.filter(move |slot| match slot {
+        Slot::Put(_) => !filter.no_puts,
+        Slot::Removal(_) => !filter.no_removals,
+    });
+    slots.flat_map(move |slot| {
+        let (put, ended) = match slot {
+            Slot::Put(record) => (Some(record), None),
+            Slot::Removal(removed) => (None, Some(&removed.ended)),
+        };
+        let put = put.filter(|record| contains(interval, record.key())).filter(|_| {
+            let was_told = told > 0;
+            told -= usize::from(was_told);
+            !was_told
+        });
+        let put = put.map(|record| Change { revision, record, is_removal: false });
+        let places = ended.map_or(0..0, |ended| {
+            let within = within(ended, interval);
+            let passed = told.min(within.len());
+            told -= passed;
+            within.start + passed..within.end
+        });
+        let ended = places.filter_map(move |at| Some(&ended?[at]));
+        put.into_iter().chain(ended.map(move |record| Change {
+            revision,
+            record,
+            is_removal: true,
+        }))
+    })
+}
+
+/// The version of the key before a change. `find` looks a key up at the revision before it.
+pub(super) fn previous_of<'a>(
+    change: Change<'_>,
+    find: impl FnOnce(&[u8]) -> Option<&'a Record>,
+) -> Option<Record> {
+    // What a transaction has put and removed again was never there before it.
+    if change.is_removal && change.record.mod_revision() < change.revision {
+        return Some(change.record.clone());
+    }
+    if !change.is_removal && change.record.version() == 1 {
+        return None;
+    }
+    find(change.record.key()).cloned()
 }
 
 fn has_change(slot: &Slot, interval: &Interval) -> bool {

@@ -1,4 +1,4 @@
-//! Revisions that are too large to encode at once. In these tests that is more than 8 KiB.
+//! Revisions that are too large to encode at once. In these tests that is more than 100 events.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -41,6 +41,15 @@ impl Driver {
     fn delete_and_put(&mut self) {
         self.write("deleterange", &json!({"key": "YQ==", "range_end": "Yg=="}));
         self.write("put", &json!({"key": "YQ=="}));
+    }
+
+    fn compact_and_wait(&mut self, revision: i64, seconds: u64) {
+        self.write("compaction", &json!({"revision": revision, "physical": true}));
+        for _ in 0..seconds {
+            // A client that reads nothing at all is disconnected.
+            self.take(C, 4_000);
+            self.run(Duration::from_secs(1));
+        }
     }
 
     fn watch_as_json(&mut self, start_revision: i64, prev_kv: bool) {
@@ -116,7 +125,7 @@ impl Driver {
 
 /// It came in fragments. A client that ignored the flag and resumed between two of them lost events.
 #[test]
-fn a_revision_is_one_message_and_a_slow_reader_holds_little_of_it() {
+fn a_slow_reader_gets_a_revision_as_one_message_even_if_it_is_compacted() {
     for is_grpc in [false, true] {
         let mut driver = Driver::with_values_of(3_000);
         if is_grpc {
@@ -126,7 +135,8 @@ fn a_revision_is_one_message_and_a_slow_reader_holds_little_of_it() {
         }
         driver.takes = false;
         driver.delete_and_put();
-        driver.write("compaction", &json!({"revision": DELETION - 1, "physical": true}));
+        driver.compact_and_wait(DELETION, 1);
+        driver.compact_and_wait(DELETION + 1, 100);
         let held = driver.host.clients.budget.bytes().0 + driver.host.calls_bytes;
         assert!(held < 400_000, "{held}");
         if is_grpc {
@@ -134,6 +144,8 @@ fn a_revision_is_one_message_and_a_slow_reader_holds_little_of_it() {
         } else {
             assert_eq!(driver.read_chunks(), [(DELETION, KEYS), (DELETION + 1, 1)]);
         }
+        (0..3).for_each(|_| driver.settle());
+        assert_eq!(driver.host.backlog.revisions.borrow().count(), 0);
     }
 }
 
@@ -146,21 +158,52 @@ fn a_watch_that_catches_up_gets_the_revisions_around_it() {
 }
 
 #[test]
-fn a_compaction_within_the_message_ends_the_stream_without_any_of_its_events() {
-    for revision in [DELETION, DELETION + 1] {
-        let [mut json, mut grpc] = [3_000; 2].map(Driver::with_values_of);
+fn a_compacted_revision_above_the_memory_limit_is_kept_for_a_minute() {
+    for (seconds, is_kept) in [(55, true), (70, false)] {
+        let [mut json, mut grpc] = [5_500; 2].map(Driver::with_values_of);
         json.watch_as_json(0, true);
-        grpc.watch_over_grpc(false);
+        grpc.watch_over_grpc(true);
         for driver in [&mut json, &mut grpc] {
             driver.takes = false;
             driver.delete_and_put();
-            driver.write("compaction", &json!({"revision": revision, "physical": true}));
+            driver.compact_and_wait(DELETION - 1, 100);
+            driver.compact_and_wait(DELETION, seconds);
+            assert_eq!(driver.host.backlog.revisions.borrow().count(), usize::from(is_kept));
+            assert_eq!(driver.log.concat().contains("compacted revision 302"), !is_kept);
         }
-        assert_eq!(json.read_chunks(), []);
-        assert!(json.closed.contains_key(&C));
+        assert_eq!(json.read_chunks().len(), if is_kept { 2 } else { 0 });
+        assert_eq!(json.closed.contains_key(&C), !is_kept);
         let (events, fields) = grpc.read_messages();
-        assert!(events.is_empty() && fields.contains("revision 302; resume the watch"), "{fields}");
+        assert_eq!(events.iter().sum::<usize>(), if is_kept { KEYS + 1 } else { 0 });
+        assert_eq!(fields.contains("revision 302 was aborted"), !is_kept, "{fields}");
     }
+}
+
+/// Each watch encoded 8 MiB in its turn. Behind 500 of them, keep-alives waited until their leases expired.
+#[test]
+fn many_watches_share_a_revision_and_let_a_keep_alive_pass() {
+    const WATCHES: u64 = 40;
+    let mut driver = Driver::with_values_of(2_000);
+    driver.host.options.connections_max = 1_000;
+    let watch = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","prev_kv":true}}"#;
+    let watchers = || (0..WATCHES).map(|number| ConnectionId(4 + 2 * number));
+    for id in watchers() {
+        driver.open(id);
+        driver.send(id, post("watch", watch).as_bytes());
+    }
+    driver.settle();
+    driver.send(WRITER, post("kv/deleterange", r#"{"key":"YQ==","range_end":"Yg=="}"#).as_bytes());
+    while driver.host.backlog.revisions.borrow().count() == 0 {
+        assert!(driver.turn());
+    }
+    driver.send(C, post("lease/keepalive", r#"{"ID":"7"}"#).as_bytes());
+    while !driver.text(C).contains("result") {
+        assert!(driver.turn());
+    }
+    assert_eq!(driver.host.backlog.revisions.borrow().count(), 1);
+    assert!(watchers().all(|id| !driver.text(id).contains("events")));
+    driver.settle();
+    assert!(watchers().all(|id| driver.text(id).matches("DELETE").count() == KEYS));
 }
 
 #[test]

@@ -218,7 +218,7 @@ fn what_a_large_removal_tells_comes_in_parts() {
     driver.open(C);
     driver.open(writer);
     for key in 0..300 {
-        let key = STANDARD.encode(format!("a{key:03}"));
+        let key = STANDARD.encode(format!("a{key:010000}"));
         driver.send(writer, post("kv/put", &format!(r#"{{"key":"{key}"}}"#)).as_bytes());
         driver.settle();
     }

@@ -1,8 +1,10 @@
 //! A scene in which a client is slow to read a revision that the member encodes in slices.
 
-use quorra_net::proto::{WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchRequestKind};
+use quorra_net::proto::{
+    RequestOpKind as Op, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchRequestKind,
+};
 
-use super::{delete, put, write};
+use super::{delete, put, txn, write};
 use crate::api_world::MILLISECOND;
 use crate::api_world::clients::Client;
 use crate::api_world::session::Session;
@@ -16,8 +18,8 @@ impl Session<'_> {
     pub(super) fn send_large_revision(&mut self) -> Verdict {
         self.cancel_watches()?;
         let writer = Client::default();
-        // The member encodes up to 48 of these at once.
-        for number in 0..self.world.chance.pick(&[48, 49, 80]) {
+        // The member encodes up to 6 of these at once.
+        for number in 0..self.world.chance.pick(&[6, 7, 12, 30]) {
             self.send_v3_as(writer, write(put(format!("f{number}"), 50_000)));
             self.settle()?;
         }
@@ -25,9 +27,13 @@ impl Session<'_> {
         let (stream, before) = (self.open_watch_stream(reader), self.revision());
         self.watch_large_keys(stream, 0);
         self.settle()?;
-        let deletion = Vec::from_iter(self.send_v3_as(writer, delete("f", "g")));
-        self.await_calls(&deletion, "delete large keys")?;
-        let deleted = self.revision();
+        let request = match self.world.chance.per_mille(300) {
+            true => txn((0..8).rev().map(|number| Op::Put(put(format!("f{number}"), 1)))),
+            false => delete("f", "g"),
+        };
+        let call = Vec::from_iter(self.send_v3_as(writer, request));
+        self.await_calls(&call, "change large keys")?;
+        let changed = self.revision();
         for _ in 0..4 {
             match self.world.chance.index(6) {
                 0 => {
@@ -38,28 +44,33 @@ impl Session<'_> {
                 2 => self.request_progress(),
                 3 => _ = self.send_v3_as(writer, write(put("f", 1))),
                 _ => {
-                    let revision = self.world.chance.pick(&[before, deleted, deleted + 1]);
+                    let revision = self.world.chance.pick(&[before, changed, changed + 1]);
                     self.compact(revision);
                 }
             }
             let pause = self.world.chance.pick(&[0, MILLISECOND / 10, 20 * MILLISECOND]);
             self.wait(pause)?;
-            if self.finished(stream).is_some() {
-                break;
-            }
         }
         if let Talk::Http2(talk) = &mut self.server.connections[reader.connection].talk {
             talk.open_windows();
         }
         self.probe()?;
         self.world.checker.check_idle()?;
-        self.cancel_watches()
+        self.cancel_watches()?;
+        self.send_v3_as(writer, delete("f", "g"));
+        Ok(())
     }
 
     fn watch_large_keys(&mut self, stream: Token, start_revision: i64) {
         let (key, range_end, prev_kv) = ("f".into(), "g".into(), true);
-        let create =
-            WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
+        let create = WatchCreateRequest {
+            key,
+            range_end,
+            start_revision,
+            prev_kv,
+            fragment: self.world.chance.per_mille(300),
+            ..Default::default()
+        };
         self.create_watch(stream, create);
     }
 }

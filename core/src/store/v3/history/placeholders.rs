@@ -42,7 +42,7 @@ impl History {
         };
         let at = removed.ended.partition_point(|ended| ended.key() < new.key());
         assert!(removed.ended[at].key() == new.key(), "a removal lists what it deleted");
-        removed.ended[at] = new.clone();
+        removed.ended.set(at, new.clone());
     }
 
     fn slot_mut(&mut self, place: Revision) -> &mut Slot {

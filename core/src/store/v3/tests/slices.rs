@@ -339,6 +339,36 @@ fn a_compaction_keeps_only_the_keys_that_its_revision_deleted() {
     }
 }
 
+#[test]
+fn a_kept_revision_outlives_compactions_and_belongs_to_one_store() {
+    let [mut store, mut twin] = [store(), store()];
+    for store in [&mut store, &mut twin] {
+        let ops = vec![Op::Put(put("0007", "new")), Op::DeleteRange(delete(everything()))];
+        store.apply(Write::Txn(then(ops)), WorkId(1));
+        drain(store);
+    }
+    let (all, revision) = (everything(), store.revision());
+    let changes = store.changes(&all, revision, 0);
+    let expected = Vec::from_iter(changes.map(|it| (it.record.clone(), store.previous(it))));
+    assert!(expected.len() == KEYS + 1 && expected.iter().all(|it| it.1.is_some()));
+    let mut kept = store.keep_revision(revision);
+    assert!(kept.is_in(&store) && !kept.is_in(&twin));
+
+    store.drop_deleted_values();
+    store.apply(Write::Put(put("later", "v")), WorkId(2));
+    for (work, revision) in [(3, revision), (4, revision + 1)] {
+        store.apply(Write::Compact { revision, physical: false }, WorkId(work));
+        drain(&mut store);
+        let changes = kept.changes(&all, Default::default(), 0);
+        assert_eq!(
+            Vec::from_iter(changes.map(|it| (it.record.clone(), kept.previous(it)))),
+            expected
+        );
+        assert!(!kept.is_in(&store));
+    }
+    assert!(!kept.dismantle(&mut (KEYS / 2)) && kept.dismantle(&mut { KEYS }));
+}
+
 fn compare_all() -> Txn {
     let (target, result) = (CompareTarget::Version(0), CompareResult::Greater);
     Txn { compares: vec![Compare { interval: everything(), target, result }], ..Txn::default() }

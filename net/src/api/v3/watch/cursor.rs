@@ -6,6 +6,7 @@ use quorra_core::limits;
 use quorra_core::plant::Bug;
 use quorra_core::store::v3::{Interval, Store};
 
+use super::large::{LargeResponse, Selection};
 use super::options::Options;
 use super::page::Page;
 use super::reading::Wanted;
@@ -40,8 +41,6 @@ pub(super) struct Cursor {
     next: i64,
     /// There is something to read from here on.
     start: Option<i64>,
-    /// So many changes of that revision were told.
-    told: usize,
 }
 
 /// Revisions that a live watch may lag before it reads many at a time.
@@ -59,7 +58,6 @@ impl Cursor {
             requested: start,
             next: start,
             start: None,
-            told: 0,
         }
     }
 
@@ -121,8 +119,7 @@ impl Cursor {
             );
             return false;
         }
-        let wanted =
-            Wanted { interval: &self.interval, options: self.options, from: (from, self.told) };
+        let wanted = Wanted { interval: &self.interval, options: self.options, from };
         let bytes_max = view.options.request_bytes_max + limits::REQUEST_OVERHEAD_BYTES;
         let Page { events, format, bytes, visits, .. } = page;
         // Who wants long answers in parts gets long ones.
@@ -130,16 +127,21 @@ impl Cursor {
         events.read(wanted, store, *format, bytes, visits);
         self.had_event |= !events.is_empty();
         view.statistics.requests.events.add(events.len() as u64);
-        let ((next, told), is_behind) = (events.next, self.stage == Stage::Behind);
-        page.put_events(id, is_behind, self.options.fragment.then_some(bytes_max));
+        let (mut next, fragment_bytes) = (events.next, self.options.fragment.then_some(bytes_max));
+        page.put_events(id, self.stage == Stage::Behind, fragment_bytes);
+        if page.events.dropped_bytes.is_some() {
+            // The stream sends it before anything else, so it counts as delivered.
+            let (interval, options) = (self.interval.clone(), self.options);
+            let selection = Selection { interval, options, format: page.format, fragment_bytes };
+            let header = Header { revision: next, ..page.header };
+            let answer = WatchAnswer { header, watch_id: id, ..WatchAnswer::default() };
+            let revision = view.backlog.revisions.borrow_mut().share(next, store);
+            page.large = Some(Box::new(LargeResponse::new(revision, selection, answer)));
+            self.had_event = true;
+            next += 1;
+        }
         self.read_up_to(next, page.header.revision);
-        self.told = told;
         self.start.is_some()
-    }
-
-    /// Whether it was told a revision in part: nothing else may come between.
-    pub(super) fn is_within(&self) -> bool {
-        self.told > 0
     }
 
     /// Everything before `next` was read, while `shown` is the newest revision that can be.

@@ -1,164 +1,50 @@
-//! A revision that is too large to encode at once, for a watch that did not ask for fragments.
+//! Sends a revision that is too large to encode at once.
 //!
-//! Clients resume after the last revision that they saw, so it has to be one message. A message
-//! begins with its length, so the events are read from the store twice, in slices: to measure them, and
-//! to send them. Nothing is held in between. A slow client therefore costs no memory and delays no
-//! compaction, but a compaction can make it impossible to complete the message.
+//! Clients resume after the last revision that they saw, so it is one message unless the watch asks for
+//! fragments. A message begins with its length. Its events are therefore encoded twice, in slices: to
+//! measure them, and to send them.
 
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, BytesMut};
-use quorra_core::store::v3::{Interval, Store};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use quorra_core::store::v3::{Change, Interval, KeptRevision};
 
 use super::options::Options;
-use super::reading::{Extent, put_event};
+use super::reading::put_event;
+use crate::api::Preparation;
+use crate::api::kept_revisions::Shared;
 use crate::api::v3::Format;
-use crate::grpc::{self, Code, Status};
+use crate::grpc::{Code, Status};
 use crate::json;
 use crate::proto::WatchAnswer;
 
 /// etcd sends no longer gRPC message, and protobuf libraries read none.
 const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { i32::MAX as usize };
+/// How much is measured at once.
+const MEASURED_BYTES: usize = 64 << 10;
 
-/// A position in the events that one watch gets of one revision.
+/// What a watch gets of the revision.
 #[derive(Debug)]
-pub(super) struct LargeRevision {
-    interval: Arc<Interval>,
-    options: Options,
-    revision: i64,
-    /// Whether a compaction had removed the previous values when the first event was read.
-    lacks_previous: bool,
-    /// The events before the position.
-    read: Extent,
+pub(super) struct Selection {
+    pub(super) interval: Arc<Interval>,
+    pub(super) options: Options,
+    pub(super) format: Format,
+    /// The size that a fragment stays below, if the watch asks for fragments.
+    pub(super) fragment_bytes: Option<usize>,
 }
 
-impl LargeRevision {
-    /// Continues after the events that were just read from this store.
-    pub(super) fn new(
-        interval: Arc<Interval>,
-        options: Options,
-        revision: i64,
-        read: Extent,
-        store: &Store,
-    ) -> Self {
-        let lacks_previous = revision <= store.compact_revision();
-        Self { interval, options, revision, lacks_previous, read }
+impl Selection {
+    fn changes<'a>(
+        &'a self,
+        kept: &'a KeptRevision,
+        skipped: usize,
+    ) -> impl Iterator<Item = Change<'a>> {
+        kept.changes(&self.interval, self.options.filter, skipped)
     }
 
-    /// The number of events that were read.
-    pub(super) fn events(&self) -> usize {
-        self.read.events
-    }
-
-    /// Whether the store still returns the same events.
-    pub(super) fn is_unchanged(&self, store: &Store) -> bool {
-        let lacks_previous = self.revision <= store.compact_revision();
-        self.revision <= store.shown_revision()
-            && store.is_whole_from(self.revision)
-            && (!self.options.previous || lacks_previous == self.lacks_previous)
-    }
-
-    /// Encodes about `bytes` of the next events. Also returns whether they are the last ones.
-    pub(super) fn read(&mut self, store: &Store, format: Format, bytes: usize) -> (BytesMut, bool) {
-        let Self { interval, options, revision, read, .. } = self;
-        let mut changes = store.filtered_changes(interval, options.filter, *revision, read.events);
-        let mut out = BytesMut::new();
-        while out.len() < bytes.max(1)
-            && let Some(change) = changes.next()
-        {
-            put_event(&mut out, change, *options, store, format);
-            read.events += 1;
-        }
-        read.bytes += out.len();
-        (out, changes.next().is_none())
-    }
-}
-
-/// The message of a measured [`LargeRevision`], while it is sent.
-#[derive(Debug)]
-pub(super) struct LargeResponse {
-    events: LargeRevision,
-    measured: Extent,
-    format: Format,
-    /// The bytes before the events, until they are sent.
-    head: BytesMut,
-}
-
-impl LargeResponse {
-    /// Starts again at the first event. All must have been read once.
-    pub(super) fn new(mut events: LargeRevision, answer: &WatchAnswer, format: Format) -> Self {
-        let (measured, mut head) = (std::mem::take(&mut events.read), BytesMut::new());
-        match format {
-            Format::Grpc => answer.put_head(&mut head, measured.bytes),
-            Format::Json => json::put_watch_head(&mut head, answer),
-        }
-        Self { events, measured, format, head }
-    }
-
-    /// The length of all slices together. Only valid before the first one.
-    pub(super) fn bytes(&self) -> usize {
-        let (separator, tail) = self.framing();
-        self.head.len() + self.measured.bytes - separator + tail.len()
-    }
-
-    /// Whether a slice was returned.
-    pub(super) fn has_begun(&self) -> bool {
-        self.head.is_empty()
-    }
-
-    /// Whether the last slice was returned.
-    pub(super) fn is_complete(&self) -> bool {
-        self.events.read == self.measured
-    }
-
-    /// Returns about `bytes` more of the message.
-    ///
-    /// # Errors
-    /// It cannot be completed, so its stream has to end.
-    pub(super) fn next_slice(&mut self, store: &Store, bytes: usize) -> Result<BytesMut, Status> {
-        self.check_length()?;
-        if !self.events.is_unchanged(store) {
-            return Err(self.interrupted());
-        }
-        let (mut events, is_last) = self.events.read(store, self.format, bytes);
-        // A repair may have replaced the store. No client may take other events for the whole message.
-        if (is_last || self.events.read.bytes >= self.measured.bytes)
-            && !(is_last && self.is_complete())
-        {
-            return Err(self.interrupted());
-        }
-        let (separator, tail) = self.framing();
-        if !self.has_begun() {
-            events.advance(separator);
-            self.head.put_slice(&events);
-            events = std::mem::take(&mut self.head);
-        }
-        if is_last {
-            events.put_slice(tail);
-        }
-        Ok(events)
-    }
-
-    /// The error when the events are no longer available. Clients resume their watches after it.
-    pub(super) fn interrupted(&self) -> Status {
-        let revision = self.events.revision;
-        let text = format!(
-            "etcdserver: a compaction or a repair interrupted the watch response for revision \
-             {revision}; resume the watch"
-        );
-        Status::new(Code::Unavailable, text)
-    }
-
-    fn check_length(&self) -> Result<(), Status> {
-        let (bytes, revision) = (self.bytes() - grpc::PREFIX_BYTES, self.events.revision);
-        if self.format == Format::Json || bytes <= MESSAGE_BYTES_MAX {
-            return Ok(());
-        }
-        let text = format!(
-            "trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX}); watch \
-             revision {revision} with the fragment option, or without previous values"
-        );
-        Err(Status::new(Code::ResourceExhausted, text))
+    fn encode(&self, out: &mut BytesMut, kept: &KeptRevision, change: Change<'_>) {
+        let previous = self.options.previous.then(|| kept.previous(change)).flatten();
+        put_event(out, change, previous.as_ref(), self.format);
     }
 
     /// The length of the separator that the first event omits, and what follows the last event.
@@ -166,6 +52,140 @@ impl LargeResponse {
         match self.format {
             Format::Grpc => (0, b""),
             Format::Json => (1, json::WATCH_TAIL),
+        }
+    }
+}
+
+/// The result of one pull.
+#[derive(Default)]
+pub(super) struct Slice {
+    pub(super) bytes: Bytes,
+    pub(super) events: usize,
+    pub(super) begins_message: bool,
+    pub(super) preparation: Preparation,
+}
+
+/// # Invariants
+/// - `sent <= measured`, and both count events from the start of the revision.
+#[derive(Debug)]
+pub(super) struct LargeResponse {
+    revision: Shared,
+    selection: Selection,
+    /// The other fields of the current message. `fragment` is set until the last event is measured.
+    answer: WatchAnswer,
+    sent: usize,
+    measured: usize,
+    /// The length of the current message's events so far.
+    measured_bytes: usize,
+    /// None while a message is measured. Then the bytes before its events, until they are sent.
+    head: Option<BytesMut>,
+}
+
+impl LargeResponse {
+    pub(super) fn new(revision: Shared, selection: Selection, answer: WatchAnswer) -> Self {
+        let answer = WatchAnswer { fragment: true, ..answer };
+        Self { revision, selection, answer, sent: 0, measured: 0, measured_bytes: 0, head: None }
+    }
+
+    /// Whether a message was announced, and is not complete.
+    pub(super) fn is_within_message(&self) -> bool {
+        self.head.is_some()
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.head.is_none() && !self.answer.fragment
+    }
+
+    /// Measures a slice, or returns about `bytes` of a message.
+    ///
+    /// # Errors
+    /// The revision cannot be sent, so the stream has to end.
+    pub(super) fn next_slice(&mut self, bytes: usize) -> Result<Slice, Status> {
+        let shared = self.revision.clone();
+        let Some(kept) = &*shared.borrow() else {
+            return Err(self.interrupted("it is compacted and was read too slowly"));
+        };
+        match self.head.take() {
+            Some(head) => Ok(self.send(kept, head, bytes)),
+            None => Ok(Slice { preparation: self.measure(kept)?, ..Slice::default() }),
+        }
+    }
+
+    /// An error after which clients resume their watches.
+    pub(super) fn interrupted(&self, reason: &str) -> Status {
+        let revision = self.answer.header.revision;
+        let text = format!(
+            "etcdserver: the watch response for revision {revision} was aborted, because {reason}"
+        );
+        Status::new(Code::Unavailable, text)
+    }
+
+    fn measure(&mut self, kept: &KeptRevision) -> Result<Preparation, Status> {
+        let room = self.selection.fragment_bytes.unwrap_or(usize::MAX) - self.answer.bytes();
+        let (mut preparation, mut event) = (Preparation::default(), BytesMut::new());
+        let mut is_full = false;
+        for change in self.selection.changes(kept, self.measured) {
+            if preparation.measured_bytes >= MEASURED_BYTES {
+                return Ok(preparation);
+            }
+            event.clear();
+            self.selection.encode(&mut event, kept, change);
+            preparation.measured_bytes += event.len();
+            is_full = self.measured > self.sent && self.measured_bytes + event.len() >= room;
+            if is_full {
+                break;
+            }
+            self.measured += 1;
+            self.measured_bytes += event.len();
+        }
+        self.answer.fragment = is_full;
+        preparation.message_bytes = Some(self.begin_message()?);
+        Ok(preparation)
+    }
+
+    /// Returns its length, with the framing.
+    fn begin_message(&mut self) -> Result<usize, Status> {
+        let (events_bytes, mut head) = (std::mem::take(&mut self.measured_bytes), BytesMut::new());
+        let (bytes, revision) = (self.answer.bytes() + events_bytes, self.answer.header.revision);
+        match self.selection.format {
+            Format::Grpc if bytes > MESSAGE_BYTES_MAX && !self.selection.options.fragment => {
+                let text = format!(
+                    "trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX}); watch \
+                     revision {revision} with a smaller range, without previous values, or in fragments"
+                );
+                return Err(Status::new(Code::ResourceExhausted, text));
+            }
+            Format::Grpc => self.answer.put_head(&mut head, events_bytes),
+            Format::Json => json::put_watch_head(&mut head, &self.answer),
+        }
+        let (separator, tail) = self.selection.framing();
+        Ok(self.head.insert(head).len() + events_bytes - separator + tail.len())
+    }
+
+    fn send(&mut self, kept: &KeptRevision, mut head: BytesMut, bytes: usize) -> Slice {
+        let (before, mut out) = (self.sent, BytesMut::new());
+        for change in self.selection.changes(kept, before).take(self.measured - before) {
+            self.selection.encode(&mut out, kept, change);
+            self.sent += 1;
+            if out.len() >= bytes {
+                break;
+            }
+        }
+        let ((separator, tail), begins_message) = (self.selection.framing(), !head.is_empty());
+        if begins_message {
+            out.advance(separator);
+            head.put_slice(&out);
+            out = head;
+        }
+        match self.sent == self.measured {
+            true => out.put_slice(tail),
+            false => self.head = Some(BytesMut::new()),
+        }
+        Slice {
+            bytes: out.freeze(),
+            events: self.sent - before,
+            begins_message,
+            ..Slice::default()
         }
     }
 }

@@ -93,7 +93,7 @@ struct Watches {
     /// The client wants to know how far all watches have come.
     is_asked: bool,
     notices: Notices,
-    /// The message that is being sent in slices. All others wait for its end.
+    /// The revision that is being sent in slices. All other messages wait for its end.
     large: Option<Box<LargeResponse>>,
     preparation: Preparation,
 }
@@ -212,9 +212,7 @@ impl Exchange for Watches {
         let header = Header { revision: shown, ..of_member(view) };
         let mut page = Page::new(self.stream.format, header, bytes);
         while page.has_room() {
-            let first = self.awake.front().and_then(|id| self.cursors.get(id));
-            let is_within = first.is_some_and(Cursor::is_within);
-            if !is_within && let Some(answer) = self.answers.pop_front() {
+            if let Some(answer) = self.answers.pop_front() {
                 page.put(&answer, &[]);
                 continue;
             }
@@ -227,19 +225,11 @@ impl Exchange for Watches {
                 self.late.insert(id);
             }
             if has_more {
-                if cursor.is_within() {
-                    self.awake.push_front(id);
-                } else {
-                    self.awake.push_back(id);
-                }
+                self.awake.push_back(id);
             }
         }
         self.large = page.large.take();
-        self.stream.is_within_message = self.large.is_some();
-        self.preparation = Preparation {
-            measured_bytes: page.measured_bytes,
-            message_bytes: self.large.as_ref().map(|large| large.bytes()),
-        };
+        self.preparation.measured_bytes = page.events.dropped_bytes.unwrap_or(0);
         let has_said_all = self.answers.is_empty() && self.awake.is_empty() && self.large.is_none();
         let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
@@ -286,24 +276,25 @@ impl Exchange for Watches {
 }
 
 impl Watches {
-    /// Continues a large message, even if its watch was canceled in the meantime.
+    /// Continues a large response, even if its watch was canceled in the meantime.
     fn send_slice(
         &mut self,
         mut large: Box<LargeResponse>,
         bytes: usize,
         view: View<'_>,
     ) -> Outcome {
-        let messages = usize::from(!large.has_begun());
         let slice = match view.replica.is_fenced() {
-            true => Err(large.interrupted()),
-            false => large.next_slice(view.replica.state().v3(), bytes),
+            true => Err(large.interrupted("the member is replacing its state")),
+            false => large.next_slice(bytes),
         };
         match slice {
             Ok(slice) => {
-                self.stream.count_sent(messages, &slice, view);
+                self.stream.count_sent(slice.begins_message.into(), &slice.bytes, view);
+                view.statistics.requests.events.add(slice.events as u64);
+                self.stream.is_within_message = large.is_within_message();
+                self.preparation = slice.preparation;
                 self.large = (!large.is_complete()).then_some(large);
-                self.stream.is_within_message = self.large.is_some();
-                Outcome::Data(slice.freeze())
+                Outcome::Data(slice.bytes)
             }
             Err(status) => self.stream.end(Err(status), view),
         }

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::large::LargeResponse;
 use super::reading::EncodedEvents;
 use crate::api::v3::Format;
 use crate::json;
@@ -20,6 +21,8 @@ pub(super) struct Page {
     pub(super) events: EncodedEvents,
     /// How many more changes may be looked at.
     pub(super) visits: usize,
+    /// The response that ends this page, and is sent after it.
+    pub(super) large: Option<Box<LargeResponse>>,
     out: BytesMut,
     /// The number of messages in `out`.
     messages: usize,
@@ -28,12 +31,12 @@ pub(super) struct Page {
 impl Page {
     pub(super) fn new(format: Format, header: Header, bytes: usize) -> Self {
         let (events, out) = (EncodedEvents::default(), BytesMut::new());
-        Self { format, header, bytes, events, visits: VISITS_MAX, out, messages: 0 }
+        Self { format, header, bytes, events, visits: VISITS_MAX, large: None, out, messages: 0 }
     }
 
     /// Whether more is wanted, and there is time for it.
     pub(super) fn has_room(&self) -> bool {
-        self.out.len() < self.bytes && self.visits > 0
+        self.out.len() < self.bytes && self.visits > 0 && self.large.is_none()
     }
 
     /// Appends an answer with its events.

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorra_core::plant::Bug;
-use quorra_core::store::v3::{Interval, Reached, Store};
+use quorra_core::store::v3::{Change, Interval, Reached, Record, Store};
 
 use super::options::Options;
 use crate::api::v3::Format;
@@ -13,32 +13,34 @@ use crate::proto::{self, WatchAnswer};
 const REVISIONS_MAX: usize = 1_000;
 /// So many operations of a revision that is read count as one visit: they may make no bytes at all.
 const OPERATIONS_PER_VISIT: usize = 4;
-/// What of one revision is told at once. The removal of a million keys goes in several answers,
-/// marked as fragments whether or not they were wanted: all at once would take the memory, and the
-/// time, that others need.
-const PART_BYTES: usize = if cfg!(test) { 8 << 10 } else { 8 << 20 };
+/// A revision with more events or bytes is sent in slices, by the module `large`. Thousands of watches
+/// may get it, and all other streams wait while each of them takes its turn.
+const AT_ONCE_EVENTS: usize = if cfg!(test) { 100 } else { 1_024 };
+const AT_ONCE_BYTES: usize = 256 << 10;
 
 /// What a watch wants to hear next.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) interval: &'a Interval,
     pub(super) options: Options,
-    /// The first revision, and how many changes of it were told.
-    pub(super) from: (i64, usize),
+    /// The first revision.
+    pub(super) from: i64,
 }
 
 /// What was read last.
 #[derive(Debug, Default)]
 pub(super) struct EncodedEvents {
     /// For whom.
-    of: Option<(Interval, Options, (i64, usize))>,
+    of: Option<(Interval, Options, i64)>,
     events: BytesMut,
     /// Where each event ends.
     ends: Vec<usize>,
     /// Each revision that has events, and how many there are up to its end.
     revisions: Vec<(i64, usize)>,
-    /// Everything before this revision was read, and so many changes of it.
-    pub(super) next: (i64, usize),
+    /// Everything before this revision was read.
+    pub(super) next: i64,
+    /// Set if that revision is too large to encode at once: the bytes that it took to find that out.
+    pub(super) dropped_bytes: Option<usize>,
 }
 
 impl EncodedEvents {
@@ -60,7 +62,7 @@ impl EncodedEvents {
         visits: &mut usize,
     ) {
         let Wanted { interval, options, from } = wanted;
-        let is_same = |(of, with, start): &(Interval, Options, (i64, usize))| {
+        let is_same = |(of, with, start): &(Interval, Options, i64)| {
             of == interval && *with == options && *start == from
         };
         if self.of.as_ref().is_some_and(is_same) {
@@ -70,65 +72,44 @@ impl EncodedEvents {
         self.events.clear();
         self.ends.clear();
         self.revisions.clear();
-        self.next = from;
+        (self.next, self.dropped_bytes) = (from, None);
         while *visits > 0
-            && self.next.0 <= store.shown_revision()
+            && self.dropped_bytes.is_none()
+            && self.next <= store.shown_revision()
             && self.events.len() < bytes
             && self.revisions.len() < REVISIONS_MAX
         {
-            let (from, told) = self.next;
-            match store.next_change(interval, from, visits) {
-                Reached::Nothing(next) => self.next = (next, 0),
+            match store.next_change(interval, self.next, visits) {
+                Reached::Nothing(next) => self.next = next,
                 Reached::Change(revision) => {
                     *visits =
                         visits.saturating_sub(store.operations_of(revision) / OPERATIONS_PER_VISIT);
-                    let told = if revision == from { told } else { 0 };
-                    self.next = match self.encode(wanted, (revision, told), store, format) {
-                        Some(told) => (revision, told),
-                        None => (revision + 1, 0),
-                    };
-                    if self.is_cut() {
-                        return;
-                    }
+                    self.next = revision;
+                    self.encode_next(wanted, store, format);
                 }
             }
         }
     }
 
-    /// Whether a revision was told in part.
-    pub(super) fn is_cut(&self) -> bool {
-        self.next.1 > 0
-    }
-
-    /// Encodes the changes of a revision behind those that were told. How many are told then, if
-    /// there are more.
-    fn encode(
-        &mut self,
-        wanted: Wanted<'_>,
-        (revision, mut told): (i64, usize),
-        store: &Store,
-        format: Format,
-    ) -> Option<usize> {
+    /// Encodes the next revision and moves past it, unless it is too large.
+    fn encode_next(&mut self, wanted: Wanted<'_>, store: &Store, format: Format) {
         let Options { previous, filter, .. } = wanted.options;
         let (before, start) = (self.ends.len(), self.events.len());
-        let mut changes = store.filtered_changes(wanted.interval, filter, revision, told);
-        let mut is_cut = false;
-        while !is_cut && let Some(change) = changes.next() {
-            told += 1;
+        for change in store.filtered_changes(wanted.interval, filter, self.next, 0) {
+            let bytes = self.events.len() - start;
+            if bytes >= AT_ONCE_BYTES || self.ends.len() - before >= AT_ONCE_EVENTS {
+                self.dropped_bytes = Some(bytes);
+                self.events.truncate(start);
+                return self.ends.truncate(before);
+            }
             let previous = previous.then(|| store.previous(change)).flatten();
-            let put = match format {
-                Format::Grpc => proto::put_event,
-                Format::Json => json::put_event,
-            };
-            put(&mut self.events, change, previous.as_ref());
+            put_event(&mut self.events, change, previous.as_ref(), format);
             self.ends.push(self.events.len());
-            is_cut = self.events.len() - start
-                >= if Bug::SplitRevisions.is_planted() { 1 } else { PART_BYTES };
         }
         if self.ends.len() > before {
-            self.revisions.push((revision, self.ends.len()));
+            self.revisions.push((self.next, self.ends.len()));
         }
-        (is_cut && changes.next().is_some()).then_some(told)
+        self.next += 1;
     }
 
     /// Tells the answers that this makes, each with its events: all revisions in one for a watch that
@@ -144,7 +125,7 @@ impl EncodedEvents {
             // Clients resume after the header's revision, so it must not pass events that are still to
             // come. Only at etcd's own limit does it name the newest revision, as in etcd.
             if let Some((last, _)) = self.revisions.last()
-                && self.next.0 <= answer.header.revision
+                && self.next <= answer.header.revision
                 && self.revisions.len() < REVISIONS_MAX
             {
                 answer.header.revision = *last;
@@ -169,6 +150,7 @@ impl EncodedEvents {
         tell: &mut impl FnMut(&WatchAnswer, &[u8]),
     ) {
         let end_of = |event: usize| event.checked_sub(1).map_or(0, |last| self.ends[last]);
+        let bytes_max = if Bug::SplitRevisions.is_planted() { Some(0) } else { bytes_max };
         let room =
             bytes_max.map_or(usize::MAX, |bytes_max| bytes_max.saturating_sub(answer.bytes()));
         let mut first = events.start;
@@ -177,12 +159,23 @@ impl EncodedEvents {
             while behind < events.end && end_of(behind + 1) - end_of(first) < room {
                 behind += 1;
             }
-            let is_last = behind == self.ends.len();
-            let fragment = behind < events.end || (is_last && self.is_cut());
-            let answer = WatchAnswer { fragment, ..answer };
+            let answer = WatchAnswer { fragment: behind < events.end, ..answer };
             tell(&answer, &self.events[end_of(first)..end_of(behind)]);
             first = behind;
         }
+    }
+}
+
+/// Appends the event of a change.
+pub(super) fn put_event(
+    out: &mut BytesMut,
+    change: Change<'_>,
+    previous: Option<&Record>,
+    format: Format,
+) {
+    match format {
+        Format::Grpc => proto::put_event(out, change, previous),
+        Format::Json => json::put_event(out, change, previous),
     }
 }
 
