@@ -313,6 +313,23 @@ fn watches() -> Vec<Row> {
              is lost unless its revision is compacted first.",
         ),
         row(
+            "Compacted revisions that v3 watches are still receiving",
+            format!(
+                "{}, counted {} after the compaction",
+                size(integer("net/src/api/kept_revisions.rs", "BYTES_MAX")),
+                duration("net/src/api/kept_revisions.rs", "GRACE")
+            ),
+            "The streams that receive the largest one fail, with all their watches.",
+        ),
+        row(
+            "Events of one revision for a gRPC watch without `fragment`",
+            format!(
+                "Less than {}, as in etcd",
+                size(integer("net/src/api/v3/watch/large.rs", "MESSAGE_BYTES_LIMIT"))
+            ),
+            "The stream fails with `trying to send message larger than max`.",
+        ),
+        row(
             "v2 events that wait for slow clients",
             format!(
                 "{}, with each event counted once however many watch it",

@@ -49,5 +49,7 @@ fn expression(file: &str, name: &str) -> String {
     let source = fs::read_to_string(in_repository(file)).expect(file);
     let definition = source.split_once(&format!("const {name}: "));
     let expression = definition.and_then(|(_, rest)| rest.split_once(';')?.0.split_once('='));
-    expression.unwrap_or_else(|| panic!("{file} has no constant {name}")).1.trim().to_string()
+    let expression = expression.unwrap_or_else(|| panic!("{file} has no constant {name}")).1.trim();
+    let outside_tests = expression.strip_prefix("if cfg!(test)").and_then(|it| it.rsplit_once('{'));
+    outside_tests.map_or(expression, |(_, it)| it.trim_matches([' ', '}'])).to_string()
 }

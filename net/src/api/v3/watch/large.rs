@@ -18,8 +18,9 @@ use crate::grpc::{Code, Status};
 use crate::json;
 use crate::proto::WatchAnswer;
 
-/// etcd sends no longer gRPC message, and protobuf libraries read none.
-const MESSAGE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { i32::MAX as usize };
+/// etcd sends no gRPC message of this length or more, and protobuf libraries read none.
+const MESSAGE_BYTES_LIMIT: usize = if cfg!(test) { 1 << 20 } else { 2 << 30 };
+const MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_LIMIT - 1;
 /// How much is measured at once.
 const MEASURED_BYTES: usize = 64 << 10;
 
