@@ -388,6 +388,7 @@ impl Host {
             self.admission.deadline(),
             self.ending.deadline(),
             self.peer_top.deadline(),
+            self.backlog.revisions.borrow().deadline(),
         ])
     }
 

@@ -4,6 +4,7 @@
 //! and then every later revision in order.
 
 use alloc::boxed::Box;
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -114,8 +115,8 @@ impl Store {
 
     /// Adds keys to the base, in the order of their revisions.
     pub(in crate::store) fn adopt_base(&mut self, pairs: &[Pair]) -> Result<(), &'static str> {
-        // A snapshot download would see its past change.
-        self.pins = Pins::default();
+        // A snapshot download or a watch would see its past change.
+        (self.pins, self.identity) = (Pins::default(), Rc::default());
         self.visit(pairs.len());
         pairs.iter().try_for_each(|pair| {
             let record = self.content.arena.store(&pair.fields()?);

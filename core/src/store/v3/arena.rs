@@ -123,6 +123,8 @@ pub(super) struct Arena {
     /// Emptied blocks that readers keep alive beside the copies, and their size at the last look.
     held: Vec<Rc<Usage>>,
     held_bytes: usize,
+    /// How many records were moved so far.
+    pub(super) moves: u64,
 }
 
 // Its shared cells are only counts, which no response depends on.
@@ -140,6 +142,7 @@ impl Arena {
             sparse: Vec::new(),
             held: Vec::new(),
             held_bytes: 0,
+            moves: 0,
         }
     }
 
@@ -233,6 +236,7 @@ impl Arena {
         };
         let old = next.upgrade().filter(|old| !old.is_released())?;
         block.has_copies = true;
+        self.moves += 1;
         let fields = old.fields();
         let new = if fields.encoded_bytes() > self.sizes.packed_max {
             Record::of_large(Rc::new(old.moved_to(fields.encoded())))

@@ -82,8 +82,18 @@ impl<T> Blocks<T> {
     where
         T: Clone,
     {
-        let full = self.full.get_mut(at / BLOCK_ENTRIES);
-        full.map_or(&mut self.open, Rc::make_mut)[at % BLOCK_ENTRIES] = entry;
+        *self.make_mut(at).expect("the entry exists") = entry;
+    }
+
+    /// An entry to change, or none beyond the end. A shared block is copied first.
+    pub(super) fn make_mut(&mut self, at: usize) -> Option<&mut T>
+    where
+        T: Clone,
+    {
+        (at < self.len()).then(|| {
+            let full = self.full.get_mut(at / BLOCK_ENTRIES);
+            &mut full.map_or(&mut self.open, Rc::make_mut)[at % BLOCK_ENTRIES]
+        })
     }
 
     /// Drops the last one; of a block that is shared, the handle. Whether there was one.

@@ -1,10 +1,19 @@
 //! The changes of one revision, readable after the store has compacted it or has been replaced.
+//!
+//! A handle to a record keeps the record's whole block in memory. So the holder calls
+//! [`KeptRevision::refresh`] while the store has the revision, and [`KeptRevision::copy_out`] afterwards.
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use super::changes::{changes_in, previous_of};
 use super::history::Slot;
 use super::{Change, Filter, Interval, Record, Revision, Store};
+
+/// An estimate of what a record takes beside its encoding.
+const RECORD_BYTES: usize = 32;
+/// Copying this many bytes counts as one more change in a budget.
+const BYTES_PER_CHANGE: usize = 128;
 
 /// Handles to the records of a revision. A large deletion shares its list of them with the store.
 #[derive(Debug)]
@@ -14,6 +23,11 @@ pub struct KeptRevision {
     /// The versions before the revision of the keys that it has put, sorted by key. None if they were
     /// compacted already.
     previous: Option<Vec<Record>>,
+    /// The store's identity, and how many records it had moved.
+    store: Rc<()>,
+    moves: u64,
+    /// The next slot to copy out, and the next record in it. `previous` counts as a last slot.
+    copied: (usize, usize),
 }
 
 impl Store {
@@ -30,7 +44,8 @@ impl Store {
             records.sort_by(|one, other| one.key().cmp(other.key()));
             records
         });
-        KeptRevision { revision, slots, previous }
+        let (store, moves) = (self.identity.clone(), self.content.arena.moves);
+        KeptRevision { revision, slots, previous, store, moves, copied: (0, 0) }
     }
 }
 
@@ -38,16 +53,48 @@ impl KeptRevision {
     /// Whether it was taken from this store, which still has the same changes and previous versions.
     #[must_use]
     pub fn is_in(&self, store: &Store) -> bool {
-        // This handle keeps its address from being reused, so an equal address is the same record.
-        let address = |slot: &Slot| match slot {
-            Slot::Put(record) => (!record.is_forgotten()).then(|| record.key().as_ptr()),
-            Slot::Removal(removed) => removed.ended.first().map(|record| record.key().as_ptr()),
-        };
-        store.is_whole_from(self.revision)
+        Rc::ptr_eq(&self.store, &store.identity)
+            && store.is_whole_from(self.revision)
             && self.previous.is_some() == (self.revision > store.compact_revision())
-            && self.slots.iter().find_map(address).is_some_and(|own| {
-                store.content.history.slots_of(self.revision).find_map(address) == Some(own)
-            })
+    }
+
+    /// Whether the store was replaced, or compacted at this revision or later.
+    #[must_use]
+    pub fn is_detached(&self, store: &Store) -> bool {
+        self.previous.is_none() || !self.is_in(store)
+    }
+
+    /// Takes new handles after the store has moved records, and returns the old ones. The changes
+    /// stay the same.
+    pub fn refresh(&mut self, store: &Store) -> Option<Self> {
+        let has_moved = self.moves != store.content.arena.moves && !store.content.can_relocate();
+        (has_moved && !self.is_detached(store))
+            .then(|| core::mem::replace(self, store.keep_revision(self.revision)))
+    }
+
+    /// Copies the next records out of shared blocks as far as `budget` allows, and reduces it.
+    /// Returns the memory that these records now take.
+    pub fn copy_out(&mut self, budget: &mut usize) -> usize {
+        let mut bytes = 0;
+        while *budget > 0 && self.copied.0 <= self.slots.len() {
+            let (slot, at) = self.copied;
+            let next = match self.slots.get_mut(slot) {
+                Some(Slot::Put(record)) => (at == 0).then_some(record),
+                Some(Slot::Removal(removed)) => removed.ended.make_mut(at),
+                None => self.previous.as_mut().and_then(|records| records.get_mut(at)),
+            };
+            let Some(record) = next else {
+                self.copied = (slot + 1, 0);
+                continue;
+            };
+            if let Some(large) = record.large().filter(|large| large.block().is_some()) {
+                *record = Record::of_large(Rc::new(large.moved_to(large.fields().encoded())));
+            }
+            self.copied.1 += 1;
+            bytes += RECORD_BYTES + record.encoded_bytes();
+            *budget = budget.saturating_sub(1 + record.encoded_bytes() / BYTES_PER_CHANGE);
+        }
+        bytes
     }
 
     /// See [`Store::filtered_changes`].

@@ -80,6 +80,7 @@ mod work;
 mod writes;
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::rc::Rc;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -146,6 +147,8 @@ pub struct Store {
     /// compacts again and again could keep it off for ever.
     awaits_snapshot: bool,
     pins: Pins,
+    /// Shared with each [`KeptRevision`] of this history.
+    identity: Rc<()>,
     /// See [`Self::visited`].
     visited: u64,
 }
@@ -185,6 +188,7 @@ impl Store {
             lending: Lending::default(),
             is_written_down: false,
             pins: Pins::default(),
+            identity: Rc::default(),
             awaits_snapshot: false,
             visited: 0,
         }

@@ -221,3 +221,18 @@ fn a_revision_above_the_message_limit_needs_fragments() {
         );
     }
 }
+
+#[test]
+fn the_largest_revision_is_dropped_at_the_memory_limit() {
+    let mut driver = Driver::with_values_of(4_800);
+    driver.delete_and_put();
+    driver.write("put", &json!({"key": "YQ==", "value": STANDARD.encode([0; 50_000])}));
+    let [large, small] = [DELETION, DELETION + 2].map(|revision| {
+        let store = driver.host.replica.state().v3();
+        driver.host.backlog.revisions.get_mut().share(revision, store)
+    });
+    driver.compact_and_wait(DELETION, 100);
+    assert!(large.borrow().is_some());
+    driver.compact_and_wait(DELETION + 2, 70);
+    assert!(large.borrow().is_none() && small.borrow().is_some());
+}

@@ -201,3 +201,42 @@ fn a_checkpoint_notices_damage_even_to_an_overwritten_value() {
 fn a_put_that_keeps_the_value_does_not_copy_damage() {
     write(&mut damaged(), Write::Put(Put { value: None, ..sized(0, 0) }));
 }
+
+/// A slow watch kept a block for each of its values, and was aborted when one of them had moved.
+#[test]
+fn a_kept_revision_keeps_no_block_that_the_store_has_left() {
+    let mut state = State::new(SLICE_KEYS);
+    for key in 0..1_000 {
+        write(&mut state, Write::Put(sized(if key % 100 == 0 { key } else { 1 }, 10_000)));
+    }
+    let ops = vec![Op::Put(sized(100, 10_000)), Op::DeleteRange(delete(everything()))];
+    write(&mut state, Write::Txn(then(ops)));
+    let (all, revision) = (everything(), state.revision());
+    let handles = |kept: &KeptRevision| {
+        let changes = kept.changes(&all, Default::default(), 0);
+        Vec::from_iter(
+            changes.flat_map(|it| [it.record.clone(), kept.previous(it).expect("it existed")]),
+        )
+    };
+    let has_moved = |kept: &KeptRevision| {
+        handles(kept).iter().filter_map(Record::large).any(|large| large.is_released())
+    };
+    let mut kept = state.v3().keep_revision(revision);
+    let expected = handles(&kept);
+
+    write(&mut state, Write::Compact { revision: revision - 1, physical: false });
+    states::settle(&mut state);
+    assert!(has_moved(&kept) && !kept.is_detached(state.v3()));
+    assert!(kept.refresh(state.v3()).is_some() && kept.refresh(state.v3()).is_none());
+    assert!(!has_moved(&kept) && handles(&kept) == expected);
+
+    compact(&mut state);
+    states::settle(&mut state);
+    assert!(kept.is_detached(state.v3()) && kept.refresh(state.v3()).is_none());
+    let copies = core::iter::repeat_with(|| kept.copy_out(&mut 1)).take_while(|bytes| *bytes > 0);
+    assert_eq!(Vec::from_iter(copies.map(|bytes| bytes / 1_000)), [10; 13]);
+    assert!(
+        handles(&kept).iter().all(|record| record.large().is_some_and(|it| it.block().is_none()))
+    );
+    assert!(handles(&kept) == expected);
+}

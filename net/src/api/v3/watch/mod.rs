@@ -283,9 +283,9 @@ impl Watches {
         bytes: usize,
         view: View<'_>,
     ) -> Outcome {
-        let slice = match view.replica.is_fenced() {
-            true => Err(large.interrupted("the member is replacing its state")),
-            false => large.next_slice(bytes),
+        let slice = match view.replica.raft().fenced_at() {
+            Some(_) => Err(large.interrupted("the member's state differs from the majority's")),
+            None => large.next_slice(bytes),
         };
         match slice {
             Ok(slice) => {
