@@ -79,6 +79,7 @@ pub enum Rule {
     KeyEnds,
     Counted,
     Throttle,
+    StableLeader,
 }
 
 impl Rule {
@@ -122,7 +123,9 @@ impl Rule {
             Self::Restart => "A restart keeps the term, the vote and the entries that were synced.",
             Self::Starts => "A member starts, unless damage leaves its identity or vote in doubt.",
             Self::SetAside => "What could be exported before a repair can be exported after it.",
-            Self::Salvage => "A salvage of damaged files is the state at a committed entry.",
+            Self::Salvage => {
+                "A salvage is the state at a committed entry, and omits nothing of intact files."
+            }
             Self::Checkpoint => {
                 "A state that is loaded from a snapshot equals the one that was saved."
             }
@@ -151,6 +154,9 @@ impl Rule {
             Self::Limit => "A member at its quota or memory limit rejects writes that add data.",
             Self::Refusal => "A request is rejected only for a reason that holds.",
             Self::Answered => "Without faults, every call is answered and every stream advances.",
+            Self::StableLeader => {
+                "A single follower that does not hear the leader cannot depose it."
+            }
             Self::Quiet => "Without faults, no election follows the first one, and nobody warns.",
             Self::Fair => "Every call advances while other clients flood the member.",
             Self::Audited => "Every response has an audit record, or is counted in a gap.",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorra_core::plant::Bug;
 use quorra_core::raft::{Entry, Index};
-use quorra_core::replica::RecoveryError;
+use quorra_core::replica::{RecoveryError, Replica};
 use quorra_core::salvage::Salvaged;
 
 use super::{Rule, Verdict, Violation, derived};
@@ -29,7 +29,20 @@ pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledg
     })
 }
 
-/// Compares a salvaged state with a replay of the committed log, and returns its index.
+/// A salvage of an intact disk has all entries that a start recovers from it.
+pub(crate) fn check_complete(seat: usize, disk: &Disk, recovered: &Replica) -> Verdict {
+    let (applied, last) = (recovered.status().applied_index.0, recovered.raft().last().index.0);
+    let salvaged =
+        disk.salvage_own().and_then(|mut it| Ok((it.at.index.0, it.apply_unconfirmed()?)));
+    let is_complete = matches!(salvaged, Ok((at, more)) if at >= applied && at + more >= last);
+    Rule::Salvage.require(is_complete, || {
+        format!(
+            "m{seat} would start with {applied} of {last} entries applied, but the committed and \
+             the unconfirmed entries of its salvage are {salvaged:?}"
+        )
+    })
+}
+
 /// The state at this index was outvoted and is replaced. Its copy must survive a power cut.
 pub(crate) fn check_outvoted(seat: usize, disk: &Disk, index: Index, ledger: &Ledger) -> Verdict {
     let kept = disk.salvage_outvoted().map(|it| check(seat, it, ledger)).transpose()?;
@@ -38,6 +51,7 @@ pub(crate) fn check_outvoted(seat: usize, disk: &Disk, index: Index, ledger: &Le
     })
 }
 
+/// Compares a salvaged state with a replay of the committed log, and returns its index.
 fn check(
     seat: usize,
     salvaged: Result<Salvaged, RecoveryError>,

@@ -126,7 +126,8 @@ impl CoreWorld {
         self.compact_all()?;
         self.force_copy()?;
         self.apply_slowly()?;
-        self.flood()
+        self.flood()?;
+        if self.swarm.is_fast() { self.keep_leader() } else { Ok(()) }
     }
 
     /// The membership as the member knows it that is furthest ahead.

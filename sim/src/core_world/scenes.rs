@@ -79,6 +79,23 @@ impl CoreWorld {
         self.come_to_rest("the leader has restarted")
     }
 
+    /// One follower stops hearing the leader. Its log is current, but the others refuse it their votes.
+    pub(super) fn keep_leader(&mut self) -> Verdict {
+        let Some((leader, follower)) = self.cast("one follower does not hear the leader") else {
+            return Ok(());
+        };
+        self.pass_timeouts(1)?;
+        let term = |world: &Self| world.members[leader].replica().map(|it| it.raft().term());
+        let before = term(self);
+        self.network.separate(&[leader], &[follower]);
+        self.pass_timeouts(4)?;
+        self.network.heal();
+        self.come_to_rest("a follower hears the leader again")?;
+        Rule::StableLeader.require(term(self) == before, || {
+            format!("m{follower} has caused an election, although the others heard m{leader}")
+        })
+    }
+
     /// A leader hands over, and does not hear that its successor serves.
     pub(super) fn depose(&mut self) -> Verdict {
         let Some((leader, _)) = self.cast("a leader is deposed") else { return Ok(()) };

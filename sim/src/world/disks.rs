@@ -5,7 +5,7 @@ use quorra_core::replica::Replica;
 
 use super::{Planned, Signal, Step, World, nemesis};
 use crate::chance::nanos;
-use crate::check::{Rule, Verdict, Violation};
+use crate::check::{Rule, Verdict, Violation, salvage};
 use crate::core_world::member::{self, Standing, StartError};
 use crate::coverage::Rare;
 use crate::disk::records::FIRST_OFFSET;
@@ -99,6 +99,11 @@ pub(super) fn on_lane_done(
     if is_checked {
         let recovered = recover_copy(world, seat)?;
         world.stage().shared.durability.check_recovered(&recovered)?;
+        let (stage, member) = world.at(seat);
+        // A first start makes up one entry for each founder.
+        if recovered.raft().last().index.0 > stage.founders.len() as u64 {
+            salvage::check_complete(seat, member.disk, &recovered)?;
+        }
     }
     begin_lane(world, seat, lane);
     Ok(())
