@@ -1,8 +1,8 @@
 //! The large v3 revisions that watches are receiving.
 //!
 //! A message that has begun can only be completed or fail its stream, so its revision has to outlive a
-//! compaction. All watches share one [`KeptRevision`]. Once the store no longer has its records, they
-//! count against a limit, so that stalled clients cannot keep deleted data in memory without bound.
+//! compaction or a snapshot installation. All watches share one [`KeptRevision`]. Once the store no longer
+//! has its records, they count against a limit, so that stalled clients cannot keep them without bound.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use quorra_core::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(60);
 /// What all revisions may take after that time.
 const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
-/// How many changes are copied or freed in one turn, and for how many a visit to a revision counts.
+/// How many changes are measured, copied or freed in one turn, and for how many a visit to a revision counts.
 const CHANGES_PER_TURN: usize = if cfg!(test) { 200 } else { 16_384 };
 const VISIT_CHANGES: usize = 128;
 
@@ -44,7 +44,7 @@ struct Entry {
     shared: Shared,
     /// When it was first seen to have left the store.
     detached: Option<Instant>,
-    /// What was copied out since the end of the grace time.
+    /// Zero until the grace time is over and all of it is measured.
     bytes: usize,
 }
 
@@ -85,9 +85,10 @@ impl KeptRevisions {
             } else if let Some(kept) = &mut *entry.shared.borrow_mut() {
                 self.garbage.extend(kept.refresh(store));
                 if kept.is_detached(store) && *entry.detached.get_or_insert(now) + GRACE <= now {
-                    let bytes = kept.copy_out(&mut budget);
-                    entry.bytes += bytes;
-                    self.bytes += bytes;
+                    if let Some(bytes) = kept.measure(&mut budget) {
+                        self.bytes += bytes - std::mem::replace(&mut entry.bytes, bytes);
+                        kept.copy_out(&mut budget);
+                    }
                     self.copying = (budget == 0).then_some(self.visited);
                 }
             }

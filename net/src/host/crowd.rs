@@ -53,8 +53,8 @@ impl Host {
         let store = self.replica.state().v3();
         if let Some(revision) = self.backlog.revisions.get_mut().maintain(now.monotonic, store) {
             let line = format!(
-                "aborted the watch responses for the compacted revision {revision}, because their \
-                 clients read too slowly"
+                "aborted the watch responses for revision {revision}, because their clients read \
+                 too slowly after a compaction or a snapshot installation"
             );
             self.complain(now, "slow watchers", line);
         }

@@ -26,8 +26,37 @@ pub struct KeptRevision {
     /// The store's identity, and how many records it had moved.
     store: Rc<()>,
     moves: u64,
-    /// The next slot to copy out, and the next record in it. `previous` counts as a last slot.
-    copied: (usize, usize),
+    measured: Cursor,
+    bytes: usize,
+    copied: Cursor,
+}
+
+/// A position among the records of a revision. The previous versions count as a last slot.
+#[derive(Debug, Default)]
+struct Cursor {
+    slot: usize,
+    record: usize,
+}
+
+impl Cursor {
+    fn next<'a>(
+        &mut self,
+        slots: &'a mut [Slot],
+        previous: &'a mut Option<Vec<Record>>,
+    ) -> Option<&'a mut Record> {
+        for slot in &mut slots[self.slot..] {
+            let next = match slot {
+                Slot::Put(record) => (self.record == 0).then_some(record),
+                Slot::Removal(removed) => removed.ended.make_mut(self.record),
+            };
+            if next.is_some() {
+                self.record += 1;
+                return next;
+            }
+            *self = Self { slot: self.slot + 1, record: 0 };
+        }
+        previous.as_mut()?.get_mut(self.record).inspect(|_| self.record += 1)
+    }
 }
 
 impl Store {
@@ -45,7 +74,8 @@ impl Store {
             records
         });
         let (store, moves) = (self.identity.clone(), self.content.arena.moves);
-        KeptRevision { revision, slots, previous, store, moves, copied: (0, 0) }
+        let (measured, copied) = Default::default();
+        KeptRevision { revision, slots, previous, store, moves, measured, bytes: 0, copied }
     }
 }
 
@@ -72,29 +102,30 @@ impl KeptRevision {
             .then(|| core::mem::replace(self, store.keep_revision(self.revision)))
     }
 
+    /// Measures the next records as far as `budget` allows, and reduces it. After the last one it
+    /// returns the memory that all of them take once they are copied out.
+    pub fn measure(&mut self, budget: &mut usize) -> Option<usize> {
+        while *budget > 0 {
+            let Some(record) = self.measured.next(&mut self.slots, &mut self.previous) else {
+                return Some(self.bytes);
+            };
+            self.bytes += RECORD_BYTES + record.encoded_bytes();
+            *budget -= 1;
+        }
+        None
+    }
+
     /// Copies the next records out of shared blocks as far as `budget` allows, and reduces it.
-    /// Returns the memory that these records now take.
-    pub fn copy_out(&mut self, budget: &mut usize) -> usize {
-        let mut bytes = 0;
-        while *budget > 0 && self.copied.0 <= self.slots.len() {
-            let (slot, at) = self.copied;
-            let next = match self.slots.get_mut(slot) {
-                Some(Slot::Put(record)) => (at == 0).then_some(record),
-                Some(Slot::Removal(removed)) => removed.ended.make_mut(at),
-                None => self.previous.as_mut().and_then(|records| records.get_mut(at)),
-            };
-            let Some(record) = next else {
-                self.copied = (slot + 1, 0);
-                continue;
-            };
+    pub fn copy_out(&mut self, budget: &mut usize) {
+        while *budget > 0
+            && let Some(record) = self.copied.next(&mut self.slots, &mut self.previous)
+        {
+            *budget -= 1;
             if let Some(large) = record.large().filter(|large| large.block().is_some()) {
                 *record = Record::of_large(Rc::new(large.moved_to(large.fields().encoded())));
+                *budget = budget.saturating_sub(record.encoded_bytes() / BYTES_PER_CHANGE);
             }
-            self.copied.1 += 1;
-            bytes += RECORD_BYTES + record.encoded_bytes();
-            *budget = budget.saturating_sub(1 + record.encoded_bytes() / BYTES_PER_CHANGE);
         }
-        bytes
     }
 
     /// See [`Store::filtered_changes`].

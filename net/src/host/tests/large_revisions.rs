@@ -169,7 +169,7 @@ fn a_compacted_revision_above_the_memory_limit_is_kept_for_a_minute() {
             driver.compact_and_wait(DELETION - 1, 100);
             driver.compact_and_wait(DELETION, seconds);
             assert_eq!(driver.host.backlog.revisions.borrow().count(), usize::from(is_kept));
-            assert_eq!(driver.log.concat().contains("compacted revision 302"), !is_kept);
+            assert_eq!(driver.log.concat().contains("responses for revision 302"), !is_kept);
         }
         assert_eq!(json.read_chunks().len(), if is_kept { 2 } else { 0 });
         assert_eq!(json.closed.contains_key(&C), !is_kept);
@@ -223,16 +223,16 @@ fn a_revision_above_the_message_limit_needs_fragments() {
 }
 
 #[test]
-fn the_largest_revision_is_dropped_at_the_memory_limit() {
-    let mut driver = Driver::with_values_of(4_800);
-    driver.delete_and_put();
-    driver.write("put", &json!({"key": "YQ==", "value": STANDARD.encode([0; 50_000])}));
-    let [large, small] = [DELETION, DELETION + 2].map(|revision| {
-        let store = driver.host.replica.state().v3();
-        driver.host.backlog.revisions.get_mut().share(revision, store)
-    });
-    driver.compact_and_wait(DELETION, 100);
-    assert!(large.borrow().is_some());
-    driver.compact_and_wait(DELETION + 2, 70);
-    assert!(large.borrow().is_none() && small.borrow().is_some());
+fn only_the_largest_revision_is_dropped_at_the_memory_limit() {
+    for (middle, is_kept) in [("a135", [true, false]), ("a165", [false, true])] {
+        let mut driver = Driver::with_values_of(6_000);
+        let revisions = [(DELETION, middle), (DELETION + 1, "b")].map(|(revision, end)| {
+            driver.write("deleterange", &json!({"key": "YQ==", "range_end": STANDARD.encode(end)}));
+            let store = driver.host.replica.state().v3();
+            let shared = driver.host.backlog.revisions.get_mut().share(revision, store);
+            driver.compact_and_wait(revision, 70);
+            shared
+        });
+        assert_eq!(revisions.map(|shared| shared.borrow().is_some()), is_kept);
+    }
 }

@@ -313,9 +313,9 @@ fn watches() -> Vec<Row> {
              is lost unless its revision is compacted first.",
         ),
         row(
-            "Compacted revisions that v3 watches are still receiving",
+            "Revisions that v3 watches still receive after a compaction or a snapshot installation",
             format!(
-                "{}, counted {} after the compaction",
+                "{} after {}. Keys outside the watched range count too",
                 size(integer("net/src/api/kept_revisions.rs", "BYTES_MAX")),
                 duration("net/src/api/kept_revisions.rs", "GRACE")
             ),

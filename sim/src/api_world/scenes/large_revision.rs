@@ -51,6 +51,10 @@ impl Session<'_> {
             let pause = self.world.chance.pick(&[0, MILLISECOND / 10, 20 * MILLISECOND]);
             self.wait(pause)?;
         }
+        // After a minute, the member copies the records of a compacted revision out of their blocks.
+        if self.world.chance.per_mille(300) {
+            self.wait(63_000 * MILLISECOND)?;
+        }
         if let Talk::Http2(talk) = &mut self.server.connections[reader.connection].talk {
             talk.open_windows();
         }

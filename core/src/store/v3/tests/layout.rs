@@ -233,8 +233,9 @@ fn a_kept_revision_keeps_no_block_that_the_store_has_left() {
     compact(&mut state);
     states::settle(&mut state);
     assert!(kept.is_detached(state.v3()) && kept.refresh(state.v3()).is_none());
-    let copies = core::iter::repeat_with(|| kept.copy_out(&mut 1)).take_while(|bytes| *bytes > 0);
-    assert_eq!(Vec::from_iter(copies.map(|bytes| bytes / 1_000)), [10; 13]);
+    assert_eq!(kept.measure(&mut 12), None);
+    assert_eq!(kept.measure(&mut 2).map(|bytes| bytes / 10_000), Some(13));
+    (0..13).for_each(|_| kept.copy_out(&mut 1));
     assert!(
         handles(&kept).iter().all(|record| record.large().is_some_and(|it| it.block().is_none()))
     );

@@ -104,7 +104,8 @@ impl LargeResponse {
     pub(super) fn next_slice(&mut self, bytes: usize) -> Result<Slice, Status> {
         let shared = self.revision.clone();
         let Some(kept) = &*shared.borrow() else {
-            return Err(self.interrupted("it is compacted and was read too slowly"));
+            let reason = "it was read too slowly after a compaction or a snapshot installation";
+            return Err(self.interrupted(reason));
         };
         match self.head.take() {
             Some(head) => Ok(self.send(kept, head, bytes)),
