@@ -127,7 +127,8 @@ impl CoreWorld {
         self.force_copy()?;
         self.apply_slowly()?;
         self.flood()?;
-        if self.swarm.is_fast() { self.keep_leader() } else { Ok(()) }
+        // Without pre-vote, the follower's higher term deposes the leader when the link returns.
+        if self.swarm.is_fast() && self.swarm.knobs.pre_vote { self.keep_leader() } else { Ok(()) }
     }
 
     /// The membership as the member knows it that is furthest ahead.
