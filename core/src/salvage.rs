@@ -35,13 +35,13 @@ pub struct Salvaged {
     pub is_end_lost: bool,
     /// The first damaged place of each file.
     pub damage: Vec<Tail>,
-    /// The intact end of the log, which the member did not know to be committed.
+    /// The intact entries after `at`, which the member did not know to be committed.
     unconfirmed: Vec<Entry>,
 }
 
 impl Salvaged {
-    /// Also applies the end of the log that is not known to be committed, if no entry is missing
-    /// behind it. The leader may have acknowledged those entries. Returns their number.
+    /// Also applies the entries that are not known to be committed, up to the first damaged one,
+    /// unless the end of the log is lost. The leader may have acknowledged them. Returns their number.
     ///
     /// # Errors
     /// If an entry needs a newer version.
@@ -104,7 +104,9 @@ pub fn salvage(
     let member = scan.identity.map(|it| it.member).or_else(|| note?.member);
     // What a sole voter has written to its disk is committed.
     let is_alone = member.is_some_and(|own| state.configuration().voters == [own].into());
-    let is_complete = scan.held.back().is_some_and(|entry| entry.index == last);
+    // The held entries begin the log that the last intact header describes, also if later ones are
+    // damaged. If the log went on behind that header, a lost record may have replaced them.
+    let is_current = scan.last == last;
     damage.extend(scan.damage);
     damage.sort_by_key(|at| at.file);
     Ok(Salvaged {
@@ -114,7 +116,7 @@ pub fn salvage(
         last,
         is_end_lost: is_cut || scan.has_remains,
         damage,
-        unconfirmed: if is_alone || is_complete { scan.held.into() } else { Vec::new() },
+        unconfirmed: if is_alone || is_current { scan.held.into() } else { Vec::new() },
     })
 }
 

@@ -24,8 +24,8 @@ fn written(size: u64, padding: usize) -> Cluster {
 }
 
 /// Salvages after a bit has flipped in the first WAL segment that has this text.
-fn salvage_without(cluster: &mut Cluster, text: &str) -> Salvaged {
-    let node = cluster.nodes.get_mut(&MEMBER).expect("it is a member");
+fn salvage_without(cluster: &mut Cluster, member: MemberId, text: &str) -> Salvaged {
+    let node = cluster.nodes.get_mut(&member).expect("it is a member");
     let mut segments = node.files.iter_mut().filter(|(file, _)| matches!(file, File::Segment(_)));
     let byte = segments.find_map(|(_, bytes)| {
         let at = bytes.windows(text.len()).position(|found| found == text.as_bytes())?;
@@ -44,7 +44,7 @@ fn every_entry_before_the_damage_is_recovered_and_the_rest_is_counted() {
         let intact = cluster.nodes[&MEMBER].salvage(|_| true);
         assert_eq!((intact.state.revision(), intact.at.index), (100, intact.last));
         for revision in [100, 60, 2] {
-            let salvaged = salvage_without(&mut cluster, &format!("value-{revision:03}"));
+            let salvaged = salvage_without(&mut cluster, MEMBER, &format!("value-{revision:03}"));
             assert_eq!(salvaged.state.revision(), revision - 1, "of {size} members");
             assert_eq!((salvaged.last, salvaged.is_end_lost), (intact.last, false));
             assert_eq!(salvaged.damage.len(), 1);
@@ -53,8 +53,19 @@ fn every_entry_before_the_damage_is_recovered_and_the_rest_is_counted() {
 }
 
 #[test]
+fn a_torn_last_record_does_not_cost_the_uncommitted_entries_before_it() {
+    let mut cluster = Cluster::started(3);
+    let leader = cluster.leader().expect("one was elected");
+    put_revision(&cluster.call(leader, put("key", b"committed")));
+    cluster.ask(leader, put("key", b"intact"));
+    cluster.ask(leader, put("key", b"torn"));
+    let salvaged = salvage_without(&mut cluster, leader, "torn");
+    assert_eq!((salvaged.state.revision(), salvaged.last), (3, salvaged.at.index.next()));
+}
+
+#[test]
 fn damage_that_the_checkpoint_covers_costs_nothing() {
-    let salvaged = salvage_without(&mut written(3, 2_000), "QREC");
+    let salvaged = salvage_without(&mut written(3, 2_000), MEMBER, "QREC");
     assert_eq!((salvaged.state.revision(), salvaged.last), (100, salvaged.at.index));
     assert_eq!(salvaged.damage.len(), 1);
 }
