@@ -1,7 +1,8 @@
-//! A TCP relay in front of a member, which breaks its first connection.
+//! TCP relays in front of a member, which break a connection or hold a request back.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use crate::cluster::Member;
@@ -23,6 +24,64 @@ pub(crate) fn breaking_after(bytes: u64, member: &Member) -> String {
                 scope.spawn(|| pass(&client, &server, u64::MAX));
                 pass(&server, &client, limit);
             });
+        }
+    });
+    url
+}
+
+/// Returns its URL. It calls `before` when a client first sends `marker`, and then passes the request on.
+/// If `before` returns false, the connection ends instead of delivering the response.
+pub(crate) fn intercepting(
+    marker: &'static str,
+    member: &Member,
+    before: impl FnOnce() -> bool + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let (address, before) = (member.client.address.clone(), Arc::new(Mutex::new(Some(before))));
+    let serve = move |client: TcpStream| {
+        let server = TcpStream::connect(&address).expect("the member listens");
+        let responds = Mutex::new(true);
+        let pass = |mut from: &TcpStream, mut to: &TcpStream, goes_on: &dyn Fn(&[u8]) -> bool| {
+            let mut buffer = vec![0; 1 << 16];
+            while let Ok(size @ 1..) = from.read(&mut buffer)
+                && goes_on(&buffer[..size])
+                && to.write_all(&buffer[..size]).is_ok()
+            {}
+            let _closed = to.shutdown(Shutdown::Both);
+        };
+        // A gRPC response begins with a HEADERS frame. Other frames may come before the commit.
+        let has_headers = |mut frames: &[u8]| {
+            while let [_, high, low, kind, ..] = *frames {
+                if kind == 1 {
+                    return true;
+                }
+                frames =
+                    frames.get(9 + usize::from(u16::from_be_bytes([high, low]))..).unwrap_or(&[]);
+            }
+            false
+        };
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                pass(&server, &client, &|it| {
+                    *responds.lock().expect("no thread panics") || !has_headers(it)
+                })
+            });
+            pass(&client, &server, &|bytes| {
+                let is_marked = memchr::memmem::find(bytes, marker.as_bytes()).is_some();
+                if let Some(before) =
+                    before.lock().expect("no thread panics").take_if(|_| is_marked)
+                {
+                    *responds.lock().expect("no thread panics") = before();
+                }
+                true
+            });
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let serve = serve.clone();
+            thread::spawn(move || serve(client));
         }
     });
     url

@@ -270,6 +270,11 @@ impl<'a> Flags<'a> {
         self.matches.get_raw("arguments").into_iter().flatten().map(OsStr::as_bytes).collect()
     }
 
+    /// The values of an argument that need not be text.
+    pub(crate) fn raw(&self, name: &str) -> Vec<&'a OsStr> {
+        self.matches.get_raw(name).into_iter().flatten().collect()
+    }
+
     /// A flag's own value; an empty one is none.
     pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
         self.matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())

@@ -20,6 +20,7 @@ quorractl is a client for Quorra and etcd clusters, with etcdctl's subcommands a
 
 Common subcommands of etcdctl: put, get, del, watch, lease, member, endpoint, snapshot.
 Quorra's own subcommands: init, doctor, top, ui, ls, find, history, undo, backup, restore, import.
+For configuration files and service discovery: config, catalog.
 To list all subcommands, run quorractl --help. For the flags of one, run quorractl get --help.
 ";
 
@@ -43,9 +44,10 @@ const SEE_GLOBAL_OPTIONS: &str =
     "To list the global options, such as --endpoints and --user, run: quorractl options";
 
 /// The exit codes, each with its meaning.
-pub(crate) const EXIT_CODES: [(&str, &[(u8, &str)]); 3] = [
+pub(crate) const EXIT_CODES: [(&str, &[(u8, &str)]); 4] = [
     ("v3 subcommands", &crate::v3::EXIT_CODES),
     ("v2 subcommands and cluster-health", &crate::v2::EXIT_CODES),
+    ("config diff", &crate::v3::config::DIFF_EXIT_CODES),
     (
         "doctor",
         &[
@@ -59,8 +61,8 @@ pub(crate) const EXIT_CODES: [(&str, &[(u8, &str)]); 3] = [
 /// Whether etcdctl and etcdutl have no such subcommand for this API.
 pub(crate) fn is_own(subcommand: &Command, api: Api) -> bool {
     let name = subcommand.get_name();
-    let is_operation =
-        api == Api::V3 && ["backup", "import", "limit", "restore", "upgrade"].contains(&name);
+    let is_operation = api == Api::V3
+        && ["backup", "catalog", "config", "import", "limit", "restore", "upgrade"].contains(&name);
     is_operation
         || ["cert", "init"].contains(&name)
         || insight::commands(api).iter().any(|own| own.get_name() == name)

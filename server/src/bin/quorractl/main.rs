@@ -5,6 +5,7 @@
 //! them all is v3.
 
 mod api;
+mod bulk_txn;
 mod completion;
 mod connect;
 mod endpoints;
@@ -114,6 +115,10 @@ fn run(
     let prints_help = etcdctl_prints_help(&path, &error) && has_valid_flags();
     match group_help(command.clone(), &path).filter(|_| prints_help) {
         Some(help) => Ok(write!(out, "{help}")?),
+        // Its exit code 1 means that there are differences.
+        None if path == ["config", "diff"] => {
+            Err(Failure { code: v3::config::DIFF_TROUBLE, ..refusal(api, &path, &error) })
+        }
         None => Err(refusal(api, &path, &error)),
     }
 }

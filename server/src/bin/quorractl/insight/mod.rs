@@ -64,7 +64,7 @@ pub(crate) fn run(api: Api, verb: &str, flags: &Flags<'_>, out: &mut dyn Write) 
 }
 
 /// Whether the answer is wanted as it came.
-fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
+pub(crate) fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
     match flags.text_or("write-out", &["WRITE_OUT"]) {
         None | Some("simple" | "table") => Ok(false),
         Some("json") => Ok(true),

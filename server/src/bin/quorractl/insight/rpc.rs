@@ -110,7 +110,8 @@ impl Rpc {
         body: &str,
         time: Duration,
     ) -> Result<Value, Miss> {
-        let request: Q = json::read(body.as_bytes()).map_err(Miss::Refused)?;
+        let request: Q = json::read(body.as_bytes())
+            .map_err(|reason| Miss::Refused(Code::InvalidArgument, reason))?;
         let connection = match self.connections.remove(&endpoint.text) {
             Some(kept) => kept,
             None => Connection::open(&endpoint.url, &self.dialer)
@@ -133,11 +134,11 @@ impl Rpc {
 
 fn miss(Status { code, message }: Status) -> Miss {
     match code {
-        _ if message.starts_with("etcdserver: ") => Miss::Refused(message.into()),
+        _ if message.starts_with("etcdserver: ") => Miss::Refused(code, message.into()),
         Code::Unimplemented => Miss::Unserved,
         // A listener for HTTP alone.
         Code::Unknown if message.ends_with("404 Not Found") => Miss::Unserved,
         Code::Unavailable | Code::Canceled => Miss::Broken(message.into()),
-        _ => Miss::Refused(message.into()),
+        _ => Miss::Refused(code, message.into()),
     }
 }

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorra::client::{Client, ClientError, Limits, Request};
 use quorra::grpc::CallError;
+use quorra_net::grpc::{Code, Status};
 use serde_json::{Value, json};
 
 use super::rpc::Rpc;
@@ -55,7 +56,14 @@ pub(super) enum Miss {
     /// It does not know the call.
     Unserved,
     /// In its own words.
-    Refused(String),
+    Refused(Code, String),
+}
+
+/// A failed call, for a caller that decides by its cause.
+pub(super) struct CallFailure {
+    /// The gRPC status, if a member refused the call.
+    pub(super) code: Option<Code>,
+    pub(super) failure: Failure,
 }
 
 impl Source {
@@ -178,18 +186,33 @@ impl Source {
         body: &Value,
         time: Duration,
     ) -> Result<Value, Failure> {
+        self.fail_over(path, body, time).map_err(|error| error.failure)
+    }
+
+    /// Like [`Self::call`], but a refusal keeps its status code.
+    pub(super) fn try_call(&mut self, path: &str, body: &Value) -> Result<Value, CallFailure> {
+        self.fail_over(path, body, ANSWER_TIME)
+    }
+
+    fn fail_over(
+        &mut self,
+        path: &str,
+        body: &Value,
+        time: Duration,
+    ) -> Result<Value, CallFailure> {
         let (mut reasons, body) = (String::new(), body.to_string());
         let first = self.at;
         for turn in 0..self.endpoints.len() {
             let at = (first + turn) % self.endpoints.len();
             let mut outcome = self.ask(at, path, &body, time);
             let is_rejected =
-                matches!(&outcome, Err(Miss::Refused(it)) if CallError::calls_for_login(it));
+                matches!(&outcome, Err(Miss::Refused(_, it)) if CallError::calls_for_login(it));
             if is_rejected && path != LOGIN && self.is_login_due() {
-                self.authenticate()?;
+                self.authenticate().map_err(|failure| CallFailure { code: None, failure })?;
                 outcome = self.ask(at, path, &body, time);
             }
             let endpoint = &self.endpoints[at];
+            let code = if let Err(Miss::Refused(code, _)) = outcome { Some(code) } else { None };
             let text = match outcome {
                 Ok(told) => {
                     self.at = at;
@@ -198,15 +221,15 @@ impl Source {
                 Err(Miss::Unserved) => {
                     format!("{endpoint} is not a Quorra member, or its JSON gateway is disabled")
                 }
-                Err(Miss::Refused(reason)) if reason.ends_with("user name is empty") => {
+                Err(Miss::Refused(_, reason)) if reason.ends_with("user name is empty") => {
                     format!("{reason}: add --user NAME")
                 }
-                Err(Miss::Refused(reason))
+                Err(Miss::Refused(_, reason))
                     if self.lacks_token && reason.ends_with("invalid auth token") =>
                 {
                     NO_TOKEN.to_owned()
                 }
-                Err(Miss::Refused(reason)) => reason,
+                Err(Miss::Refused(_, reason)) => reason,
                 // Whoever writes twice may not know what he has done.
                 Err(Miss::Silent(reason) | Miss::Broken(reason)) if path == WRITE => {
                     format!(
@@ -219,9 +242,12 @@ impl Source {
                 }
             };
             self.at = at;
-            return Err(Failure::new(ERROR, format!("Error: {text}")));
+            return Err(CallFailure {
+                code,
+                failure: Failure::new(ERROR, format!("Error: {text}")),
+            });
         }
-        Err(nobody_answers(&reasons))
+        Err(CallFailure { code: None, failure: nobody_answers(&reasons) })
     }
 
     fn ask(&mut self, at: usize, path: &str, body: &str, time: Duration) -> Result<Value, Miss> {
@@ -259,11 +285,16 @@ impl Source {
             _ => Miss::Broken(connect::describe(&error)),
         })?;
         let told: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let code = match Status::read(told["code"].to_string().as_bytes(), b"") {
+            // A proxy refuses a large request with this status, and a member with this code.
+            _ if answer.status == 413 => Code::InvalidArgument,
+            status => status.err().map_or(Code::Unknown, |status| status.code),
+        };
         match (answer.status, told["message"].as_str().or_else(|| told["error"].as_str())) {
             (200, _) if told.is_object() => Ok(told),
             (404, _) if path.contains("/quorra/") => Err(Miss::Unserved),
-            (_, Some(reason)) => Err(Miss::Refused(reason.to_owned())),
-            (_, None) => Err(Miss::Refused(answer.text().trim().to_owned())),
+            (_, Some(reason)) => Err(Miss::Refused(code, reason.to_owned())),
+            (_, None) => Err(Miss::Refused(code, answer.text().trim().to_owned())),
         }
     }
 }

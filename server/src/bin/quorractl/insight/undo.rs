@@ -4,6 +4,7 @@
 //! changes a key meanwhile loses nothing. The undoing is a change like any other, and can be undone.
 
 mod backup;
+mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -11,19 +12,21 @@ use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Command};
 use quorra::shell;
+use quorra_net::grpc::Code;
 use serde_json::{Value, json};
 
+use self::write::{Done, carry_out};
 use super::source::{Source, decoded, encoded, list, number};
 use super::{ERROR, WARNING, history, only, wants_json};
 use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
 use crate::restore_point::{self, key_file_flag, metadata_flag, series_flag};
+use crate::v3::request_bytes_max;
 use crate::{endpoints, go};
 
-/// Keys of one transaction, and what they may have in bytes: servers take a little more than a megabyte.
+/// The keys of one read, and of one transaction if they do not all fit into one.
 const BATCH: usize = 50;
-const BATCH_BYTES: usize = 512 << 10;
 /// How many of the keys to be deleted are shown before the question.
 const SHOWN_KEYS: usize = 20;
 const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored. If there is a backup, use --from-backup";
@@ -33,7 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
 Without --rev, --ago or --to-time, undo reverts the last change of KEY. It can go back to the last \
-compaction, and with --from-backup to any point of a backup. At the end it prints the command that reverses the change.
+compaction, and with --from-backup to any point of a backup. At the end it prints the command that reverses the change. \
+Up to about 4,000 keys are reverted in one revision. undo warns if it needs several.
 
 A key that had a lease is restored only if it still has the same lease. With --prefix, a key that is \
 attached to a live lease is never deleted, because it may be a lock. Skipped keys are listed, and the \
@@ -111,7 +115,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     }
     let done = match is_dry {
         true => Done { written: steps.iter().collect(), ..Done::default() },
-        false => carry_out(&mut source, &steps),
+        false => carry_out(&mut source, &steps, (key, present), request_bytes_max(flags)?),
     };
     let folders = by_folder(&done.written);
     if is_dry {
@@ -137,7 +141,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let folders = folders.iter().map(|(folder, (back, deleted))| json!({ "folder": encoded(folder), "put_back": back, "deleted": deleted }));
     let told = json!({
         "revision": revision, "dry_run": is_dry, "reverse": reverse, "put_back": back, "deleted": deleted,
-        "leased": leased.len(), "folders": Value::from_iter(folders),
+        "split": done.is_split, "leased": leased.len(), "folders": Value::from_iter(folders),
         "left": Value::from_iter(leased.iter().map(|(key, _)| encoded(key))),
         "changed_meanwhile": Value::from_iter(done.lost.iter().map(|step| encoded(&step.key))),
     });
@@ -233,43 +237,6 @@ fn by_folder<'a>(steps: &[&'a Reversal]) -> BTreeMap<&'a [u8], (usize, usize)> {
     folders
 }
 
-/// What has come of it.
-#[derive(Default)]
-struct Done<'a> {
-    written: Vec<&'a Reversal>,
-    /// Somebody has changed them meanwhile.
-    lost: Vec<&'a Reversal>,
-    /// Why the others were not tried.
-    failure: Option<Failure>,
-}
-
-fn carry_out<'a>(source: &mut Source, steps: &'a [Reversal]) -> Done<'a> {
-    let mut done = Done::default();
-    for batch in batches(steps) {
-        match write(source, batch) {
-            Ok(true) => done.written.extend(batch),
-            Err(failure) if !failure.message.contains("too many operations") => {
-                done.failure = Some(failure);
-                return done;
-            }
-            // Where one has changed meanwhile, or the server takes fewer, each goes by itself.
-            Ok(false) | Err(_) => {
-                for step in batch {
-                    match write(source, std::slice::from_ref(step)) {
-                        Ok(true) => done.written.push(step),
-                        Ok(false) => done.lost.push(step),
-                        Err(failure) => {
-                            done.failure = Some(failure);
-                            return done;
-                        }
-                    }
-                }
-            }
-        }
-    }
-    done
-}
-
 /// The present revision.
 fn present(source: &mut Source, key: &[u8]) -> Result<i64, Failure> {
     // The empty prefix is no key: this is the first one below it.
@@ -292,23 +259,6 @@ fn look(source: &mut Source, call: &str, asked: &Value, present: i64) -> Result<
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-}
-
-/// Parts of what is to be done that a transaction can hold.
-fn batches(steps: &[Reversal]) -> Vec<&[Reversal]> {
-    let (mut batches, mut rest) = (Vec::new(), steps);
-    while !rest.is_empty() {
-        let mut bytes = 0;
-        let fits = |step: &&Reversal| {
-            bytes += step.key.len() * 2 + step.then.as_ref().map_or(0, Vec::len);
-            bytes <= BATCH_BYTES
-        };
-        let count = rest.iter().take(BATCH).take_while(fits).count().max(1);
-        let (batch, behind) = rest.split_at(count);
-        batches.push(batch);
-        rest = behind;
-    }
-    batches
 }
 
 /// The revision to go back to.
@@ -444,9 +394,10 @@ fn read(source: &mut Source, keys: &[Vec<u8>], revision: i64) -> Result<Vec<Valu
     if let [_, .., last] = keys {
         asked["range_end"] = encoded(&[last, &[0][..]].concat()).into();
     }
-    let told = source.call("kv/range", &asked).map_err(|failure| {
-        let is_compacted = failure.message.contains("has been compacted");
-        if is_compacted { Failure::new(ERROR, TOO_LONG_AGO) } else { failure }
+    let told = source.try_call("kv/range", &asked).map_err(|error| match error.code {
+        // The revision is not in the future, so it has been compacted.
+        Some(Code::OutOfRange) => Failure::new(ERROR, TOO_LONG_AGO),
+        _ => error.failure,
     })?;
     let found = BTreeMap::from_iter(list(&told["kvs"]).iter().map(|it| (decoded(&it["key"]), it)));
     let end = found.keys().next_back().filter(|_| told["more"] == true);
@@ -472,42 +423,9 @@ fn plan(key: Vec<u8>, is_prefix: bool, now: &Value, then: &Value) -> Plan {
     }
 }
 
-/// Whether it was done: nobody has changed any of them meanwhile.
-fn write(source: &mut Source, steps: &[Reversal]) -> Result<bool, Failure> {
-    let compare = steps.iter().map(|step| {
-        json!({ "key": encoded(&step.key), "target": "MOD", "mod_revision": step.now.to_string() })
-    });
-    let success = steps.iter().map(|step| match &step.then {
-        Some(value) => {
-            let (key, lease) = (encoded(&step.key), step.lease.to_string());
-            json!({ "request_put": { "key": key, "value": encoded(value), "lease": lease } })
-        }
-        None => json!({ "request_delete_range": { "key": encoded(&step.key) } }),
-    });
-    let asked = json!({
-        "compare": Value::from_iter(compare), "success": Value::from_iter(success),
-    });
-    source.call("kv/txn", &asked).map(|told| told["succeeded"] == true)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_transaction_holds_what_servers_take() {
-        let step =
-            |bytes| Reversal { key: b"k".to_vec(), now: 1, then: Some(vec![0; bytes]), lease: 0 };
-        let counts =
-            |steps: &[Reversal]| batches(steps).iter().map(|it| it.len()).collect::<Vec<_>>();
-        assert_eq!(
-            counts(&[step(1 << 20), step(300 << 10), step(100 << 10), step(200 << 10)]),
-            [1, 2, 1]
-        );
-        let many: Vec<_> = (0..120).map(|_| step(1)).collect();
-        assert_eq!(counts(&many), [50, 50, 20]);
-        assert!(counts(&[]).is_empty());
-    }
 
     #[test]
     fn a_key_becomes_what_it_was_unless_it_is() {

@@ -117,7 +117,7 @@ impl Client {
         let settings = Settings {
             dialer: dialer(flags, tls)?,
             command_timeout: seconds(flags, "command-timeout", 5)?,
-            request_bytes_max: bytes(flags, "max-request-bytes", REQUEST_BYTES_MAX)?,
+            request_bytes_max: request_bytes_max(flags)?,
             user: user.transpose()?,
             debug: flags.bool_or("debug", "DEBUG").map_err(wrong)?.unwrap_or_default(),
         };
@@ -163,6 +163,11 @@ fn dialer(flags: &Flags<'_>, tls: Option<quorra::tls::ClientTls>) -> Result<Dial
         keepalive_timeout: seconds(flags, "keepalive-timeout", 6)?,
         message_bytes_max: bytes(flags, "max-recv-bytes", i32::MAX as usize)?,
     })
+}
+
+/// The size of the largest request that is sent.
+pub(crate) fn request_bytes_max(flags: &Flags<'_>) -> Result<usize, Failure> {
+    bytes(flags, "max-request-bytes", REQUEST_BYTES_MAX)
 }
 
 /// The duration that a flag or its variable gives.

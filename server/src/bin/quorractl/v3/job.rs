@@ -1,6 +1,6 @@
-//! Stops the command of `lock`, with all processes that it has started.
+//! Stops the command of `lock` or `catalog register`, with all processes that it has started.
 //!
-//! The command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it. Its
+//! `lock`'s command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it. Its
 //! processes are therefore found by their parents, in `/proc`.
 
 use std::convert::Infallible;
@@ -34,13 +34,15 @@ pub(super) fn adopt_orphans() {
 
 /// Collects the adopted processes that have exited.
 pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
+    reap_orphans_except(|pid| own_children.contains(&pid)).await
+}
+
+/// The same for a caller whose own children change.
+pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         while exits.recv().await.is_some() {
             for process in processes().unwrap_or_default() {
-                if process.has_exited
-                    && process.parent == getpid()
-                    && !own_children.contains(&process.id)
-                {
+                if process.has_exited && process.parent == getpid() && !is_own(process.id) {
                     let _gone = waitpid(Some(process.id), WaitOptions::NOHANG);
                 }
             }

@@ -7,9 +7,11 @@
 mod alarm;
 mod auth;
 mod backup;
+mod catalog;
 mod check;
 mod client;
 mod compaction;
+pub(crate) mod config;
 mod defrag;
 mod del;
 mod downgrade;
@@ -17,6 +19,7 @@ mod elect;
 mod endpoint;
 mod get;
 mod hashkv;
+mod hook;
 mod import;
 mod job;
 mod keep_alive;
@@ -27,11 +30,14 @@ mod member;
 mod migrate;
 mod move_leader;
 mod named;
+mod options;
 mod print;
 mod put;
 mod range;
 mod replace;
+mod report;
 mod restore;
+mod revision_reader;
 mod role;
 pub(crate) mod sentinel;
 mod session;
@@ -48,7 +54,7 @@ use std::io::Write;
 
 use clap::Command;
 
-pub(crate) use self::client::wait;
+pub(crate) use self::client::{request_bytes_max, wait};
 pub(crate) use self::range::prefix_end;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
@@ -83,8 +89,10 @@ const VERBS: &[Verb] = &[
     (alarm::command, alarm::run),
     (auth::command, auth::run),
     (backup::command, backup::run),
+    (catalog::command, catalog::run),
     (check::command, check::run),
     (compaction::command, compaction::run),
+    (config::command, config::run),
     (defrag::command, defrag::run),
     (del::command, del::run),
     (downgrade::command, downgrade::run),

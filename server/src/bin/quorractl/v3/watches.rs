@@ -39,6 +39,8 @@ pub(super) struct Watches {
     needs_leader: bool,
     /// The token was rejected, or may have ended with the last stream.
     needs_login: bool,
+    /// Whether a broken stream is replaced without telling the caller.
+    resumes: bool,
 }
 
 impl Watches {
@@ -56,12 +58,19 @@ impl Watches {
             curious: false,
             needs_leader: false,
             needs_login: false,
+            resumes: true,
         }
     }
 
     /// None yet; they end when nobody leads.
     pub(super) fn under_leader(client: &Client) -> Self {
         Self { needs_leader: true, ..Self::new(client) }
+    }
+
+    /// Like [`Self::under_leader`], but a broken stream is an error, and each watch's confirmation is
+    /// returned. This is for callers that must notice a restored cluster.
+    pub(super) fn without_resuming(client: &Client) -> Self {
+        Self { resumes: false, ..Self::under_leader(client) }
     }
 
     /// Begins a watch, and gives it an id.
@@ -132,6 +141,13 @@ impl Watches {
                 Err(status) if self.client.login_may_help(&status.message) => {
                     self.needs_login = true;
                 }
+                Ok(None) | Err(_) if !self.resumes => {
+                    self.client.pass_over(self.at);
+                    return Err(CallError::Refused(Status::new(
+                        Code::Unavailable,
+                        "the watch broke",
+                    )));
+                }
                 Err(status) if !self.may_retry(&status) => return Err(CallError::Refused(status)),
                 // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
                 Ok(None) | Err(_) => {
@@ -177,7 +193,7 @@ impl Watches {
                 None => watch.start_revision = watch.start_revision.max(revision + 1),
             }
         }
-        (!told.created || !told.events.is_empty()).then_some((id, told))
+        (!self.resumes || !told.created || !told.events.is_empty()).then_some((id, told))
     }
 }
 

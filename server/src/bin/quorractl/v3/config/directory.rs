@@ -1,0 +1,113 @@
+//! Reads a directory into [`Files`], and writes them to a new one.
+
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use walkdir::WalkDir;
+
+use super::tree::{self, BadName, Files};
+use crate::v3::revision_reader::BYTES_MAX;
+
+pub(super) const PRIVATE_FILE: u32 = 0o600;
+pub(super) const PRIVATE_DIRECTORY: u32 = 0o700;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error("{0:?}: {1}")]
+    Io(PathBuf, io::Error),
+    #[error("{0:?} is a symbolic link or a special file. Replace it with a copy, or remove it")]
+    NotRegular(PathBuf),
+    #[error("{0:?} {1}. Rename it")]
+    Name(PathBuf, BadName),
+    #[error("with {:?}, the files exceed the limit of {} MiB", .0, BYTES_MAX >> 20)]
+    TooLarge(PathBuf),
+    #[error("{0:?} is not empty. Give a new or empty directory")]
+    NotEmpty(PathBuf),
+}
+
+/// Adds the path to an I/O error.
+pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> FileError {
+    move |error| FileError::Io(path.to_owned(), error)
+}
+
+/// The path of one of the [`Files`].
+pub(super) fn path_of(root: &Path, name: &[u8]) -> PathBuf {
+    root.join(OsStr::from_bytes(name))
+}
+
+/// All files below `root`, except for `.git`. Anything unreadable is an error, or its key would be pruned.
+pub(super) fn read(root: &Path) -> Result<Files, FileError> {
+    // `root` may be a link that is switched to another checkout during the read.
+    let root = &fs::canonicalize(root).map_err(at(root))?;
+    fs::read_dir(root).map_err(at(root))?;
+    let (mut files, mut room) = (Files::new(), BYTES_MAX);
+    let entries = WalkDir::new(root).min_depth(1).into_iter();
+    for entry in entries.filter_entry(|entry| entry.file_name() != ".git") {
+        let entry = entry.map_err(|error| at(root)(error.into()))?;
+        let path = entry.path();
+        if entry.file_type().is_dir() {
+            continue;
+        } else if !entry.file_type().is_file() {
+            return Err(FileError::NotRegular(path.into()));
+        }
+        let name = path.strip_prefix(root).expect("the walk began there").as_os_str().as_bytes();
+        tree::check(name).map_err(|reason| FileError::Name(path.into(), reason))?;
+        let mut content = Vec::new();
+        let file = File::open(path).map_err(at(path))?;
+        let size = file.take(room as u64).read_to_end(&mut content).map_err(at(path))?;
+        room =
+            room.checked_sub(name.len() + size).ok_or_else(|| FileError::TooLarge(path.into()))?;
+        files.insert(Bytes::copy_from_slice(name), content.into());
+    }
+    Ok(files)
+}
+
+/// Writes private files to a new or empty directory. After an error, it is left empty.
+pub(super) fn export(root: &Path, files: &Files) -> Result<(), FileError> {
+    let mut directories = DirBuilder::new();
+    directories.recursive(true).mode(PRIVATE_DIRECTORY).create(root).map_err(at(root))?;
+    if fs::read_dir(root).map_err(at(root))?.next().is_some() {
+        return Err(FileError::NotEmpty(root.into()));
+    }
+    let written = files.iter().try_for_each(|(name, content)| {
+        let path = path_of(root, name);
+        directories.create(path.parent().unwrap_or(root)).map_err(at(&path))?;
+        create(&path, content).map(drop).map_err(at(&path))
+    });
+    // Applying half an export with --prune would delete the other half.
+    written.inspect_err(|_| {
+        for name in files.keys() {
+            let _reported = remove(&path_of(root, tree::parents(name).next().unwrap_or(name)));
+        }
+    })
+}
+
+/// Writes a new, private file.
+pub(super) fn create(path: &Path, content: &[u8]) -> io::Result<File> {
+    let mut file = File::options().write(true).create_new(true).mode(PRIVATE_FILE).open(path)?;
+    file.write_all(content)?;
+    Ok(file)
+}
+
+/// Removes a file, a link or a directory, if it exists.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match metadata(path)? {
+        Some(found) if found.is_dir() => fs::remove_dir_all(path),
+        Some(_) => fs::remove_file(path),
+        None => Ok(()),
+    }
+}
+
+/// What is at `path`, without following a link.
+pub(super) fn metadata(path: &Path) -> io::Result<Option<fs::Metadata>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match fs::symlink_metadata(path) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        found => found.map(Some),
+    }
+}

@@ -1,0 +1,223 @@
+//! Reads what a render asks for, all at one revision, and remembers it for the watch.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorra_net::grpc::Code;
+use quorra_net::proto::KeyValue;
+
+use super::retention::{Gap, Kept, Retention};
+use crate::v3::catalog::record::{self, Catalog, Instances, Invalid};
+use crate::v3::client::{CallError, Client, wait};
+use crate::v3::revision_reader::{Position, Query, ReadError, RevisionReader, Triggers, explain};
+
+/// Each query is a request and a watch.
+const QUERIES_MAX: usize = 10_000;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InputError {
+    #[error("cannot log in: {}", explain(.0))]
+    Login(CallError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Name(#[from] Invalid),
+    #[error("the prefix {0:?} must end with a slash")]
+    NoSlash(String),
+    #[error("no key has the prefix {0:?}. To accept that, add --allow-empty")]
+    NoKeys(String),
+    #[error("the service {0:?} has no instances. To accept that, add --allow-empty")]
+    NoInstances(String),
+    #[error("no service is registered under {0:?}. To accept that, add --allow-empty")]
+    NoServices(String),
+    #[error("the template makes more than {QUERIES_MAX} reads. Use tree() instead of key()")]
+    TooManyQueries,
+}
+
+/// The functions of a template share the inputs with the renderer.
+#[derive(Clone)]
+pub(super) struct SharedInputs(Arc<Mutex<Inputs>>);
+
+impl SharedInputs {
+    pub(super) fn new(inputs: Inputs) -> Self {
+        Self(Arc::new(Mutex::new(inputs)))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Inputs> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What one render has read.
+#[derive(Default)]
+struct Round {
+    keys: BTreeMap<Query, Arc<[KeyValue]>>,
+    services: BTreeMap<String, Instances>,
+    has_all_services: bool,
+    warnings: Vec<String>,
+}
+
+pub(super) struct Inputs {
+    client: Client,
+    catalog_prefix: String,
+    allows_empty: bool,
+    is_logged_in: bool,
+    reader: RevisionReader,
+    round: Round,
+    /// When the round began, on the schedule's clock and on the system's.
+    began: (Duration, Instant),
+    /// The queries of the last round.
+    watched: Vec<Query>,
+    last_read: Option<Position>,
+    gap: Gap,
+    retention: Retention,
+}
+
+impl Inputs {
+    pub(super) fn new(client: Client, catalog_prefix: &str, allows_empty: bool) -> Self {
+        Self {
+            reader: RevisionReader::new(&client, None),
+            client,
+            catalog_prefix: catalog_prefix.to_owned(),
+            allows_empty,
+            is_logged_in: false,
+            round: Round::default(),
+            began: (Duration::ZERO, Instant::now()),
+            watched: Vec::new(),
+            last_read: None,
+            gap: Gap::None,
+            retention: Retention::new(allows_empty),
+        }
+    }
+
+    /// The next read chooses a new revision.
+    pub(super) fn begin_round(&mut self, now: Duration) -> Result<(), InputError> {
+        (self.reader, self.began) =
+            (RevisionReader::new(&self.client, None), (now, Instant::now()));
+        if !self.is_logged_in {
+            let endpoint = self.client.pinned();
+            let login = wait(self.client.connect());
+            login.inspect_err(|_| self.client.pass_over(endpoint)).map_err(InputError::Login)?;
+            self.is_logged_in = true;
+        }
+        Ok(())
+    }
+
+    /// Frees what was read, and returns the round's warnings.
+    pub(super) fn end_round(&mut self, is_complete: bool) -> Vec<String> {
+        let Round { keys, services, warnings, .. } = std::mem::take(&mut self.round);
+        self.retention.retain(|name| !is_complete || services.contains_key(name));
+        self.watched = keys.into_keys().collect();
+        warnings
+    }
+
+    /// The revision of the last round, if it has read anything.
+    pub(super) fn revision(&self) -> Option<i64> {
+        self.reader.position().map(|position| position.revision)
+    }
+
+    /// Watches everything that the last round has read, including keys that it did not find.
+    pub(super) fn triggers(&self) -> Triggers {
+        Triggers::new(&self.client, &self.watched, self.reader.position())
+    }
+
+    pub(super) fn note_interruption(&mut self) {
+        self.gap = self.gap.max(Gap::Interruption);
+    }
+
+    /// When removals of instances resume, if they are delayed.
+    pub(super) fn removals_resume(&self) -> Option<Duration> {
+        self.retention.hold_end()
+    }
+
+    pub(super) fn key(&mut self, name: &str) -> Result<Option<KeyValue>, InputError> {
+        Ok(self.read(Query::Key(name.to_owned()))?.first().cloned())
+    }
+
+    /// A key that this round has read, and that has this value.
+    pub(super) fn key_with_value(&self, value: &str) -> Option<Bytes> {
+        let mut pairs = self.round.keys.values().flat_map(|pairs| pairs.iter());
+        pairs.find(|pair| pair.value == value).map(|pair| pair.key.clone())
+    }
+
+    pub(super) fn tree(&mut self, prefix: &str) -> Result<Arc<[KeyValue]>, InputError> {
+        if !prefix.ends_with('/') {
+            return Err(InputError::NoSlash(prefix.to_owned()));
+        }
+        match self.read(Query::Prefix(prefix.to_owned()))? {
+            none if none.is_empty() && !self.allows_empty => Err(InputError::NoKeys(prefix.into())),
+            pairs => Ok(pairs),
+        }
+    }
+
+    pub(super) fn service(&mut self, name: &str) -> Result<Instances, InputError> {
+        let prefix = record::service_prefix(&self.catalog_prefix, name)?;
+        if !self.round.has_all_services && !self.round.services.contains_key(name) {
+            let live = self.read_catalog(prefix)?.remove(name);
+            self.resolve(name, live.unwrap_or_default());
+        }
+        match self.round.services.get(name) {
+            None if !self.allows_empty => Err(InputError::NoInstances(name.to_owned())),
+            instances => Ok(instances.cloned().unwrap_or_default()),
+        }
+    }
+
+    /// The names of all services that have instances to render.
+    pub(super) fn services(&mut self) -> Result<Vec<String>, InputError> {
+        if !self.round.has_all_services {
+            let mut live = self.read_catalog(self.catalog_prefix.clone())?;
+            for name in self.retention.names() {
+                live.entry(name.clone()).or_default();
+            }
+            live.into_iter().for_each(|(name, instances)| self.resolve(&name, instances));
+            self.round.has_all_services = true;
+        }
+        if self.round.services.is_empty() && !self.allows_empty {
+            return Err(InputError::NoServices(self.catalog_prefix.clone()));
+        }
+        Ok(self.round.services.keys().cloned().collect())
+    }
+
+    fn read_catalog(&mut self, prefix: String) -> Result<BTreeMap<String, Instances>, InputError> {
+        let pairs = self.read(Query::Prefix(prefix))?;
+        let Catalog { services, warnings } = Catalog::parse(&self.catalog_prefix, &pairs);
+        self.round.warnings.extend(warnings);
+        Ok(services)
+    }
+
+    fn resolve(&mut self, name: &str, live: Instances) {
+        let (instances, kept) = self.retention.resolve(name, live);
+        self.round.warnings.extend(kept.map(|kept| match kept {
+            Kept::AfterOutage => format!("delaying removals from {name:?} after an outage"),
+            Kept::LastOnes => format!("{name:?} has no instances, so its last ones are kept"),
+        }));
+        if !instances.is_empty() {
+            self.round.services.insert(name.to_owned(), instances);
+        }
+    }
+
+    fn read(&mut self, query: Query) -> Result<Arc<[KeyValue]>, InputError> {
+        if let Some(pairs) = self.round.keys.get(&query) {
+            return Ok(pairs.clone());
+        } else if self.round.keys.len() == QUERIES_MAX {
+            return Err(InputError::TooManyQueries);
+        }
+        let (pairs, position) = wait(self.reader.read(&query)).inspect_err(|error| {
+            self.gap = self.gap.max(match error.code() {
+                // The revision was compacted during the round, or the request itself is wrong.
+                Some(Code::OutOfRange | Code::PermissionDenied) => Gap::Interruption,
+                _ => Gap::Outage,
+            });
+        })?;
+        if self.round.keys.is_empty() {
+            if self.last_read.replace(position).is_some_and(|last| !position.follows(last)) {
+                self.gap = Gap::Outage;
+            }
+            let now = self.began.0 + self.began.1.elapsed();
+            self.retention.advance(now, std::mem::take(&mut self.gap));
+        }
+        Ok(self.round.keys.entry(query).or_insert_with(|| pairs.into()).clone())
+    }
+}

@@ -1,0 +1,123 @@
+//! `catalog register` follows the instance's health, repairs its record, and stops its child last.
+
+use std::fs;
+use std::net::TcpListener;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::background::Background;
+use crate::binaries;
+use crate::cluster::{Cluster, wait_for};
+use crate::config_apply::{check, start, write};
+use crate::config_render::wipe;
+
+const REGISTER: &str = "catalog register web 127.0.0.1:8080 --ttl 10m --check-interval 20ms";
+const KEY: &str = "/skydns/internal/svc/web/127-0-0-1-8080";
+/// Ends with the test's directory at the latest.
+const LOOP: &str = "echo started; while [ -e service ]; do sleep 0.1; done";
+
+fn send(process: &Background, signal: Signal) {
+    kill_process(Pid::from_raw(process.id().cast_signed()).expect("a PID"), signal)
+        .expect("it runs");
+}
+
+fn wait_for_count(process: &Background, text: &str, count: usize) {
+    wait_for(text, || (process.output().matches(text).count() == count).then_some(()));
+}
+
+#[test]
+fn a_record_exists_while_the_checks_pass_and_returns_after_any_loss() {
+    let cluster = &mut Cluster::start("catalog-health", 1);
+    let flags = ["--check-command=test -e up", "--meta=zone=a", "--also={name}/{lease}={address}"];
+    let service = start(cluster, "service", REGISTER, &flags);
+    service.wait_for_text("--check-command failed");
+    check(cluster, "catalog list web", 1, "no instance");
+    write(cluster, "up", "");
+    wait_for_count(&service, "Registered", 1);
+    let record = r#"{"host":"127.0.0.1","port":8080,"ttl":5,"Addr":"127.0.0.1:8080","Metadata":{"zone":"a"}}"#;
+    let also = check(cluster, "get --prefix web/", 0, "\n127.0.0.1:8080\n");
+    let lease: i64 = also.split(['/', '\n']).nth(1).and_then(|it| it.parse().ok()).expect("an ID");
+    let losses = [format!("del {KEY}"), format!("put {KEY} x"), format!("lease revoke {lease:x}")];
+    for (count, loss) in (2..).zip(losses) {
+        check(cluster, &loss, 0, "\n");
+        wait_for_count(&service, "Registered", count);
+        check(cluster, &format!("get {KEY}"), 0, record);
+    }
+    wipe(cluster);
+    wait_for_count(&service, "Registered", 5);
+    check(cluster, "catalog list", 0, "web\n");
+    check(cluster, "catalog list web -w json", 0, r#""metadata":{"zone":"a"}"#);
+    fs::remove_file(cluster.path().join("up")).expect("it exists");
+    service.wait_for_text("Deregistered");
+    check(cluster, "get --from-key / --count-only -w fields", 0, "\"Count\" : 0");
+}
+
+#[test]
+fn an_error_status_and_a_timeout_are_failures() {
+    let cluster = &Cluster::start("catalog-checks", 1);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (silent, member) =
+        (listener.local_addr().expect("bound"), &cluster.members[0].client.address);
+    for (flags, expected) in [
+        (format!("--check-http http://{member}/missing"), "the status is 404"),
+        (format!("--check-http http://{silent} --check-timeout 50ms"), "timed out"),
+        (format!("--check-http http://{member}/health --check-tcp {member}"), "Registered"),
+    ] {
+        start(cluster, "service", &format!("{REGISTER} {flags}"), &[]).wait_for_text(expected);
+    }
+    check(cluster, "catalog register any 127.0.0.1:1", 128, "wildcard");
+    check(cluster, "catalog register Web 127.0.0.1:1", 128, "DNS label");
+}
+
+#[test]
+fn leaving_spares_the_record_of_a_successor() {
+    let cluster = &Cluster::start("catalog-successor", 1);
+    let [mut old, _new] = ["old", "new"].map(|name| {
+        let service = start(cluster, name, REGISTER, &[]);
+        service.wait_for_text("Registered");
+        service
+    });
+    send(&old, Signal::TERM);
+    assert_eq!(old.exit_code(), Some(0));
+    check(cluster, &format!("get {KEY} -w fields"), 0, "\"Version\" : 2");
+}
+
+#[test]
+fn the_child_starts_without_a_cluster_and_is_deregistered_before_it_stops() {
+    let cluster = &mut Cluster::new("catalog-child", 1);
+    let list =
+        format!("{} --endpoints {} catalog list", binaries::quorractl(), cluster.endpoints());
+    let script = format!("trap 'echo hangup' HUP; trap '{list}; exit 7' TERM; {LOOP}");
+    let mut service =
+        start(cluster, "service", REGISTER, &["--drain=0", "--", "sh", "-c", &script]);
+    service.wait_for_text("started");
+    cluster.members[0].start();
+    service.wait_for_text("Registered");
+    send(&service, Signal::HUP);
+    service.wait_for_text("hangup");
+    send(&service, Signal::TERM);
+    assert_eq!(service.exit_code(), Some(7));
+    service.wait_for_text("no instance is registered");
+    check(cluster, &format!("{REGISTER} -- false"), 1, "");
+    check(cluster, "catalog list web", 1, "no instance");
+}
+
+#[test]
+fn no_process_of_the_service_outlives_quorractl() {
+    let cluster = &Cluster::start("catalog-descendants", 1);
+    let stubborn = format!("trap '' TERM; setsid sh -c 'echo $$ >pid; {LOOP}' & wait");
+    let plain = format!("echo $$ >pid; {LOOP}");
+    for (script, signal, code) in [(stubborn, Signal::TERM, Some(137)), (plain, Signal::KILL, None)]
+    {
+        let flags = ["--drain=0", "--stop-timeout=100ms", "--", "sh", "-c", &script];
+        let mut service = start(cluster, "service", REGISTER, &flags);
+        service.wait_for_text("started");
+        service.wait_for_text("Registered");
+        send(&service, signal);
+        assert_eq!(service.exit_code(), code);
+        let pid = fs::read_to_string(cluster.path().join("pid")).expect("it was written");
+        wait_for("the process to exit", || {
+            fs::read_link(format!("/proc/{}/exe", pid.trim())).err()
+        });
+    }
+}
