@@ -10,6 +10,7 @@
 //! without data), recovery, `reactor`. Deliberately absent: any decision about protocol or
 //! consensus.
 
+pub mod atomic_file;
 pub mod backup;
 pub mod bootstrap;
 pub mod client;

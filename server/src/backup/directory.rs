@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use quorra_core::backup::TEMPORARY_SUFFIX;
 use rustix::fs::{Advice, fadvise};
 
 use super::storage::{Fill, Storage};
+use crate::atomic_file::AtomicFile;
 
 /// A file is synced in steps of this size. One large sync would delay a WAL on the same disk.
 const SYNC_BYTES: usize = 1 << 20;
@@ -66,15 +66,11 @@ impl Storage for Directory {
 
     fn create(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {
         // A former leader may still be writing the same piece.
-        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
-        let temporary = self.0.join(format!("{name}.{random:x}{TEMPORARY_SUFFIX}"));
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        let mut out = BufWriter::with_capacity(SYNC_BYTES, Synced(&file));
-        let written = fill(&mut out).and_then(|()| out.flush()).and_then(|()| file.sync_all());
-        written
-            .and_then(|()| fs::rename(&temporary, self.0.join(name)))
-            .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-        File::open(&self.0)?.sync_all()
+        let new = AtomicFile::create(&self.0.join(name), 0o600)?;
+        let mut out = BufWriter::with_capacity(SYNC_BYTES, Synced(new.file()));
+        fill(&mut out).and_then(|()| out.flush())?;
+        drop(out);
+        new.publish()
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 
 use clap::Command;
+use quorra::atomic_file::AtomicFile;
 use quorra::entropy::random_hex;
 use quorra::shell::quote;
 use quorra::tls::Ca;
@@ -126,8 +128,13 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
             ));
         }
         for (side, path) in found {
-            let temporary = path.with_extension(format!("new-{suffix}"));
-            files.add(temporary.clone(), PUBLIC, ca(directory, side)?.renew(&path, days)?);
+            let renewed = ca(directory, side)?.renew(&path, days)?;
+            AtomicFile::remove_abandoned(&path);
+            let temporary = AtomicFile::create(&path, PUBLIC)
+                .and_then(|new| new.file().write_all(renewed.as_bytes()).map(|()| new))
+                .map_err(|error| {
+                    format!("cannot write {}: {error}. Nothing was changed", path.display())
+                })?;
             let old = fs::read(&path)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
             files.add(directory.replaced(&path, &suffix), PUBLIC, old);
@@ -140,7 +147,8 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
     files.write("Repeat the command")?;
     let mut report = String::new();
     for (temporary, path) in renames {
-        fs::rename(temporary, &path)
+        temporary
+            .publish()
             .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
         report += &format!("Renewed {}.\n", path.display());
     }

@@ -38,6 +38,9 @@ for name in server peer; do
 done
 [ -n "$(value PEER_TRUSTED_CA_FILE quorra.env)" ] ||
   fail "$PWD/quorra.env is missing or incomplete. Copy the directory again."
+# A second run waits here, so that two never mix their files.
+exec 9<"${settings%/*}"
+flock 9
 installed=$(identity $settings)
 data=$(value DATA_DIR quorra.env)
 previous=$(value DATA_DIR $settings)
@@ -88,5 +91,6 @@ if [ -n "$installed" ]; then
 fi
 [ ! -e $settings ] || cp -p $settings $settings.orig
 put 640 quorra.env $settings root
+exec 9<&-
 [ $# != 0 ] || systemctl enable --now --no-block quorra
 echo "Installed $(value NAME $settings). Delete $PWD, which holds copies of its keys."

@@ -1,12 +1,12 @@
 //! `snapshot`: etcd's backups, with the flags and the words of etcdctl and etcdutl.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Command;
+use quorra::atomic_file::AtomicFile;
 use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir, salvage};
 use quorra::program;
 use quorra_core::store::bolt::Bolt;
@@ -153,7 +153,7 @@ fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // Unlike other commands it takes as long as it must, unless the flag is given.
     let limit = flags.duration_or("command-timeout", "COMMAND_TIMEOUT", Duration::MAX);
     let limit = limit.map_err(|reason| failed(ERROR, reason))?;
-    let version = publish(path, out, |part| receive(&client, part, limit))?;
+    let version = publish(path, out, |file| receive(&client, file, Path::new(path), limit))?;
     if !version.is_empty() {
         writeln!(out, "Server version {version}")?;
     }
@@ -162,11 +162,8 @@ fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 
 /// Exports the data directory of a stopped member.
 fn save_stopped(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let exported = publish(path, out, |part| {
-        let mut file = create(part)?;
-        let exported = export(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))?;
-        file.sync_all().map_err(|error| unwritten(part, &error))?;
-        Ok(exported)
+    let exported = publish(path, out, |mut file| {
+        export(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))
     })?;
     if exported.unconfirmed_entries > 0 {
         eprintln!(
@@ -180,11 +177,8 @@ fn save_stopped(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write)
 
 /// Exports what is intact of a damaged data directory, or of a set-aside state.
 fn save_salvaged(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let notes = publish(path, out, |part| {
-        let mut file = create(part)?;
-        let notes = salvage(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))?;
-        file.sync_all().map_err(|error| unwritten(part, &error))?;
-        Ok(notes)
+    let notes = publish(path, out, |mut file| {
+        salvage(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))
     })?;
     Ok(notes.iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
@@ -197,36 +191,23 @@ fn wal_dir<'a>(flags: &'a Flags<'_>) -> Option<&'a Path> {
 fn publish<T>(
     path: &str,
     out: &mut dyn Write,
-    write: impl FnOnce(&Path) -> Result<T, Failure>,
+    write: impl FnOnce(&File) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     if is_stream(path) {
         let text = format!("{path} is a device, a pipe or this command's output. Give a file");
         return Err(failed(BAD_ARGUMENTS, text));
     }
-    let part = PathBuf::from(format!("{path}.part"));
-    let written = write(&part).and_then(|written| {
-        fs::rename(&part, path).map_err(|error| {
-            let reason = go::system_error(&error);
-            failed(INTERRUPTED, format!("could not rename {} to {path} ({reason})", part.display()))
-        })?;
-        Ok(written)
-    });
-    let written = written.inspect_err(|_| {
-        // What is not whole is of no use; it may not even be there.
-        let _gone = fs::remove_file(&part);
+    let target = Path::new(path);
+    AtomicFile::remove_abandoned(target);
+    // Whoever reads it reads all keys. The error is etcdctl's.
+    let new = AtomicFile::create(target, 0o600).map_err(|error| {
+        let reason = go::system_error(&error);
+        failed(INTERRUPTED, format!("could not open {path}.part (open {path}.part: {reason})"))
     })?;
+    let written = write(new.file())?;
+    new.publish().map_err(|error| unwritten(target, &error))?;
     writeln!(out, "Snapshot saved at {path}")?;
     Ok(written)
-}
-
-fn create(path: &Path) -> Result<File, Failure> {
-    let mut options = File::options();
-    // Whoever reads it reads all keys.
-    options.write(true).create(true).truncate(true).mode(0o600);
-    options.open(path).map_err(|error| {
-        let (path, reason) = (path.display(), go::system_error(&error));
-        failed(INTERRUPTED, format!("could not open {path} (open {path}: {reason})"))
-    })
 }
 
 fn unwritten(path: &Path, error: &io::Error) -> Failure {
@@ -235,9 +216,13 @@ fn unwritten(path: &Path, error: &io::Error) -> Failure {
 }
 
 /// Writes what the member sends, and says of which release it is.
-fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Failure> {
+fn receive(
+    client: &Client,
+    mut file: &File,
+    path: &Path,
+    limit: Duration,
+) -> Result<String, Failure> {
     let lost = |error: CallError| Failure::of_call(&error, INTERRUPTED, "");
-    let mut file = create(path)?;
     let (mut bytes, mut version) = (0, String::new());
     let streamed = wait(client.within(limit, async {
         let mut call = client.stream("etcdserverpb.Maintenance/Snapshot", &[]).await?;
@@ -250,7 +235,7 @@ fn receive(client: &Client, path: &Path, limit: Duration) -> Result<String, Fail
             bytes += part.blob.len();
             version = part.version;
         }
-        Ok(file.sync_all())
+        Ok(Ok(()))
     }));
     streamed.map_err(lost)?.map_err(|error| unwritten(path, &error))?;
     // Pages, and a checksum behind them.
