@@ -13,7 +13,7 @@ use crate::background::Background;
 use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 use crate::insight::said;
-use crate::skipped;
+use crate::{relay, skipped};
 
 /// Runs until the file `busy` or the test's directory is deleted.
 pub(crate) const JOB: &str =
@@ -248,4 +248,26 @@ fn wait_for_end(child: u32) {
         let stat = fs::read_to_string(format!("/proc/{child}/stat")).ok();
         stat.is_none_or(|it| it.contains(") Z ")).then_some(())
     });
+}
+
+/// The last job's predecessors leave before it has heard that it is in the queue.
+#[test]
+fn the_fencing_token_rises_with_each_holder() {
+    let cluster = Cluster::start("locks-token", 1);
+    let (direct, busy) = (cluster.endpoints(), cluster.path().join("busy"));
+    let (delayed, delay) = relay::delaying_after("job/", &cluster.members[0]);
+    fs::write(&busy, "").expect("the directory is writable");
+    let job = "echo $ETCD_LOCK_REV; while [ -e busy ]; do sleep 0.1; done";
+    let mut jobs = [(1, &direct), (2, &direct), (3, &delayed)].map(|(count, endpoint)| {
+        let line = ["lock", "--ttl=60", "job", "--", "sh", "-c", job];
+        let job = Background::start_at(&cluster, endpoint, &format!("job{count}"), &line);
+        let queued = || said(&direct, "get --prefix job/", 0).matches("job/").count();
+        wait_for("its key", || (queued() == count).then_some(()));
+        job
+    });
+    fs::remove_file(busy).expect("it is there");
+    assert_eq!(jobs[1].exit_code(), Some(0));
+    drop(delay);
+    assert_eq!(jobs[2].exit_code(), Some(0));
+    assert_eq!(jobs.map(|job| job.output()), ["2\n", "5\n", "6\n"]);
 }

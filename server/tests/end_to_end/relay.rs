@@ -1,7 +1,8 @@
-//! TCP relays in front of a member, which break a connection or hold a request back.
+//! TCP relays in front of a member, which break a connection or hold messages back.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -85,4 +86,36 @@ pub(crate) fn intercepting(
         }
     });
     url
+}
+
+/// Returns its URL. Once the client has sent `trigger`, responses wait until the sender is dropped.
+pub(crate) fn delaying_after(trigger: &'static str, member: &Member) -> (String, Sender<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let (address, (delay, released)) = (member.client.address.clone(), channel());
+    thread::spawn(move || {
+        let (client, _) = listener.accept().expect("a connection");
+        let server = TcpStream::connect(&address).expect("the member listens");
+        let sent = Mutex::new(String::new());
+        let sent = || sent.lock().expect("no thread has panicked");
+        let pass = |mut from: &TcpStream, mut to: &TcpStream, inspect: &dyn Fn(&[u8])| {
+            let mut buffer = [0; 4096];
+            while let Ok(count @ 1..) = from.read(&mut buffer) {
+                inspect(&buffer[..count]);
+                let _closed = to.write_all(&buffer[..count]);
+            }
+            let _closed = to.shutdown(Shutdown::Both);
+        };
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                pass(&client, &server, &|it| sent().push_str(&String::from_utf8_lossy(it)));
+            });
+            pass(&server, &client, &|_| {
+                if sent().contains(trigger) {
+                    let _dropped = released.recv();
+                }
+            });
+        });
+    });
+    (url, delay)
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorra_net::proto::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, WatchCreateRequest,
+    RangeRequest, RangeResponse, RequestOp, RequestOpKind, ResponseOpKind, TxnRequest, TxnResponse,
+    WatchCreateRequest,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -66,8 +67,11 @@ pub(super) struct Place {
     pub(super) key: Bytes,
     /// When it was taken.
     pub(super) revision: i64,
-    /// The revision at which it was found to be the first: when it was taken, if it was then.
+    /// The revision at which it was found to be the first: when it was taken, if it was then. Each
+    /// earlier holder's key was deleted by then, so it is higher than theirs.
     pub(super) reached: i64,
+    /// The queue was empty when it was taken.
+    was_first: bool,
 }
 
 impl Place {
@@ -105,16 +109,26 @@ impl Place {
             (granted.id, Instant::now() + Duration::from_secs(granted.ttl.unsigned_abs()));
         let key = Bytes::from(format!("{name}/{lease:x}"));
         let value = Bytes::copy_from_slice(value.as_bytes());
-        let request = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
-        let put: PutResponse = client.ask("etcdserverpb.KV/Put", &request, Kind::Write).await?;
-        let revision = header(put.header.as_ref()).revision;
+        let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
+        let prefix = format!("{name}/");
+        // Only a read in the same transaction shows who was first at the revision of the put.
+        let operations = [RequestOpKind::Put(put), RequestOpKind::Range(first_below(&prefix))];
+        let success = operations.map(|it| RequestOp { request: Some(it) }).into();
+        let request = TxnRequest { success, ..TxnRequest::default() };
+        let entered: TxnResponse = client.ask("etcdserverpb.KV/Txn", &request, Kind::Write).await?;
+        let revision = header(entered.header.as_ref()).revision;
+        let was_first = entered.responses.iter().any(|it| match &it.response {
+            Some(ResponseOpKind::Range(first)) => first.kvs.iter().any(|pair| pair.key == key),
+            _ => false,
+        });
         Ok(Self {
             client: client.clone(),
             lease: KeepAlive::new(client, lease).lasting_until(end),
-            prefix: format!("{name}/"),
+            prefix,
             key,
             revision,
             reached: revision,
+            was_first,
         })
     }
 
@@ -127,15 +141,17 @@ impl Place {
         // The grant's response may have been late, so only a renewal shows how long the lease lasts.
         self.lease.renewed().await.ok_or_else(expired)?;
         let turn = async {
-            let has_waited = wait_for_turn(&self.client, &self.prefix, self.revision).await?;
-            read(&self.client, &self.key).await.map(|own| (has_waited, own))
+            if !self.was_first {
+                wait_for_turn(&self.client, &self.prefix, self.revision).await?;
+            }
+            read(&self.client, &self.key).await
         };
-        let (has_waited, own) = tokio::select! {
+        let own = tokio::select! {
             turn = turn => turn?,
             // The key may still exist after an outage, but that does not make it the first.
             () = self.lease.ended() => return Err(expired()),
         };
-        if has_waited {
+        if !self.was_first {
             self.reached = header(own.header.as_ref()).revision;
         }
         if own.kvs.is_empty() { Err(expired()) } else { Ok(own) }
@@ -213,8 +229,8 @@ async fn watch_deletion(client: &Client, key: &Bytes, start_revision: i64) -> bo
     }
 }
 
-/// Waits until no key is left below a prefix that was created before this revision. Whether there was one.
-async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<bool, CallError> {
+/// Waits until no key is left below a prefix that was created before this revision.
+async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<(), CallError> {
     let last_before = RangeRequest {
         key: Bytes::copy_from_slice(prefix.as_bytes()),
         range_end: prefix_end(prefix.as_bytes()).into(),
@@ -224,12 +240,10 @@ async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<b
         max_create_revision: revision - 1,
         ..RangeRequest::default()
     };
-    let mut has_waited = false;
     loop {
         let answer: RangeResponse =
             client.ask("etcdserverpb.KV/Range", &last_before, Kind::Read).await?;
-        let Some(before) = answer.kvs.first() else { return Ok(has_waited) };
-        has_waited = true;
+        let Some(before) = answer.kvs.first() else { return Ok(()) };
         // If the watch fails, the next read shows what it has missed.
         if !watch_deletion(client, &before.key, header(answer.header.as_ref()).revision).await {
             sleep(PAUSE).await;
@@ -239,13 +253,16 @@ async fn wait_for_turn(client: &Client, prefix: &str, revision: i64) -> Result<b
 
 /// The key that came first below a prefix, if there is any.
 pub(super) async fn front(client: &Client, prefix: &str) -> Result<RangeResponse, CallError> {
-    let request = RangeRequest {
+    client.ask("etcdserverpb.KV/Range", &first_below(prefix), Kind::Read).await
+}
+
+fn first_below(prefix: &str) -> RangeRequest {
+    RangeRequest {
         key: Bytes::copy_from_slice(prefix.as_bytes()),
         range_end: prefix_end(prefix.as_bytes()).into(),
         limit: 1,
         sort_order: ASCEND,
         sort_target: BY_CREATION,
         ..RangeRequest::default()
-    };
-    client.ask("etcdserverpb.KV/Range", &request, Kind::Read).await
+    }
 }
