@@ -1,6 +1,8 @@
 //! `import status`, `finish`, `abort` and `end-watch`. The cluster does the work, so an interrupted
 //! command changes nothing about it, and can be run again.
 
+mod renewals;
+
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -31,6 +33,7 @@ pub(super) fn command() -> Command {
     let finish = "Fence the source, compare both stores, and open this cluster for writes.";
     let abort = "End the import for good, and leave the source writable.";
     let end_watch = "Stop checking the source after finish or abort. Run it when the source is stopped for good.";
+    let force = "End the watch even if clients still renew leases at the source.";
     let dry_run = || boolean("dry-run", "Print what would be done, and change nothing.");
     Command::new("import")
         .about("Show, finish or abort a live import from etcd (--import-from).")
@@ -42,7 +45,7 @@ pub(super) fn command() -> Command {
             ),
             verb("import finish", finish, "").arg(dry_run()),
             verb("import abort", abort, "").arg(dry_run()),
-            verb("import end-watch", end_watch, "").arg(dry_run()),
+            verb("import end-watch", end_watch, "").arg(dry_run()).arg(boolean("force", force)),
         ])
 }
 
@@ -55,6 +58,10 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     if is_dry && path[1] == "finish" && !status.problem.is_empty() {
         let problem = go::visible(&status.problem);
         return Err(failed(ERROR, format!("the import cannot finish: {problem}")));
+    }
+    let shares_leases = status.watching && status.phase == "finished";
+    if path[1] == "end-watch" && shares_leases && !flags.is_set("force") {
+        renewals::check(&client)?;
     }
     if path[1] == "end-watch" && !is_dry {
         status = ask(&client, "end-watch").map_err(Failure::of_admin_call)?;
