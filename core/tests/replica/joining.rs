@@ -1,7 +1,10 @@
 //! A member serves nothing before it has caught up once.
 
+use quorra_core::disk::File;
+use quorra_core::history::Stage;
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Bootstrap, Failure, Read, Replica, Request};
+use quorra_core::store::State;
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member};
 use quorra_core::time::Duration;
@@ -82,4 +85,44 @@ fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
     cluster.wait(|cluster| replica(cluster, id).member().is_some());
     assert_eq!(value_of(&cluster.call(id, range("a", true))), Some(vec![1; 1_000]));
     assert!(replica(&cluster, id).knows_members() && replica(&cluster, id).has_cluster_data());
+}
+
+/// The cluster has no key, like one of version 0.2.0 with a peer secret. Upgraded members would refuse
+/// a member that claims to begin a new history.
+#[test]
+fn a_joining_member_does_not_take_the_first_snapshot_for_its_own_restore() {
+    let (first, id) = (MemberId(1), MemberId(9));
+    let membership = replica(&Cluster::started(1), first).membership().clone();
+    let members = membership.members.values().cloned().collect();
+    let restored = Bootstrap { cluster: membership.cluster, member: first, members };
+    let mut state = State::new(100);
+    state.renew_cluster(membership);
+    let mut writer = state.begin_checkpoint(Bootstrap::FOUNDED_BEHIND).expect("it is idle");
+    let bytes = Vec::from_iter(std::iter::from_fn(|| writer.next_chunk(&mut state))).concat();
+    let mut cluster = Cluster::new(1);
+    let node = cluster.nodes.get_mut(&first).expect("it is there");
+    node.files.insert(File::Checkpoint(1), bytes);
+    node.write(restored.operations());
+    cluster.start_all();
+    assert!(replica(&cluster, first).standing().is_restored());
+
+    pass(&mut cluster, Duration::from_secs(1));
+    let peer_urls = vec!["http://m9:2380".to_string()];
+    let new =
+        Member { id, name: String::new(), peer_urls, client_urls: Vec::new(), is_learner: false };
+    assert!(
+        cluster.call(first, Request::Write(Body::Membership(Change::Add(new)))).outcome.is_ok()
+    );
+    cluster.nodes.insert(id, Cluster::new(1).nodes.into_values().next().expect("it has one node"));
+    let joins = Bootstrap { member: id, members: Vec::new(), ..restored };
+    cluster.recover(id, joins).expect("the first start records that it joins");
+    // Its own write removes that record.
+    for writer in [first, id, id] {
+        cluster.start(id);
+        assert_eq!(replica(&cluster, id).standing().stage, Stage::Open);
+        pass(&mut cluster, Duration::from_secs(3));
+        assert!(cluster.call(writer, put("a", b"1")).outcome.is_ok());
+        assert!(cluster.nodes[&id].files.contains_key(&File::Checkpoint(1)));
+        cluster.kill(id);
+    }
 }

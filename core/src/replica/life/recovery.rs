@@ -69,6 +69,8 @@ pub struct Recovery {
     remembered: Option<Remembered>,
     /// The checkpoint that was loaded, if it is the state that the cluster was restored to.
     restored: Option<Foundation>,
+    /// The members that were restored to it. One that joins later may be sent the same checkpoint.
+    restored_members: Vec<MemberId>,
     alone: bool,
     repairs: bool,
     skips_covered: bool,
@@ -141,6 +143,7 @@ impl Recovery {
             origin,
             remembered: None,
             restored: None,
+            restored_members: Vec::new(),
             alone: false,
             repairs: false,
             skips_covered: false,
@@ -449,6 +452,7 @@ impl Recovery {
             Ok((at, state)) => {
                 let hash = state.hash().filter(|_| at == Bootstrap::FOUNDED_BEHIND);
                 self.restored = hash.map(Foundation::restored);
+                self.restored_members = state.membership().members.keys().copied().collect();
                 let published = Published { at, bytes: file.length };
                 self.begin_replay(state, at, Some(published))
             }

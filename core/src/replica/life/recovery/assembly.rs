@@ -69,8 +69,11 @@ impl Recovery {
         }
         let is_bootstrapped = self.origin.as_ref().is_some_and(Origin::is_founder);
         let tenure = self.tenure(published.is_some());
+        let has_joined = self.origin.as_ref().is_some_and(|origin| !origin.is_founder())
+            || !self.restored_members.contains(&wal.identity().member);
         let beginning = match published {
             _ if !tenure.is_native && life.is_none() => Beginning::OlderVersion,
+            Some(_) if has_joined => Beginning::Unknown,
             Some(_) => self.restored.map_or(Beginning::Unknown, Beginning::Known),
             None if is_bootstrapped || tenure.provenance == Provenance::New => {
                 Beginning::Known(Foundation::EMPTY)
