@@ -25,7 +25,8 @@ impl Replica {
         {
             self.raft.read_index(context);
         }
-        self.storage.complete_inbound(&mut self.raft, &mut self.out, effects);
+        let own = (self.machine.state(), self.machine.applied());
+        self.storage.complete_inbound(own, (&mut self.raft, &mut self.out), effects);
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);
@@ -54,6 +55,9 @@ impl Replica {
         let (now, applied) = (self.now.monotonic, self.machine.applied());
         self.machine.state_mut().v3_mut().revoke_pins(now);
         self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
+        if let Some(index) = self.storage.overruled() {
+            self.stop(StopReason::Overruled(index), effects);
+        }
     }
 
     /// Answers the reads that the applied state is new enough for, as far as a turn's time goes.

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::snapshots::inbound::Taken;
-use super::{Effect, Effects, Message, Replica, Response, StopReason};
+use super::{Effect, Effects, Message, Replica, Response};
 use crate::identity::MemberId;
 use crate::raft::{self, Notice, RoleName};
 
@@ -42,7 +42,8 @@ impl Replica {
                 continue;
             }
             let snapshot = chunk.snapshot;
-            let answer = match self.storage.on_chunk(self.now.monotonic, (from, chunk), effects) {
+            let (now, revision) = (self.now.monotonic, self.state().revision());
+            let answer = match self.storage.on_chunk(now, (from, chunk), revision, effects) {
                 Taken::Whole => continue,
                 Taken::Not(written) => Some(written),
                 Taken::Unusable => None,
@@ -62,7 +63,7 @@ impl Replica {
     fn on_notice(&mut self, notice: Notice, effects: &mut Effects) {
         match notice {
             Notice::Overruled { index, .. } => {
-                return self.stop(StopReason::Overruled(index), effects);
+                return self.storage.on_overruled(index, &self.raft);
             }
             Notice::Leader { leader: Some(leader), .. } => {
                 self.leader_changed_at = Some(self.now.monotonic);

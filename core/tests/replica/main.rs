@@ -12,6 +12,7 @@ mod levels;
 mod losses;
 mod members;
 mod memory;
+mod only_copy;
 mod salvage;
 mod starts;
 

@@ -162,9 +162,10 @@ pub(super) fn reason(reason: StopReason) -> String {
                 .into()
         }
         StopReason::Overruled(index) => format!(
-            "the leader's log conflicts with entries that this member has committed, from index \
-             {}, because other members have lost their data. This data directory may hold the \
-             only copy of those writes. Back it up, then remove this member and add a new one",
+            "the leader's log conflicts with entries that this member has committed, at or before \
+             index {}, because other members have lost their data. This data directory may hold the \
+             only copy of those writes. Export them with \"quorractl snapshot save --data-dir\", \
+             then remove this member and add a new one",
             index.0
         ),
     }

@@ -34,6 +34,8 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct Destination {
     /// The only cluster whose state is taken.
     pub(crate) cluster: ClusterId,
+    /// The v3 revision of the state that it is going to replace.
+    pub(crate) revision: i64,
     /// See [`State::new`].
     pub(crate) slice_keys: usize,
 }
@@ -121,7 +123,7 @@ impl Inbound {
             total: chunk.total,
             received: 0,
             written: 0,
-            stage: Stage::Receiving(Box::default()),
+            stage: Stage::Receiving(Box::new(Verifier::sampling(destination.revision))),
         }
     }
 
@@ -213,6 +215,7 @@ impl Inbound {
     /// Finishes the verification, and gives the file its name. None if the snapshot cannot be used.
     pub(crate) fn complete(
         &mut self,
+        accepts: impl FnOnce(&Remains, Position) -> bool,
         bulk: &mut BulkLane,
         effects: &mut Effects,
     ) -> Option<Remains> {
@@ -220,7 +223,10 @@ impl Inbound {
         let (at, remains) = core::mem::take(&mut **verifier).finish().ok()?;
         let state = remains.placeholder(self.destination.slice_keys);
         let named = SnapshotId { index: at.index, term: at.term };
-        if named != self.snapshot || state.membership().cluster != self.destination.cluster {
+        if named != self.snapshot
+            || state.membership().cluster != self.destination.cluster
+            || !accepts(&remains, at)
+        {
             return None;
         }
         self.stage = Stage::Publishing(Box::new(state));

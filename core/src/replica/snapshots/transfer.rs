@@ -154,14 +154,16 @@ impl Transfers {
         taken
     }
 
-    /// Completes a snapshot that has fully arrived. An error names one that was unusable, and is dropped.
+    /// Completes a snapshot that has fully arrived. An error names one that was unusable or not
+    /// accepted, and is dropped.
     pub(crate) fn complete_inbound(
         &mut self,
+        accepts: impl FnOnce(&Remains, Position) -> bool,
         bulk: &mut BulkLane,
         effects: &mut Effects,
     ) -> Option<Result<Remains, SnapshotId>> {
         let inbound = self.inbound.as_mut().filter(|inbound| inbound.is_founding())?;
-        let outcome = inbound.complete(bulk, effects).ok_or_else(|| inbound.snapshot());
+        let outcome = inbound.complete(accepts, bulk, effects).ok_or_else(|| inbound.snapshot());
         if outcome.is_err() {
             self.drop_inbound(bulk, effects);
         }
@@ -256,7 +258,7 @@ mod tests {
     const LEADER: MemberId = MemberId(1);
 
     const DESTINATION: Destination =
-        Destination { cluster: crate::identity::ClusterId(0), slice_keys: 10 };
+        Destination { cluster: crate::identity::ClusterId(0), revision: 1, slice_keys: 10 };
 
     /// A snapshot of an empty state, in one chunk.
     fn whole(index: u64) -> SnapshotChunk {
@@ -303,7 +305,11 @@ mod tests {
     ) -> Taken {
         let effects = &mut Effects::new();
         let taken = transfers.on_chunk(NOW, (from, chunk), DESTINATION, bulk, effects);
-        assert!(transfers.complete_inbound(bulk, effects).is_none_or(|outcome| outcome.is_ok()));
+        assert!(
+            transfers
+                .complete_inbound(|_, _| true, bulk, effects)
+                .is_none_or(|outcome| outcome.is_ok())
+        );
         taken
     }
 

@@ -11,6 +11,7 @@
 //! mark     slot (512) | slot (512)
 //! slot     magic (8)  number of the note (8)  record (8)  segment (8)  index (8)  member (8)  CRC (4)
 //!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
+//!          zeros, and at byte 400 perhaps a commit index (8) and its CRC (4): see `only_copy`
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -39,6 +40,8 @@ use crate::wal::{Extent, Found, Identity, Mark};
 const SLOT_BYTES: usize = 512;
 /// Where the tenure lies in a slot.
 const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
+/// Where [`Remembered::only_copy`] lies in a slot. Versions before 0.4.0 ignore it.
+const ONLY_COPY_OFFSET: usize = 400;
 /// How long at least lies between two notes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -53,6 +56,8 @@ pub(crate) struct Remembered {
     pub(crate) details: Option<Details>,
     /// None if an older version wrote the note.
     pub(crate) tenure: Option<Tenure>,
+    /// The commit index at which the member found that the leader lacks some of its committed writes.
+    pub(crate) only_copy: Option<Index>,
 }
 
 /// See the module.
@@ -69,7 +74,7 @@ impl Default for Remembered {
     /// There was a log.
     fn default() -> Self {
         let mark = Mark { record: 0, segment: 1, last: Index(0) };
-        Self { number: 0, mark, member: None, details: None, tenure: None }
+        Self { number: 0, mark, member: None, details: None, tenure: None, only_copy: None }
     }
 }
 
@@ -126,6 +131,11 @@ impl Remembered {
             }
             out.put_u32(crc32c(&out));
         }
+        if let Some(index) = self.only_copy {
+            out.resize(ONLY_COPY_OFFSET, 0);
+            out.put_u64(index.0);
+            out.put_u32(crc32c(&out[ONLY_COPY_OFFSET..]));
+        }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
             out.extend(tenure.encode());
@@ -137,6 +147,7 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
+    let only_copy = decode_only_copy(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len()))).ok();
     let mut reader = Reader::new(slot.clone());
     if reader.bytes(MAGIC.len())? != MAGIC[..] {
         return Err(reader.error("the record has an invalid magic number"));
@@ -147,7 +158,13 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
     let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
-    Ok(Remembered { number, mark, member, details, tenure })
+    Ok(Remembered { number, mark, member, details, tenure, only_copy })
+}
+
+fn decode_only_copy(bytes: &Bytes) -> Result<Index, DecodeError> {
+    let mut reader = Reader::new(bytes.clone());
+    let index = Index(reader.u64()?);
+    check_sum(bytes, &mut reader).map(|()| index)
 }
 
 fn decode_details(slot: &[u8], reader: &mut Reader) -> Result<Details, DecodeError> {
@@ -176,6 +193,7 @@ pub(crate) struct Notes {
     /// What the next note will hold.
     details: Details,
     pub(super) tenure: Option<Tenure>,
+    only_copy: Option<Index>,
     is_there: bool,
     is_under_way: bool,
     /// The WAL waits until the newest prepared length is durable.
@@ -191,6 +209,7 @@ impl Notes {
             tenure: Some(tenure),
             newest: Remembered { member: Some(identity.member), ..found.unwrap_or_default() },
             details: Details { cluster: identity.cluster, ..Details::default() },
+            only_copy: found.and_then(|note| note.only_copy),
             is_there: found.is_some(),
             is_under_way: false,
             is_awaited: false,
@@ -201,8 +220,26 @@ impl Notes {
     fn is_due(&self, mark: Mark) -> bool {
         let has_news = mark != self.newest.mark
             || self.newest.details != Some(self.details)
+            || self.newest.only_copy != self.only_copy
             || self.newest.tenure != self.tenure;
         !self.is_under_way && mark.record > 0 && has_news
+    }
+
+    /// See [`Remembered::only_copy`].
+    pub(crate) fn only_copy(&self) -> Option<Index> {
+        self.only_copy
+    }
+
+    /// Sets that, and makes the next note due at once.
+    pub(crate) fn record_only_copy(&mut self, committed: Index) {
+        if self.only_copy.replace(committed) != Some(committed) {
+            self.next_at = Instant(0);
+        }
+    }
+
+    /// Whether the disk has answered the write of a note with that record.
+    pub(crate) fn has_written_only_copy(&self) -> bool {
+        !self.is_under_way && self.newest.only_copy == self.only_copy
     }
 
     /// See [`Details::is_dispensable`].
@@ -243,6 +280,7 @@ impl Notes {
         }
         let (number, details) = (self.newest.number + 1, Some(self.details));
         self.newest = Remembered { number, mark, details, tenure: self.tenure, ..self.newest };
+        self.newest.only_copy = self.only_copy;
         let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
@@ -282,7 +320,14 @@ mod tests {
 
     fn note(number: u64) -> Remembered {
         let mark = Mark { record: 10 * number, segment: 1, last: Index(number) };
-        Remembered { number, mark, member: Some(MemberId(5)), details: None, tenure: None }
+        Remembered {
+            number,
+            mark,
+            member: Some(MemberId(5)),
+            details: None,
+            tenure: None,
+            only_copy: None,
+        }
     }
 
     #[test]

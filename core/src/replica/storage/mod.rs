@@ -9,6 +9,7 @@ pub(super) mod bulk_lane;
 pub(super) mod checkpoints;
 mod log_lane;
 pub(super) mod mark;
+mod only_copy;
 mod outvoted;
 mod read_back;
 mod space;
@@ -48,6 +49,8 @@ pub(super) struct Storage {
     read_back: ReadBack,
     loading: Option<Loading>,
     pub(super) outvoted: Outvoted,
+    /// The member is about to exit, because the leader's log conflicts with its own at this index.
+    overruled_at: Option<Index>,
     notes: Notes,
     space: Space,
     /// The segment that is left so that it can be cut off.
@@ -79,7 +82,8 @@ impl Storage {
             read_back: ReadBack::default(),
             loading: None,
             notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
-            outvoted: Outvoted::default(),
+            outvoted: Outvoted::keeping(parts.remembered.and_then(|note| note.only_copy)),
+            overruled_at: None,
             space: Space::default(),
             leaving: None,
             reset: None,
@@ -118,25 +122,8 @@ impl Storage {
         }
     }
 
-    /// Completes a snapshot that has fully arrived. The leader is told if it is unusable.
-    pub(super) fn complete_inbound(
-        &mut self,
-        raft: &mut Raft,
-        out: &mut raft::Output,
-        effects: &mut Effects,
-    ) {
-        if self.is_held_back(raft) {
-            return;
-        }
-        match (self.transfers.complete_inbound(&mut self.bulk, effects), raft.leader()) {
-            (Some(Ok(remains)), _) => self.read_back.dismantle(remains),
-            (Some(Err(snapshot)), Some(leader)) => raft.chunk_received(leader, snapshot, None, out),
-            _ => {}
-        }
-    }
-
     fn is_held_back(&self, raft: &Raft) -> bool {
-        self.outvoted.holds_back(raft) || self.loading.is_some()
+        self.outvoted.holds_back(raft) || self.loading.is_some() || self.overruled_at.is_some()
     }
 
     /// Continues to load the installed snapshot. Returns its state when that is complete.
@@ -198,7 +185,8 @@ impl Storage {
         (state, applied): (&mut State, Position),
         effects: &mut Effects,
     ) {
-        if self.transfers.inbound().is_some() && !self.transfers.checkpoints.is_writing() {
+        let is_replaced = self.transfers.inbound().is_some() && self.overruled_at.is_none();
+        if is_replaced && !self.transfers.checkpoints.is_writing() {
             self.outvoted.begin(now, raft, (state, applied), &mut self.bulk, effects);
         }
         self.outvoted.advance(state, &mut self.next_read, &mut self.bulk, effects);
@@ -520,15 +508,16 @@ impl Storage {
         self.transfers.on_answer(now, from, snapshot, received, raft);
     }
 
-    /// A part of a snapshot came from the leader.
+    /// A part of a snapshot came from the leader. `revision` is that of this member's state.
     pub(super) fn on_chunk(
         &mut self,
         now: Instant,
         chunk: (MemberId, SnapshotChunk),
+        revision: i64,
         effects: &mut Effects,
     ) -> Taken {
         let cluster = self.log.wal.identity().cluster;
-        let destination = Destination { cluster, slice_keys: self.slice_keys };
+        let destination = Destination { cluster, revision, slice_keys: self.slice_keys };
         self.transfers.on_chunk(now, chunk, destination, &mut self.bulk, effects)
     }
 

@@ -3,7 +3,7 @@
 //! A quorum with another state hash is probably right, but it may also have lost data that only this
 //! member still has. So the state is written to a file in the format of a checkpoint, and read back.
 //! The read-back compares bytes only, because a state that was corrupted in memory does not match its
-//! own hash.
+//! own hash. The same is done for a state that may be the only copy of committed writes (`only_copy`).
 //!
 //! # Invariants
 //! - No snapshot is installed while [`Outvoted::holds_back`] is true.
@@ -41,6 +41,8 @@ pub(crate) struct Outvoted {
     /// Never decreases, so that an outdated listing cannot make a copy overwrite another.
     highest: u64,
     copy: Option<Box<Copying>>,
+    /// Until the commit index passes this one, the state may have writes that the leader lacks.
+    kept_until: Option<Index>,
     /// The applied index of the state that was last set aside.
     saved: Option<Index>,
     /// Why the last attempt has failed.
@@ -74,6 +76,21 @@ impl Sum {
 }
 
 impl Outvoted {
+    /// Begins with what an earlier start has recorded: see [`Self::keep`].
+    pub(crate) fn keeping(kept_until: Option<Index>) -> Self {
+        Self { kept_until, ..Self::default() }
+    }
+
+    /// The state at this commit index must be set aside before a snapshot replaces it.
+    pub(crate) fn keep(&mut self, committed: Index) {
+        self.kept_until = Some(committed);
+    }
+
+    /// Whether the state that a snapshot would replace is set aside.
+    pub(crate) fn is_saved(&self, raft: &Raft) -> bool {
+        self.saved == Some(raft.snapshot_floor())
+    }
+
     /// Takes the numbers of the set-aside states that are on disk now.
     pub(crate) fn note(&mut self, numbers: BTreeSet<u64>) {
         self.highest = self.highest.max(numbers.last().copied().unwrap_or(0));
@@ -81,8 +98,8 @@ impl Outvoted {
     }
 
     fn is_needed(&self, raft: &Raft) -> bool {
-        raft.fenced_at().is_some()
-            && self.saved != Some(raft.snapshot_floor())
+        (raft.fenced_at().is_some() || self.kept_until >= Some(raft.commit_index()))
+            && !self.is_saved(raft)
             && !Bug::DiscardedState.is_planted()
     }
 
@@ -112,7 +129,7 @@ impl Outvoted {
         effects: &mut Effects,
     ) {
         let is_due = self.copy.is_none() && self.is_needed(raft) && now >= self.retry_at;
-        if !is_due || self.is_at_limit(raft) {
+        if !is_due || applied.index < raft.snapshot_floor() || self.is_at_limit(raft) {
             return;
         }
         let Some(writer) = state.begin_checkpoint(applied) else { return };

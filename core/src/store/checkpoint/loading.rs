@@ -30,6 +30,11 @@ impl Verifier {
         Self(Loader { verifies: true, ..Loader::new(SLICE_KEYS) })
     }
 
+    /// The same, and it finds [`Remains::sample`] for this revision.
+    pub(crate) fn sampling(sampled_up_to: i64) -> Self {
+        Self(Loader { sampled_up_to, ..Self::new().0 })
+    }
+
     /// See [`Loader::feed`].
     ///
     /// # Errors
@@ -43,8 +48,9 @@ impl Verifier {
     /// # Errors
     /// See [`Loader::finish`].
     pub fn finish(self) -> Result<(Position, Remains), DecodeError> {
+        let sample = self.0.v3.as_ref().and_then(v3::Loader::sample);
         let (at, state, census) = self.0.complete()?;
-        Ok((at, Remains { state, census }))
+        Ok((at, Remains { state, census, sample }))
     }
 }
 
@@ -53,6 +59,7 @@ impl Verifier {
 pub struct Remains {
     state: State,
     census: v3::Census,
+    sample: Option<(i64, WallTime)>,
 }
 
 impl Remains {
@@ -60,6 +67,16 @@ impl Remains {
     #[must_use]
     pub fn stamp(&self) -> WallTime {
         self.state.stamp()
+    }
+
+    /// The checkpoint's state, without its keys.
+    pub(crate) fn outline(&self) -> &State {
+        &self.state
+    }
+
+    /// The revision and time of the newest v3 change up to the revision of [`Verifier::sampling`].
+    pub(crate) fn sample(&self) -> Option<(i64, WallTime)> {
+        self.sample
     }
 
     /// What stands in for the checkpoint's state while that is loaded.
@@ -85,6 +102,8 @@ pub struct Loader {
     slice_keys: usize,
     /// For a [`Verifier`]: the state has its hash, and is empty otherwise.
     verifies: bool,
+    /// See [`Verifier::sampling`].
+    sampled_up_to: i64,
     /// What was fed and is not yet a whole chunk.
     fed: BytesMut,
     /// See [`Self::adopting`].
@@ -120,6 +139,7 @@ impl Loader {
         Self {
             slice_keys,
             verifies: false,
+            sampled_up_to: 0,
             fed: BytesMut::new(),
             adopts: false,
             buffers: v3::ReadBuffers::default(),
@@ -244,8 +264,11 @@ impl Loader {
         let at = Position { term: Term(reader.u64()?), index };
         let revision = reader.i64()?;
         let v3 = v3::Loader::new(revision, reader.i64()?, version)?;
-        self.v3 =
-            Some(if self.verifies { v3.verifying() } else { v3.with_slices_of(self.slice_keys) });
+        self.v3 = Some(if self.verifies {
+            v3.verifying().sampling(self.sampled_up_to)
+        } else {
+            v3.with_slices_of(self.slice_keys)
+        });
         let particulars = Particulars::read(reader, version)?;
         self.head = Some(Head { at, revision, particulars });
         reader.end()

@@ -146,8 +146,12 @@ impl Store {
     /// When a revision was made, and by whom; none if nothing of it is left.
     #[must_use]
     pub fn authorship(&self, revision: i64) -> Option<Authorship> {
-        let mut slots = self.content.history.slots_of(revision);
-        slots.find_map(|slot| match slot {
+        self.authorships(revision).next()
+    }
+
+    /// The same for each of its operations. They differ only if a live import has copied it in parts.
+    pub(crate) fn authorships(&self, revision: i64) -> impl Iterator<Item = Authorship> {
+        self.content.history.slots_of(revision).filter_map(|slot| match slot {
             Slot::Put(record) => (!record.is_forgotten()).then(|| record.authorship()),
             Slot::Removal(removed) => Some(removed.authorship),
         })

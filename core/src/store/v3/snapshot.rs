@@ -248,6 +248,8 @@ pub struct Loader {
     is_orphaned: bool,
     kept: Kept,
     arena: Arena,
+    sampled_up_to: i64,
+    sample: Option<(i64, WallTime)>,
 }
 
 /// A key of which more changes may come.
@@ -293,6 +295,8 @@ impl Loader {
             is_orphaned: false,
             kept,
             arena: Arena::new(SLICE_KEYS),
+            sampled_up_to: 0,
+            sample: None,
         })
     }
 
@@ -306,6 +310,16 @@ impl Loader {
     #[must_use]
     pub fn verifying(self) -> Self {
         Self { kept: Kept::Places(Census::new(self.compact_revision)), ..self }
+    }
+
+    /// The same, and it finds [`Self::sample`] for this revision.
+    pub(in crate::store) fn sampling(self, sampled_up_to: i64) -> Self {
+        Self { sampled_up_to, ..self }
+    }
+
+    /// The revision and time of the newest change up to that revision whose time is known.
+    pub(in crate::store) fn sample(&self) -> Option<(i64, WallTime)> {
+        self.sample
     }
 
     /// Takes up to which revision nothing superfluous is left, before everything else.
@@ -479,6 +493,11 @@ impl Loader {
         record: &Record,
         tombstone: Option<Authorship>,
     ) -> Result<(), &'static str> {
+        if place.main <= self.sampled_up_to {
+            let by = tombstone.or_else(|| record.is_real().then(|| record.authorship()));
+            let dated = by.filter(|by| by.time.0 > 0).map(|by| (place.main, by.time));
+            self.sample = self.sample.max(dated);
+        }
         match (&mut self.kept, tombstone) {
             (Kept::All(_, placed), Some(by)) => placed.remove(place, record.clone(), by),
             (Kept::All(_, placed), None) => placed.put(place, record.clone()),

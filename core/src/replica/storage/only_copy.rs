@@ -1,0 +1,110 @@
+//! Keeps committed writes that the rest of the cluster has lost, as when a quorum was started from older
+//! copies of its data directories.
+//!
+//! | the leader sends | this member |
+//! | --- | --- |
+//! | entries that conflict with committed ones | records that in the `mark` file, and exits |
+//! | a snapshot that lacks applied writes | records that, and refuses the snapshot |
+//! | any snapshot, once that is recorded | sets its state aside (`outvoted`), and installs it |
+//! | the same, while its WAL holds commands that it cannot apply | exits, because a copy of the state would lack them |
+//!
+//! The record is the member's commit index, and counts until that index advances. A snapshot does not say
+//! which entries led to it, so [`compare`] finds only the losses that have left a trace.
+
+use super::Storage;
+use crate::identity::MemberId;
+use crate::raft::{self, EntryKind, Index, Position, Raft};
+use crate::replica::Effects;
+use crate::store::State;
+use crate::store::checkpoint::Remains;
+
+/// What a snapshot shows about the writes that this member has applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    /// It lacks some of them.
+    Certain,
+    /// It lacks this member's last start. A delayed proposal of an earlier start has the same effect.
+    Likely,
+}
+
+fn compare(
+    member: MemberId,
+    (own, applied): (&State, Position),
+    (snapshot, at): (&Remains, Position),
+) -> Option<Loss> {
+    // A live import may replace the store with an older one.
+    if at.index <= applied.index || own.is_importing() || snapshot.outline().is_importing() {
+        return None;
+    }
+    let theirs = snapshot.outline();
+    let is_rewritten = snapshot.sample().is_some_and(|(revision, time)| {
+        let mut dated = own.v3().authorships(revision).filter(|it| it.time.0 > 0).peekable();
+        dated.peek().is_some() && dated.all(|it| it.time != time)
+    });
+    let goes_back = at.term < applied.term
+        || theirs.revision() < own.revision()
+        || theirs.v2().index() < own.v2().index()
+        || theirs.v3_auth().revision() < own.v3_auth().revision();
+    if is_rewritten || goes_back {
+        return Some(Loss::Certain);
+    }
+    let is_member = theirs.membership().members.contains_key(&member);
+    (is_member && theirs.published_in(member) < own.published_in(member)).then_some(Loss::Likely)
+}
+
+/// Whether the log ends with commands that a former leader may have acknowledged.
+fn has_unconfirmed_commands(raft: &Raft) -> bool {
+    let indexes = raft.commit_index().0 + 1..=raft.last().index.0;
+    indexes.filter_map(|index| raft.entry(Index(index))).any(|it| it.kind != EntryKind::Empty)
+}
+
+impl Storage {
+    /// The leader has committed another entry at this index than this member.
+    pub(in crate::replica) fn on_overruled(&mut self, index: Index, raft: &Raft) {
+        self.notes.record_only_copy(raft.commit_index());
+        self.outvoted.keep(raft.commit_index());
+        self.overruled_at.get_or_insert(index);
+    }
+
+    /// That index, once the record is on disk and the member may exit.
+    pub(in crate::replica) fn overruled(&self) -> Option<Index> {
+        self.overruled_at.filter(|_| self.notes.has_written_only_copy() || !self.has_log())
+    }
+
+    /// Completes a snapshot that has fully arrived. The leader is told if it is unusable, or if this
+    /// member's state must be set aside first. That is decided before the file gets its name, because a
+    /// restart would load it.
+    pub(in crate::replica) fn complete_inbound(
+        &mut self,
+        own: (&State, Position),
+        (raft, out): (&mut Raft, &mut raft::Output),
+        effects: &mut Effects,
+    ) {
+        if self.transfers.inbound().is_none() {
+            return;
+        }
+        let (member, committed) = (self.log.wal.identity().member, raft.commit_index());
+        if self.notes.only_copy() >= Some(committed) && has_unconfirmed_commands(raft) {
+            self.overruled_at.get_or_insert(committed);
+        }
+        if self.is_held_back(raft) {
+            return;
+        }
+        let (is_saved, mut loss) = (self.outvoted.is_saved(raft), None);
+        let accepts = |snapshot: &Remains, at| {
+            loss = compare(member, own, (snapshot, at)).filter(|_| !is_saved);
+            loss.is_none()
+        };
+        match (self.transfers.complete_inbound(accepts, &mut self.bulk, effects), raft.leader()) {
+            (Some(Ok(remains)), _) => self.read_back.dismantle(remains),
+            (Some(Err(snapshot)), Some(leader)) => raft.chunk_received(leader, snapshot, None, out),
+            _ => {}
+        }
+        if loss.is_some() {
+            self.outvoted.keep(committed);
+        }
+        if loss == Some(Loss::Certain) {
+            self.notes.record_only_copy(committed);
+        }
+    }
+}
