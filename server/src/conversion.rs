@@ -17,6 +17,7 @@ pub(crate) fn convert(directory: &mut DataDir, alone: bool) -> Result<(), String
         Contents::Flat => {
             install::discard(directory.target())?;
             let _keeps_etcd_out = etcd::check_unchanged(directory)?;
+            directory.create_member()?;
             install::stage_migration(directory.target())?;
             install::commit(directory.target())?;
             finish(

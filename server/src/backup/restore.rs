@@ -235,27 +235,18 @@ impl Member {
     /// # Errors
     /// Then it holds no member.
     pub fn write(self, config: &Config) -> Result<(), String> {
-        let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-        if check_unused(config)? {
-            install::discard(&paths)?;
-        }
-        let mut directory = DataDir::lock(&config.data_dir, config.wal_dir.as_deref())?;
-        // An empty `member/` would pass for a new member.
-        etcd::install_state(&mut directory, &self.bootstrap, self.point.state)
-            .inspect_err(|_| drop(std::fs::remove_dir(&paths.member)))?;
-        Ok(())
+        check_unused(config)?;
+        let directory = DataDir::lock_for_restore(&config.data_dir, config.wal_dir.as_deref())?;
+        Ok(etcd::install_restored(directory, &self.bootstrap, self.point.state)?)
     }
 }
 
-/// Whether the directory holds the remains of an interrupted restore.
-///
-/// # Errors
-/// If it holds anything else.
-fn check_unused(config: &Config) -> Result<bool, String> {
+/// Refuses a directory that holds more than the remains of an interrupted restore.
+fn check_unused(config: &Config) -> Result<(), String> {
     let (root, paths) = (&config.data_dir, Paths::new(&config.data_dir, config.wal_dir.as_deref()));
     match Contents::of(root, &paths) {
-        Ok(Contents::Empty) => Ok(false),
-        Err(_) if install::is_staged(&paths) => Ok(true),
+        Ok(Contents::Empty) => Ok(()),
+        Err(_) if install::is_staged(&paths) => Ok(()),
         Err(error) => Err(error.into()),
         Ok(_) => Err(format!(
             "{} already holds a member, and nothing was changed. Stop the member and move that \

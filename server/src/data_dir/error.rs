@@ -39,7 +39,8 @@ impl fmt::Display for DataDirError {
             ),
             Self::Locked(path) => write!(
                 f,
-                "{} is in use by another process. Stop that process, or use another --data-dir",
+                "{} is in use by another process. Stop that process, or use another --data-dir. On a \
+                 network volume, it may run on another host",
                 path.display()
             ),
             Self::Incarnation(path) => write!(

@@ -1,14 +1,24 @@
 //! Keeps other processes out of a data directory.
 //!
-//! The directories themselves are locked with `flock`, so no lock file outlives the process.
+//! The directories are locked with `flock`, which is all that versions 0.2.0 and 0.3.0 do. NFS and FUSE do
+//! not pass a directory's lock on to other hosts, so a regular file is locked as well.
+//!
+//! That file lies in `member/`, `proxy/` or a `--wal-dir`, and never in the data directory itself. Without
+//! `member/` that must be empty, or `snapshot restore` of etcd and of earlier versions would refuse it.
 
-use std::fs::{File, TryLockError};
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorra_core::disk::DiskFailure;
 
 use super::error::{DataDirError, at};
+use crate::disk::failure_of;
 
+/// It is always empty. Only its lock has a meaning.
+pub(super) const LOCK_FILE: &str = "quorra.lock";
 /// The file that version 0.1.0 locks.
 pub(super) const FLAT_LOCK: &str = "lock";
 
@@ -25,7 +35,14 @@ pub(crate) enum Access {
 #[derive(Debug)]
 pub(crate) struct Lock {
     access: Access,
-    held: Mutex<Vec<File>>,
+    held: Mutex<Vec<Held>>,
+}
+
+#[derive(Debug)]
+struct Held {
+    file: File,
+    /// A lock file that was created here. It is removed again, so that a refused start changes nothing.
+    created: Option<PathBuf>,
 }
 
 impl Lock {
@@ -33,33 +50,96 @@ impl Lock {
     pub(crate) fn new(root: &Path, access: Access) -> Result<Self, DataDirError> {
         let lock = Self { access, held: Mutex::default() };
         lock.add(root)?;
-        if root.join(FLAT_LOCK).exists() {
-            lock.add(&root.join(FLAT_LOCK)).map_err(|error| match error {
-                DataDirError::Locked(_) => DataDirError::Locked(root.to_path_buf()),
-                other => other,
-            })?;
-        }
+        lock.add_existing(root, FLAT_LOCK)?;
         Ok(lock)
     }
 
-    /// Locks another directory or file, unless it is locked here already.
-    pub(super) fn add(&self, path: &Path) -> Result<(), DataDirError> {
-        let file = at(path, File::open(path))?;
-        let identity = |file: &File| file.metadata().ok().map(|it| (it.dev(), it.ino()));
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.iter().any(|other| identity(other) == identity(&file)) {
-            return Ok(());
+    /// Locks another directory against processes of this host.
+    pub(super) fn add(&self, directory: &Path) -> Result<(), DataDirError> {
+        self.hold(directory, directory, at(directory, File::open(directory))?, false).map(drop)
+    }
+
+    /// Locks a directory against other hosts. A reader never creates the file, because the volume may
+    /// be read-only. Returns whether this call has taken the lock.
+    pub(crate) fn add_file_in(&self, directory: &Path) -> Result<bool, DataDirError> {
+        let path = directory.join(LOCK_FILE);
+        if self.access == Access::Shared {
+            return self.add_existing(directory, LOCK_FILE);
+        }
+        match File::options().write(true).create_new(true).mode(0o600).open(&path) {
+            Ok(file) => {
+                // The member's user must be able to open what an interrupted command of root leaves.
+                let _not_root = directory
+                    .metadata()
+                    .and_then(|it| fchown(&file, Some(it.uid()), Some(it.gid())));
+                self.hold(directory, &path, file, true)
+            }
+            Err(error) if error.kind() == ErrorKind::AlreadyExists || path.exists() => {
+                self.hold(directory, &path, at(&path, self.open(&path))?, false)
+            }
+            // Only a running member can free space.
+            Err(error) if failure_of(&error) == DiskFailure::Full => {
+                log::warn!(
+                    "cannot create {}: {error}. Until the next start, only processes of this host are \
+                     kept out of the data directory",
+                    path.display()
+                );
+                Ok(false)
+            }
+            Err(error) => at(&path, Err(error)),
+        }
+    }
+
+    /// Leaves the lock files in place, for readers and for a start on a full disk.
+    pub(crate) fn keep_files(&self) {
+        self.held().iter_mut().for_each(|held| held.created = None);
+    }
+
+    fn add_existing(&self, directory: &Path, name: &str) -> Result<bool, DataDirError> {
+        let path = directory.join(name);
+        match self.open(&path) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) => {
+                Ok(false)
+            }
+            file => self.hold(directory, &path, at(&path, file)?, false),
+        }
+    }
+
+    /// NFS grants an exclusive lock only on a file that is open for writing.
+    fn open(&self, path: &Path) -> io::Result<File> {
+        File::options().read(true).write(self.access == Access::Exclusive).open(path)
+    }
+
+    /// Returns false if the file is locked here already.
+    fn hold(
+        &self,
+        directory: &Path,
+        path: &Path,
+        file: File,
+        is_new: bool,
+    ) -> Result<bool, DataDirError> {
+        let identity = |found: io::Result<fs::Metadata>| found.ok().map(|it| (it.dev(), it.ino()));
+        let (own, mut held) = (identity(file.metadata()), self.held());
+        if held.iter().any(|other| identity(other.file.metadata()) == own) {
+            return Ok(false);
         }
         let locked = match self.access {
             Access::Exclusive => file.try_lock(),
             Access::Shared => file.try_lock_shared(),
         };
         match locked {
-            Ok(()) => held.push(file),
-            Err(TryLockError::WouldBlock) => return Err(DataDirError::Locked(path.to_path_buf())),
-            Err(TryLockError::Error(error)) => return at(path, Err(error)),
+            // The previous holder may have removed the file after it was opened here.
+            Ok(()) if identity(path.metadata()) == own => {
+                held.push(Held { file, created: is_new.then(|| path.to_path_buf()) });
+                Ok(true)
+            }
+            Ok(()) | Err(TryLockError::WouldBlock) => Err(DataDirError::Locked(directory.into())),
+            Err(TryLockError::Error(error)) => at(path, Err(error)),
         }
-        Ok(())
+    }
+
+    fn held(&self) -> MutexGuard<'_, Vec<Held>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -67,7 +147,8 @@ impl Drop for Lock {
     /// Closing is not enough: a child process that another thread is starting shares the open
     /// files, and so their locks, until it calls `exec`.
     fn drop(&mut self) {
-        for file in self.held.get_mut().unwrap_or_else(PoisonError::into_inner) {
+        for Held { file, created } in self.held().iter().rev() {
+            let _stays = created.as_ref().map(fs::remove_file);
             // If this fails, the lock ends with the last copy of the descriptor.
             let _ = file.unlock();
         }
@@ -81,14 +162,12 @@ mod tests {
     #[test]
     fn a_dropped_lock_is_free_while_a_copy_of_its_descriptor_is_open() {
         let directory = std::env::temp_dir().join(format!("quorra-lock-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).expect("the directory is writable");
+        fs::create_dir_all(&directory).expect("the directory is writable");
         let lock = Lock::new(&directory, Access::Exclusive).expect("nothing holds it");
-        let _inherited = lock.held.lock().expect("no thread has panicked")[0]
-            .try_clone()
-            .expect("a descriptor is free");
+        let _inherited = lock.held()[0].file.try_clone().expect("a descriptor is free");
         assert!(matches!(Lock::new(&directory, Access::Shared), Err(DataDirError::Locked(_))));
         drop(lock);
         Lock::new(&directory, Access::Exclusive).expect("it was released");
-        std::fs::remove_dir(directory).expect("it is empty");
+        fs::remove_dir(directory).expect("it is empty");
     }
 }

@@ -5,6 +5,7 @@
 //!   member/          all state of the member, as in etcd
 //!     wal/           0000000000000001.wal ...     WAL segments, unless --wal-dir is given
 //!     snap/          0000000000000abc.snap ...    checkpoints, by the index that they cover
+//!     quorra.lock    locked too, because that also reaches the other hosts of a network volume
 //!     layout         the version of this layout, and which WAL directory belongs to it
 //!     incarnation    the number of the last start
 //!     origin         how the member was bootstrapped, until its WAL says more
@@ -135,20 +136,62 @@ impl DataDir {
         Self::with_access(root, wal_dir.or(recorded.as_deref()), Access::Shared)
     }
 
+    /// Like [`Self::lock`], but first removes what an interrupted restore has left.
+    pub(crate) fn lock_for_restore(
+        root: &Path,
+        wal_dir: Option<&Path>,
+    ) -> Result<Self, DataDirError> {
+        make(root)?;
+        let (lock, target) = Self::acquire(root, wal_dir, Access::Exclusive)?;
+        if install::is_staged(&target) {
+            lock.add_file_in(&target.member)?;
+            install::discard(&target)?;
+        }
+        Self::examine(root, lock, target)
+    }
+
     fn with_access(
         root: &Path,
         wal_dir: Option<&Path>,
         access: Access,
     ) -> Result<Self, DataDirError> {
+        let (lock, target) = Self::acquire(root, wal_dir, access)?;
+        Self::examine(root, lock, target)
+    }
+
+    fn acquire(
+        root: &Path,
+        wal_dir: Option<&Path>,
+        access: Access,
+    ) -> Result<(Lock, Paths), DataDirError> {
         let lock = Lock::new(root, access)?;
         let target = Paths::new(root, wal_dir);
         target.check(root)?;
         if target.wal.is_dir() {
             lock.add(&target.wal)?;
         }
+        if target.member.is_dir() {
+            lock.add_file_in(&target.member)?;
+            lock_wal(&lock, &target)?;
+        }
+        Ok((lock, target))
+    }
+
+    fn examine(root: &Path, lock: Lock, target: Paths) -> Result<Self, DataDirError> {
         let contents = Contents::of(root, &target)?;
         let paths = if contents == Contents::Flat { Paths::flat(root) } else { target.clone() };
         Ok(Self { root: root.to_path_buf(), paths, target, contents, lock })
+    }
+
+    /// Creates and locks `member/` before the first write. Until it exists, other hosts are not kept out,
+    /// so one of them may have been first.
+    pub(crate) fn create_member(&self) -> Result<(), DataDirError> {
+        make(&self.target.member)?;
+        let is_newly_locked = self.lock.add_file_in(&self.target.member)?;
+        if is_newly_locked && Contents::of(&self.root, &self.target)? != self.contents {
+            return Err(DataDirError::Locked(self.root.clone()));
+        }
+        lock_wal(&self.lock, &self.target)
     }
 
     /// Where it is.
@@ -179,12 +222,16 @@ impl DataDir {
     pub(crate) fn finish(&mut self) -> Result<Option<PathBuf>, DataDirError> {
         let archive = install::finish(&self.root, &self.target)?;
         (self.paths, self.contents) = (self.target.clone(), Contents::Member);
-        self.lock.add(&self.paths.wal)?;
+        lock_wal(&self.lock, &self.paths)?;
+        self.lock.keep_files();
         Ok(archive)
     }
 
     /// Removes abandoned temporary files, and undoes what a refused start of etcd has done.
     pub(crate) fn tidy(&self) -> Result<(), DataDirError> {
+        if self.contents == Contents::Empty && self.paths.member.is_dir() {
+            self.create_member()?;
+        }
         let mut removed = Vec::new();
         for directory in [self.paths.snap(), self.paths.wal.clone()] {
             for name in names(&directory)? {
@@ -254,10 +301,12 @@ impl DataDir {
         if self.contents == Contents::Flat {
             return make(&self.paths.wal).and_then(|()| make(&self.paths.snap()));
         }
-        make(&self.paths.member)?;
+        self.create_member()?;
         let layout = Layout::read(&self.paths.member)?;
         layout.unwrap_or_else(|| Layout::new(&self.paths)).establish(&self.paths)?;
-        self.lock.add(&self.paths.wal)
+        lock_wal(&self.lock, &self.paths)?;
+        self.lock.keep_files();
+        Ok(())
     }
 
     /// Performs operations in order, and waits until they are durable: for as long as no member runs.
@@ -375,6 +424,17 @@ impl DataDir {
             false => format!("rm -r {}", shell_word(member)),
         }
     }
+}
+
+/// Locks the WAL directory, if it exists. In its default place, the lock file of `member/` covers it.
+fn lock_wal(lock: &Lock, paths: &Paths) -> Result<(), DataDirError> {
+    if paths.wal.is_dir() {
+        lock.add(&paths.wal)?;
+        if paths.has_wal_dir() {
+            lock.add_file_in(&paths.wal)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether a directory holds a member of Quorra, in any layout.

@@ -153,3 +153,40 @@ fn a_start_removes_the_files_that_were_being_deleted() {
         assert_eq!(path.exists(), stays, "{name}");
     }
 }
+
+/// What a process on another host of a network volume holds: the file's lock, but not the directory's.
+fn lock_as_other_host(directory: &Path) -> Option<fs::File> {
+    fs::create_dir_all(directory).expect("it can be made");
+    let file = fs::File::create(directory.join(lock::LOCK_FILE)).expect("it can be written");
+    file.try_lock().is_ok().then_some(file)
+}
+
+#[test]
+fn a_process_on_another_host_is_kept_out_and_keeps_others_out() {
+    for name in ["data/member", "wal"] {
+        let scratch = Scratch::new("other-host");
+        let (root, wal) = (scratch.0.join("data"), scratch.0.join("wal"));
+        let directory = DataDir::lock(&root, Some(&wal)).expect("it is free");
+        directory.count(Incarnation(1)).expect("it can be counted");
+        assert!(lock_as_other_host(&scratch.0.join(name)).is_none(), "{name}");
+        let staged = install::stage(directory.paths()).expect("it can be written");
+        drop(directory);
+        let _other = lock_as_other_host(&scratch.0.join(name)).expect("it was released");
+        for lock in [DataDir::lock, DataDir::lock_shared, DataDir::lock_for_restore] {
+            assert!(matches!(lock(&root, Some(&wal)), Err(DataDirError::Locked(_))), "{name}");
+        }
+        assert!(staged.member.exists(), "a second restore leaves the first one's files alone");
+    }
+}
+
+#[test]
+fn of_two_hosts_that_found_a_directory_empty_only_the_first_writes() {
+    for is_running in [true, false] {
+        let scratch = Scratch::new("both-empty");
+        let late = DataDir::open(&scratch.0).expect("it is free");
+        assert!(names(&scratch.0).expect("it is there").is_empty());
+        let _first = lock_as_other_host(&late.paths().member).filter(|_| is_running);
+        fs::write(late.paths().member.join(INCARNATION), "7").expect("it can be written");
+        assert!(matches!(late.count(Incarnation(1)), Err(DataDirError::Locked(_))));
+    }
+}

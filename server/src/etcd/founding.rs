@@ -36,6 +36,7 @@ pub(crate) fn install_state(
             "{root} already holds member data. Move it away, or use another --data-dir"
         )));
     }
+    directory.create_member()?;
     let target = directory.target();
     install::discard(target)?;
     let staged = install::stage(target).and_then(|staged| write(&staged, bootstrap, state));
@@ -43,6 +44,19 @@ pub(crate) fn install_state(
     staged.inspect_err(|_| drop(install::discard(target)))?;
     install::commit(target)?;
     directory.finish()
+}
+
+/// The same for a restore. If it fails, no empty `member/` stays, which would pass for a new member.
+pub(crate) fn install_restored(
+    mut directory: DataDir,
+    bootstrap: &Bootstrap,
+    state: State,
+) -> Result<(), DataDirError> {
+    let installed = install_state(&mut directory, bootstrap, state);
+    let member = directory.target().member.clone();
+    // This removes the lock file of a failed restore.
+    drop(directory);
+    installed.map(drop).inspect_err(|_| drop(std::fs::remove_dir(member)))
 }
 
 fn write(paths: &Paths, bootstrap: &Bootstrap, mut state: State) -> Result<(), DataDirError> {

@@ -27,7 +27,7 @@ mod v2_snapshot;
 pub use export::{Exported, export};
 pub use file::{FileError, Snapshot};
 pub use founding::found;
-pub(crate) use founding::install_state;
+pub(crate) use founding::install_restored;
 pub use hash::hash_history;
 pub(crate) use leftover::check_unchanged;
 pub(crate) use restore::load;

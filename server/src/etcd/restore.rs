@@ -9,7 +9,7 @@ use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{current_revision, import, import_v2};
 use quorra_core::store::membership::Membership;
 
-use super::founding::install_state;
+use super::founding::install_restored;
 use super::{FileError, Snapshot};
 use crate::bootstrap;
 use crate::data_dir::DataDir;
@@ -85,10 +85,7 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
     let (state, restored) =
         read(&bolt, membership, compact_revision).map_err(|error| named(&error))?;
-    let mut directory = DataDir::lock(&asked.data_dir, wal_dir)?;
-    // An empty `member/` would pass for a new member.
-    install_state(&mut directory, &bootstrap, state)
-        .inspect_err(|_| drop(fs::remove_dir(&directory.target().member)))?;
+    install_restored(DataDir::lock(&asked.data_dir, wal_dir)?, &bootstrap, state)?;
     Ok(restored)
 }
 

@@ -70,6 +70,8 @@ impl Directory {
         let lock = Lock::new(root, Access::Exclusive)?;
         let folder = root.join("proxy");
         data_dir::make(&folder)?;
+        lock.add_file_in(&folder)?;
+        lock.keep_files();
         Ok(Self { folder, _lock: lock })
     }
 

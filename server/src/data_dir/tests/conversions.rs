@@ -97,7 +97,9 @@ fn interrupt_everywhere(
         });
         let paths = directory.paths();
         assert!(refuses_etcd(&paths.wal) && refuses_etcd(&paths.default_wal()), "{syncs}");
-        let is_left_over = |name: &String| name.contains("quorra.") || name.contains("ffff");
+        let is_left_over = |name: &String| {
+            name.contains("quorra.") && !name.ends_with(lock::LOCK_FILE) || name.contains("ffff")
+        };
         assert!(!tree(&scratch.0).keys().any(is_left_over), "{:#?}", tree(&scratch.0));
         after(&root, paths);
         if is_complete {
