@@ -43,6 +43,8 @@ backup:
   restoreFrom: ""
   # The point to restore, such as "2026-03-01T12:30:00Z". Empty means the end of the backup.
   restoreAtTime: ""
+  # Instead of a time: the exact point, as "quorractl backup list" or a refused restore names it.
+  restoreAtPoint: ""
   # The series to restore, as "quorractl backup list" names it. It is needed if several clusters wrote to restoreFrom.
   restoreSeries: ""
 

@@ -1,5 +1,6 @@
 //! Chooses the history that a restore means, and refuses if that could be more than one.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -7,7 +8,9 @@ use alloc::vec::Vec;
 use super::lineage::Group;
 use super::restore::{Replay, Restorer};
 use super::timeline::Timeline;
-use super::{Catalog, Goal, Piece, Refusal, RestoreError, Restored, Series, Store, list};
+use super::{
+    Catalog, Goal, Piece, PointName, Refusal, RestoreError, Restored, Series, Store, list,
+};
 use crate::history::HistoryId;
 use crate::identity::ClusterId;
 use crate::raft::Index;
@@ -19,7 +22,7 @@ use crate::time::WallTime;
 pub struct Request {
     /// The point.
     pub goal: Goal,
-    /// The name of the only series to use.
+    /// The name of the only series to use. A [`Goal::Point`] names its own.
     pub series: Option<String>,
     /// This cluster's series are ignored.
     pub except: Option<ClusterId>,
@@ -66,6 +69,47 @@ pub struct Recovered {
     pub has_plaintext: bool,
 }
 
+/// A refusal, and what can be restored instead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Refused {
+    /// Why.
+    pub refusal: Box<Refusal>,
+    /// The names of the points that the refusal mentions, in the same order.
+    pub offers: Vec<PointName>,
+}
+
+impl Refused {
+    fn within(timeline: &Timeline, refusal: Refusal) -> Self {
+        let indexes = match &refusal {
+            Refusal::ClockJump(points) => points.iter().map(|(point, _)| point.index).collect(),
+            Refusal::Uncovered { .. } => Vec::from([timeline.last]),
+            Refusal::Incomplete(RestoreError::Unreached { last: Some((point, _)), .. }) => {
+                Vec::from([point.index])
+            }
+            _ => return refusal.into(),
+        };
+        let offers = indexes.into_iter().filter_map(|index| timeline.name(index)).collect();
+        Self { refusal: refusal.into(), offers }
+    }
+
+    fn is_unreached(&self) -> bool {
+        matches!(*self.refusal, Refusal::Incomplete(RestoreError::Unreached { .. }))
+    }
+}
+
+impl From<Refusal> for Refused {
+    fn from(refusal: Refusal) -> Self {
+        let offers = match refusal {
+            Refusal::Incomplete(RestoreError::TooEarly(Some(oldest))) => {
+                Vec::from([PointName::new(oldest.series, oldest.end.index)])
+            }
+            _ => Vec::new(),
+        };
+        Self { refusal: refusal.into(), offers }
+    }
+}
+
 impl Request {
     /// A goal in whichever history is meant.
     #[must_use]
@@ -75,10 +119,15 @@ impl Request {
 
     /// Restores exactly the goal, or refuses.
     pub fn restore(&self, store: &mut dyn Store) -> Result<Recovered, Refusal> {
+        self.restore_or_offer(store).map_err(|refused| *refused.refusal)
+    }
+
+    /// The same, and a refusal names the points that can be restored instead.
+    pub fn restore_or_offer(&self, store: &mut dyn Store) -> Result<Recovered, Refused> {
         let files = list(store).map_err(Refusal::Unlisted)?;
         let result = self.restore_from(Catalog::of_listing(&files), store);
         // A listing is not atomic, and a running cluster adds and deletes files.
-        if matches!(result, Err(Refusal::Incomplete(RestoreError::Unreached { .. })))
+        if result.as_ref().is_err_and(Refused::is_unreached)
             && let Some(later) = list(store).ok().filter(|later| *later != files)
         {
             return self.restore_from(Catalog::of_listing(&later), store);
@@ -90,8 +139,11 @@ impl Request {
         &self,
         mut catalog: Catalog,
         store: &mut dyn Store,
-    ) -> Result<Recovered, Refusal> {
+    ) -> Result<Recovered, Refused> {
         catalog.retain(|series| Some(series.cluster) != self.except);
+        if let Goal::Point(name) = self.goal {
+            return self.restore_point(&catalog, name.series, store);
+        }
         let (chosen, has_alternatives) = match &self.series {
             Some(name) => {
                 let named = catalog.all_series().into_iter().find(|it| it.to_string() == *name);
@@ -101,18 +153,49 @@ impl Request {
                 Chooser { catalog: &catalog, store, overviews: BTreeMap::new() }.choose(self)?
             }
         };
-        let (timeline, newest) = (Timeline::of(&catalog, &chosen), chosen[chosen.len() - 1]);
+        self.restore_in(&catalog, &chosen, has_alternatives, store)
+    }
+
+    /// Other series of the same history may make up for pieces that the named one has lost.
+    fn restore_point(
+        &self,
+        catalog: &Catalog,
+        series: Series,
+        store: &mut dyn Store,
+    ) -> Result<Recovered, Refused> {
+        if !catalog.all_series().contains(&series) {
+            return Err(Refusal::NoSuchSeries.into());
+        }
+        self.restore_in(catalog, &[series], false, store).or_else(|refused| {
+            let groups = Chooser { catalog, store, overviews: BTreeMap::new() }.groups();
+            let has_others = |it: &Group| it.series.len() > 1 && it.series.contains(&series);
+            match groups.into_iter().flatten().find(has_others) {
+                Some(group) => self.restore_in(catalog, &group.series, false, store),
+                None => Err(refused),
+            }
+        })
+    }
+
+    fn restore_in(
+        &self,
+        catalog: &Catalog,
+        chosen: &[Series],
+        has_alternatives: bool,
+        store: &mut dyn Store,
+    ) -> Result<Recovered, Refused> {
+        let (timeline, newest) = (Timeline::of(catalog, chosen), chosen[chosen.len() - 1]);
         let mut restorer = Restorer::new(&timeline, store);
-        let replay = restorer.restore(self.goal)?;
+        let replay = restorer.restore(self.goal).map_err(|it| Refused::within(&timeline, it))?;
+        let is_named = self.series.is_some() || matches!(self.goal, Goal::Point(_));
         let is_contested = |it: &&Series| {
             catalog.contested_after(**it).is_some_and(|last| last < replay.point.index)
         };
-        if let Some(series) = chosen.iter().find(is_contested).filter(|_| self.series.is_none()) {
-            return Err(Refusal::Contested(*series));
+        if let Some(series) = chosen.iter().find(is_contested).filter(|_| !is_named) {
+            return Err(Refusal::Contested(*series).into());
         }
         if !replay.is_exact && (has_alternatives || catalog.label(newest).is_some()) {
             let (until, revision) = (timeline.idle_until(replay.point), replay.state.revision());
-            return Err(Refusal::Uncovered { until, revision });
+            return Err(Refused::within(&timeline, Refusal::Uncovered { until, revision }));
         }
         let goes_on = |it: &Series| catalog.extent(*it).index > timeline.last;
         let continued_in = catalog.related(newest).into_iter().rfind(goes_on);
@@ -267,6 +350,7 @@ pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal)
     let timeline = |group: &Group| Timeline::of(catalog, &group.series);
     let is_meant = |group: &&Group| match goal {
         _ if groups.len() == 1 => true,
+        Goal::Point(name) => group.series.contains(&name.series),
         Goal::Latest => !group.is_succeeded(groups),
         // If a parent was still running when its child says that it began, a clock is wrong.
         Goal::Time(time) => {

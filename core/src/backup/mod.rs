@@ -32,6 +32,7 @@ mod lineage;
 pub mod log_piece;
 pub(crate) mod note;
 mod piece;
+mod point_name;
 mod reading;
 mod released;
 mod report;
@@ -50,8 +51,9 @@ use alloc::string::String;
 use bytes::Bytes;
 
 pub use catalog::{Catalog, Hole, Span};
-pub use choice::{Overview, Recovered, Request};
+pub use choice::{Overview, Recovered, Refused, Request};
 pub use piece::{Content, Piece, Point, Series, TEMPORARY_SUFFIX};
+pub use point_name::PointName;
 pub use reading::verify_all;
 pub use released::{Source, Tip, load, restore, verify};
 pub use report::{Fitness, Health, Progress, Record, Report};

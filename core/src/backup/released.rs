@@ -110,6 +110,7 @@ impl Catalog {
             Goal::Latest => true,
             Goal::Time(time) => full.start_time() <= time,
             Goal::Revision(revision) => full.revision() <= Some(revision),
+            Goal::Point(name) => full.series == name.series && full.end.index <= name.index,
         };
         let groups = self.groups();
         let chosen = match candidates(self, &groups, goal)[..] {

@@ -7,13 +7,13 @@ use alloc::vec::Vec;
 use super::reading::{read_full, read_log};
 use super::store::Backoff;
 use super::timeline::Timeline;
-use super::{Fault, Fetch, Hole, Overview, Piece, Point, Series};
+use super::{Fault, Fetch, Hole, Overview, Piece, Point, PointName, Series};
 use crate::plant::Bug;
 use crate::raft::{Entry, Index};
 use crate::store::State;
 use crate::time::WallTime;
 
-/// At most so many revisions are offered instead of a time. Each takes a replay.
+/// At most so many points are offered instead of a time. Each takes a replay.
 const OFFERS_MAX: usize = 4;
 
 /// The restore point that is wanted.
@@ -25,6 +25,8 @@ pub enum Goal {
     Time(WallTime),
     /// The state right after the write that made this v3 revision.
     Revision(i64),
+    /// The state after exactly this log entry.
+    Point(PointName),
 }
 
 /// A piece that cannot be used.
@@ -157,6 +159,7 @@ impl<'a> Restorer<'a> {
             Goal::Latest => self.restore_entry(self.timeline.last),
             Goal::Time(time) => self.restore_time(time),
             Goal::Revision(revision) => self.restore_revision(revision),
+            Goal::Point(name) => self.restore_entry(name.index),
         }
     }
 

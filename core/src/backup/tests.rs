@@ -193,6 +193,13 @@ impl Target {
         Request::new(goal).restore(self).map(|it| it.restored.point.index.0)
     }
 
+    /// The indexes that the offers of a refusal give, by their printed names.
+    fn follow_offers(&mut self, goal: Goal) -> Vec<u64> {
+        let refused = Request::new(goal).restore_or_offer(self).expect_err("it is refused");
+        let names = refused.offers.iter().filter_map(|it| PointName::parse(&it.to_string()));
+        names.map(|name| self.request(Goal::Point(name)).expect("it was offered")).collect()
+    }
+
     /// The first and last index of each restorable range.
     fn spans(&self) -> Vec<(u64, u64)> {
         let catalog = self.catalog();
@@ -419,6 +426,7 @@ fn a_time_that_the_clock_has_passed_twice_gives_a_choice_of_revisions() {
     let refusal = target.request(Goal::Time(hours(6)));
     let Err(Refusal::ClockJump(offers)) = refusal else { panic!("{refusal:?}") };
     assert_eq!(Vec::from_iter(offers.iter().map(|(_, revision)| *revision)), [4, 7]);
+    assert_eq!(target.follow_offers(Goal::Time(hours(6))), [3, 6]);
     assert_eq!(target.request(Goal::Time(hours(2))), Ok(2));
 }
 

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::note::{EXPIRED, Fact, Heartbeat, Jump};
-use super::{Catalog, Hole, Piece, Point, Series};
+use super::{Catalog, Hole, Piece, Point, PointName, Series};
 use crate::plant::Bug;
 use crate::raft::{Entry, Index};
 use crate::time::WallTime;
@@ -56,6 +56,12 @@ impl Timeline {
 
     pub(super) fn fulls(&self) -> impl DoubleEndedIterator<Item = &Piece> {
         self.pieces.iter().filter(|piece| piece.taken().is_some())
+    }
+
+    /// The name of the point after an entry, unless that precedes all full backups.
+    pub(super) fn name(&self, index: Index) -> Option<PointName> {
+        let base = self.fulls().rfind(|full| full.end.index <= index)?;
+        Some(PointName::new(base.series, index))
     }
 
     fn after(&self, index: Index) -> &[Piece] {

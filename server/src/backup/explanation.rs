@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorra_core::backup::{
-    Damaged, Hole, Overview, Piece, Point, Recovered, Refusal, RestoreError,
+    Damaged, Hole, Overview, Piece, Point, Recovered, Refusal, Refused, RestoreError,
 };
 use quorra_core::time::WallTime;
 
@@ -66,8 +66,21 @@ pub(super) fn warnings(recovered: &Recovered, has_key: bool) -> Vec<String> {
     damaged.chain(others.into_iter().flatten()).collect()
 }
 
-pub(super) fn describe(refusal: &Refusal) -> String {
-    match refusal {
+/// What is taken from a restore point. That decides how a refusal names other points.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The whole state. A revision would leave out later changes of v2 keys, users and leases.
+    Everything,
+    /// Only v3 keys, which a revision determines.
+    V3Keys,
+}
+
+pub(super) fn describe(refused: &Refused, scope: Scope) -> String {
+    let flag = |position: usize, revision: i64| match refused.offers.get(position) {
+        Some(name) if scope == Scope::Everything => format!("--at-point {name}"),
+        _ => format!("--at-revision {revision}"),
+    };
+    match &*refused.refusal {
         Refusal::Unlisted(fault) => format!("cannot list the backup: {fault}"),
         Refusal::Unreadable(Damaged { piece, reason }) => format!(
             "cannot read {piece}: {reason}. The backup may well be intact, so fix that and try again"
@@ -88,26 +101,28 @@ pub(super) fn describe(refusal: &Refusal) -> String {
              may be either's. Choose an earlier one, or accept it with --series {series}"
         ),
         Refusal::ClockJump(offers) => {
-            let offer = |(point, revision): &(Point, i64)| {
+            let offer = |(position, (point, revision)): (usize, &(Point, i64))| {
                 format!(
-                    "\n  --at-revision {revision}, with the timestamp {}",
+                    "\n  {} (revision {revision}, with the timestamp {})",
+                    flag(position, *revision),
                     timestamp(point.time)
                 )
             };
             format!(
                 "the leader's clock jumped or was wrong around that time, so the timestamps do not say \
-                 which writes came before it. Choose a revision instead. \"quorractl history KEY\" \
-                 shows those of a key, and these are nearest by their timestamps:{}",
-                String::from_iter(offers.iter().map(offer))
+                 which writes came before it. Choose a point instead. \"quorractl history KEY\" \
+                 shows the revisions of a key, and these points are nearest by their timestamps:{}",
+                String::from_iter(offers.iter().enumerate().map(offer))
             )
         }
         Refusal::Uncovered { until, revision } => format!(
             "the backup does not cover that time. It has every write until {}. If the cluster is \
              running, wait for the next upload. For the last point before that time, give \
-             --at-revision {revision}, and for another history, --series",
-            timestamp(*until)
+             {} instead, and for another history, --series",
+            timestamp(*until),
+            flag(0, *revision)
         ),
-        Refusal::Incomplete(error) => describe_incomplete(error),
+        Refusal::Incomplete(error) => describe_incomplete(error, |revision| flag(0, revision)),
         other => format!("{other:?}"),
     }
 }
@@ -127,13 +142,15 @@ fn describe_series(overview: &Overview) -> String {
     format!("\n  --series {series}\n      from {from}{until}, {content}\n      {history}{parent}")
 }
 
-fn describe_incomplete(error: &RestoreError) -> String {
+fn describe_incomplete(error: &RestoreError, flag: impl Fn(i64) -> String) -> String {
     match error {
         RestoreError::TooEarly(None) => "there is no verified full backup".into(),
         RestoreError::TooEarly(Some(oldest)) => format!(
-            "the backup does not go back that far. It starts with revision {}, at {}",
+            "the backup does not go back that far. It starts with revision {}, at {}. For that \
+             point, give {} instead",
             oldest.revision().unwrap_or_default(),
-            timestamp(oldest.start_time())
+            timestamp(oldest.start_time()),
+            flag(oldest.revision().unwrap_or_default())
         ),
         RestoreError::Ambiguous(one, other) => format!("choose --series {one} or --series {other}"),
         RestoreError::Unreached { last, damaged, hole } => {
@@ -142,12 +159,13 @@ fn describe_incomplete(error: &RestoreError) -> String {
             });
             let mut causes = Vec::from_iter(damaged.iter().map(describe_damage).chain(hole));
             if causes.is_empty() {
-                causes.push("the backup ends before that revision".into());
+                causes.push("the backup ends before that point".into());
             }
             let advice = match last {
                 Some((point, revision)) => format!(
-                    "The last point before it that can be restored is revision {revision}, at {}",
-                    timestamp(point.time)
+                    "The last point before it that can be restored is revision {revision}, at {}. \
+                     Select it with {}",
+                    timestamp(point.time), flag(*revision)
                 ),
                 None => "No earlier point of this history can be restored. If \"quorractl backup list\" \
                          shows another one, try it with --series".into(),

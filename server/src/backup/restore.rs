@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use quorra_core::backup::{Goal, Piece, Refusal, Request, RestoreError, Restored};
+use quorra_core::backup::{Goal, Piece, PointName, Refusal, Request, RestoreError, Restored};
 use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Bootstrap;
@@ -13,7 +13,7 @@ use quorra_core::store::State;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
-use super::explanation::{describe, warnings};
+use super::explanation::{Scope, describe, warnings};
 use super::snapshot_file::SnapshotFile;
 use super::{Access, IMPORT_COPY_PREFIX, Location, Target};
 use crate::data_dir::{Contents, DataDir, Paths, install};
@@ -53,8 +53,8 @@ pub struct Point {
     pub warnings: Vec<String>,
     /// No revision in the source is higher.
     revision_bound: i64,
-    /// Its last log entry. Zero if that is not known.
-    index: Index,
+    /// Its exact name. None if it comes from a snapshot file.
+    pub name: Option<PointName>,
 }
 
 impl Wanted {
@@ -66,7 +66,8 @@ impl Wanted {
         self.load_with(&Access::default(), None)
     }
 
-    /// The same from this cluster's own series, unless the point lies before them.
+    /// The same from this cluster's own series, unless the point lies before them. This is for bringing
+    /// v3 keys back into that cluster, so a refusal offers revisions.
     ///
     /// # Errors
     /// See [`Self::load`].
@@ -96,12 +97,14 @@ impl Wanted {
         }
         let mut target = self.target(&self.source, access)?;
         let is_bucket = !matches!(self.source, Location::Directory(_));
-        let recovered = match request.restore(&mut target) {
+        let scope = if request.prefer.is_some() { Scope::V3Keys } else { Scope::Everything };
+        let empty = Refusal::Incomplete(RestoreError::TooEarly(None));
+        let recovered = match request.restore_or_offer(&mut target) {
             // The same URL can name a prefix or an object.
-            Err(empty @ Refusal::Incomplete(RestoreError::TooEarly(None))) if is_bucket => {
-                return self.read_file(access)?.ok_or_else(|| describe(&empty));
+            Err(refused) if is_bucket && *refused.refusal == empty => {
+                return self.read_file(access)?.ok_or_else(|| describe(&refused, scope));
             }
-            result => result.map_err(|refusal| describe(&refusal))?,
+            result => result.map_err(|refused| describe(&refused, scope))?,
         };
         let warnings = warnings(&recovered, target.has_key());
         let Restored { state, point, is_exact, .. } = recovered.restored;
@@ -112,7 +115,7 @@ impl Wanted {
             is_exact,
             warnings,
             revision_bound: recovered.revision_bound,
-            index: point.index,
+            name: Some(PointName::new(recovered.series, point.index)),
         })
     }
 
@@ -146,7 +149,7 @@ impl Wanted {
                 .chain(partial)
                 .collect(),
             revision_bound: newest,
-            index: Index(0),
+            name: None,
             state: file.state,
         }))
     }
@@ -209,7 +212,7 @@ impl Member {
         if point.state.is_importing() {
             return Err("the source holds a live import that was not finished".into());
         }
-        point.state.leave_history(point.index, point.revision);
+        point.state.leave_history(point.name.map_or(Index(0), |name| name.index), point.revision);
         if !keeps_revisions {
             let next = (point.revision_bound.unsigned_abs() + REVISION_STEP)
                 .next_multiple_of(REVISION_STEP);

@@ -71,6 +71,9 @@ impl SnapshotFile {
             Goal::Revision(_) => {
                 return Err(format!("it holds the revisions {oldest} to {newest}"));
             }
+            Goal::Point(_) => {
+                return Err("it is a single file. For --at-point, give the whole backup".into());
+            }
             Goal::Time(wanted) => wanted,
         };
         let dated = || (oldest..=newest).filter_map(|it| Some((it, self.time_of(it)?)));

@@ -39,6 +39,7 @@ mod quorractl_edges;
 mod reference;
 mod relay;
 mod released_data;
+mod restore_advice;
 mod secrets;
 mod skipped;
 mod snapshots;

@@ -93,6 +93,9 @@ impl Model {
         let next = history.all_writes().find(|write| write.revision > revision);
         match request.goal {
             Goal::Revision(wanted) => require(revision == wanted, || "that is another one".into())?,
+            Goal::Point(name) => {
+                require(found.restored.point.index == name.index, || "that is another one".into())?;
+            }
             Goal::Time(time) => {
                 let last = history.all_writes().rfind(|write| write.revision <= revision);
                 self.check_time(time, last, next.filter(|_| found.restored.is_exact))?;
@@ -138,6 +141,7 @@ impl Model {
             return false;
         };
         match goal {
+            Goal::Point(_) => false,
             Goal::Latest => !self.has_succeeded(&self.histories[chosen], other),
             Goal::Time(time) => {
                 !self.has_wrong_clocks

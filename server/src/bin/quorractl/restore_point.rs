@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Arg;
 use jiff::tz::{Offset, TimeZone};
 use quorra::backup::{Access, Location, Wanted};
-use quorra_core::backup::{Goal, Piece};
+use quorra_core::backup::{Goal, Piece, PointName};
 use quorra_core::time::WallTime;
 
 use crate::failure::Failure;
@@ -76,7 +76,7 @@ pub(crate) fn wanted(source: &str, goal: Goal, flags: &Flags<'_>) -> Result<Want
 pub(crate) fn check(flags: &Flags<'_>) -> Result<(), Failure> {
     // An empty value usually comes from a shell variable that is not set. The default would then
     // restore something other than what was meant.
-    for flag in ["at-time", "to-time", "series", "from-backup"] {
+    for flag in ["at-time", "at-point", "to-time", "series", "from-backup"] {
         if flags.given_text(flag) == Some("") {
             return Err(Failure::usage(format!(
                 "--{flag} is empty. Give it a value, or leave it out"
@@ -98,6 +98,19 @@ pub(crate) fn check(flags: &Flags<'_>) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Reads the value of `--at-point`.
+pub(crate) fn point(text: &str, flags: &Flags<'_>) -> Result<PointName, Failure> {
+    let name = PointName::parse(text.trim()).ok_or_else(|| {
+        Failure::usage(format!(
+            "--at-point {text:?} is invalid. Give SERIES@INDEX, as \"backup list\" or a dry run prints it"
+        ))
+    })?;
+    match flags.text("series").is_some_and(|series| series != name.series.to_string()) {
+        true => Err(Failure::usage("--at-point names another series than --series. Give only one")),
+        false => Ok(name),
+    }
 }
 
 /// The last instant that the value of a flag includes.

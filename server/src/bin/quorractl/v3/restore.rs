@@ -54,10 +54,15 @@ pub(super) fn command() -> Command {
     let if_new = "Succeed without a change if the member has data, or if its --initial-cluster-state is \
                   existing. With its --bootstrap-requires-all-members, wait for the other members, and restore nothing \
                   if they hold a cluster that has run. This is for a command that runs before each start, such as an init container.";
+    let revision = "Restore the state right after the write of this v3 revision, without any later change of \
+                    v2 keys, users or leases.";
+    let point =
+        "Restore exactly this point, as \"backup list\", a dry run or a refused restore names it.";
     verb("restore", about, "SOURCE [-- MEMBER-FLAGS]")
         .arg(valued("at-time", time).value_name("TIME"))
-        .arg(number("at-revision", "Restore the state at this v3 revision.").value_name("REVISION"))
-        .group(ArgGroup::new("when").args(["at-time", "at-revision"]))
+        .arg(number("at-revision", revision).value_name("REVISION"))
+        .arg(valued("at-point", point).value_name("POINT"))
+        .group(ArgGroup::new("when").args(["at-time", "at-revision", "at-point"]))
         .args(MEMBER_FLAGS.map(|(name, value, help)| valued(name, help).value_name(value)))
         .args([key_file_flag(), metadata_flag(), series_flag(), boolean("keep-revisions", keep)])
         .arg(boolean("if-new", if_new))
@@ -71,6 +76,9 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         return Err(failed(BAD_ARGUMENTS, "restore needs a backup or a snapshot file"));
     };
     let goal = match (flags.text("at-time"), flags.given_number("at-revision")) {
+        _ if let Some(text) = flags.text("at-point") => {
+            Goal::Point(restore_point::point(text, flags)?)
+        }
         (Some(text), _) => Goal::Time(restore_point::time("at-time", text)?),
         (None, revision) => revision.map_or(Goal::Latest, Goal::Revision),
     };
@@ -101,15 +109,17 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
         true => json!({
             "data_dir": directory.to_string(), "cluster_id": cluster.to_string(), "restored_revision": point.revision,
             "revision": next, "time": time, "keys": keys, "warnings": point.warnings, "dry_run": is_dry,
+            "point": point.name.map(|name| name.to_string()),
         })
         .to_string(),
         false => format!(
-            "{} revision {}{} to {directory}, with {keys} v3 {}.\nThis is member {} of {}.\n\
+            "{} revision {}{} to {directory}, with {keys} v3 {}.{}\nThis is member {} of {}.\n\
              The cluster has the ID {cluster}, and starts at revision {next}. {}",
             if is_dry { "Dry run: would restore" } else { "Restored" },
             point.revision,
             time.map(|time| format!(" (last write at {time})")).unwrap_or_default(),
             if keys == 1 { "key" } else { "keys" },
+point.name.map(|name| format!(" The point is {name}.")).unwrap_or_default(),
             config.name,
             quorra::redact_urls(&config.initial_cluster),
             match is_dry {

@@ -4,7 +4,9 @@ use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorra::backup::{Target, short_time, timestamp};
-use quorra_core::backup::{self, Catalog, Content, Fault, Listing, Piece, Series, Store};
+use quorra_core::backup::{
+    self, Catalog, Content, Fault, Listing, Piece, PointName, Series, Store,
+};
 use quorra_core::time::WallTime;
 use serde_json::{Value, json};
 
@@ -87,7 +89,8 @@ impl Contents {
     fn series_json(&self, series: Series) -> Value {
         let ranges = self.catalog.spans(series).into_iter().map(|span| {
             json!({ "from": timestamp(span.first.start_time()), "to": timestamp(span.until),
-                    "first_index": span.first.end.index.0, "last_index": span.end.index.0 })
+                    "first_index": span.first.end.index.0, "last_index": span.end.index.0,
+                    "last_point": PointName::new(series, span.end.index).to_string() })
         });
         let pieces = self.catalog.pieces_of(series).iter().map(|piece| {
             let kind = if piece.taken().is_some() { "full" } else { "log" };
@@ -117,6 +120,7 @@ impl Contents {
                 _ => (timestamp(span.first.start_time()), timestamp(span.until)),
             };
             writeln!(out, "  Restorable from {from} to {until}")?;
+            writeln!(out, "    Its last point is {}", PointName::new(series, span.end.index))?;
         }
         match self.catalog.history(series) {
             Some((id, Some(parent))) => writeln!(out, "  History {id}, a child of {parent}")?,
