@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use quorra::client::{self, Request};
+use quorra_core::format::Level;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
@@ -94,6 +95,11 @@ fn a_directory_of_104d61e_opens_whole() {
     opens_whole("104d61e");
 }
 
+#[test]
+fn a_directory_of_4c7f1df_opens_whole() {
+    opens_whole("4c7f1df");
+}
+
 fn upgrade(member: &Member, subcommand: &str) -> Value {
     let endpoints = format!("--endpoints={}", member.client);
     let report =
@@ -102,8 +108,10 @@ fn upgrade(member: &Member, subcommand: &str) -> Value {
 }
 
 #[test]
-fn backups_of_104d61e_restore_whole_and_stay_at_its_level_until_finalized() {
-    for fixture in ["104d61e", "104d61e-encrypted"] {
+fn backups_restore_whole_and_stay_at_their_level_until_finalized() {
+    for (fixture, level) in
+        [("104d61e", 2), ("104d61e-encrypted", 2), ("4c7f1df", 3), ("4c7f1df-encrypted", 3)]
+    {
         let mut cluster = unpack(&format!("released-backup-{fixture}"), fixture);
         let (reads, key) = (recorded_reads(&cluster), cluster.path().join("key"));
         let source = format!("file://{}", cluster.path().join("backup").display());
@@ -123,14 +131,14 @@ fn backups_of_104d61e_restore_whole_and_stay_at_its_level_until_finalized() {
         member.wait_until_healthy();
         // A restored cluster has other IDs.
         assert_serves_recorded(member, &Vec::from_iter(reads.into_iter().map(without_ids)));
-        assert_eq!(upgrade(member, "status")["level"], 2);
-        assert_eq!(upgrade(member, "finalize")["level"], 3);
+        assert_eq!(upgrade(member, "status")["level"], level);
+        assert_eq!(upgrade(member, "finalize")["level"], Level::CURRENT.number());
     }
 }
 
 #[test]
-fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
-    for fixture in ["104d61e", "104d61e-encrypted"] {
+fn a_backup_restores_at_every_point_and_is_continued() {
+    for fixture in ["104d61e", "104d61e-encrypted", "4c7f1df"] {
         let mut cluster = unpack(&format!("released-points-{fixture}"), fixture);
         let (source, key) = (cluster.path().join("backup"), cluster.path().join("key"));
         let source = source.to_str().expect("it is text");
@@ -149,7 +157,12 @@ fn a_backup_of_104d61e_restores_at_every_point_and_is_continued() {
                 assert_eq!(report["restored_revision"], revision);
                 // The report has a hash of the state.
                 let time = report["time"].as_str().expect("a write has a time");
-                assert_eq!(restore(&["--at-time", time]), report);
+                // A time also includes the empty entry of a later election.
+                let mut at_time = restore(&["--at-time", time]);
+                at_time["point"] = report["point"].clone();
+                assert_eq!(at_time, report);
+                let point = report["point"].as_str().expect("it has a name");
+                assert_eq!(restore(&["--at-point", point]), report);
             }
         };
         check_points((2..=last).collect());
