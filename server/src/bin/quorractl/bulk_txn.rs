@@ -57,9 +57,14 @@ pub(crate) fn if_range_at(
     let (key, range_end) = range.clone();
     let count = RangeRequest { key, range_end, count_only: true, ..Default::default() };
     let mut transaction = all(operations);
-    transaction.compare.push(mod_revision(range, LESS, revision.saturating_add(1)));
+    transaction.compare.push(no_put_after(range, revision));
     transaction.success.insert(0, RequestOp { request: Some(RequestOpKind::Range(count)) });
     transaction
+}
+
+/// Holds unless a key of `range` was put after `revision`.
+pub(crate) fn no_put_after(range: (Bytes, Bytes), revision: i64) -> Compare {
+    mod_revision(range, LESS, revision.saturating_add(1))
 }
 
 fn mod_revision((key, range_end): (Bytes, Bytes), result: i32, revision: i64) -> Compare {

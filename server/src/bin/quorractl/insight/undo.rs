@@ -129,11 +129,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     }
     let back = done.written.iter().filter(|step| step.then.is_some()).count();
     let deleted = done.written.len() - back;
-    writeln!(out, "{}", summary(revision, (back, deleted), is_dry, done.failure.is_some()))?;
+    writeln!(out, "{}", summary(revision, (back, deleted), is_dry, done.may_be_partial))?;
     for (key, why) in &leased {
         writeln!(out, "Skipped {}: {why}.", go::quote(key))?;
     }
-    let has_written = !is_dry && (!done.written.is_empty() || done.failure.is_some());
+    let has_written = !is_dry && (!done.written.is_empty() || done.may_be_partial);
     let reverse = has_written.then(|| reversing_command(key, present, flags));
     if let Some(command) = &reverse {
         writeln!(out, "To reverse this, run: {command}")?;

@@ -1,8 +1,10 @@
 //! Writes the old values back, in one revision if the server's limits allow it.
 //!
 //! The first choice is one transaction that compares each key, which writes to other keys cannot disturb.
-//! That costs three operations for a key. If the server refuses so many, one comparison guards the whole
-//! range. Only if that fails too are the keys written in batches.
+//! That costs three operations for a key. If the server refuses so many, a few comparisons guard ranges
+//! of keys. The keys are written in batches only if that is too large as well, never because of other writers.
+
+use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -11,14 +13,18 @@ use quorra_net::json;
 use quorra_net::proto::{RequestOp, TxnRequest, TxnResponse};
 use serde_json::json;
 
-use super::{BATCH, ERROR, Reversal, Source, changed_since, encoded, number};
+use super::{BATCH, ERROR, Reversal, Source, changed_since, encoded, number, read};
 use crate::bulk_txn;
 use crate::failure::Failure;
 
 /// Every server's gRPC layer accepts a message of this size.
 const BATCH_BYTES: usize = 512 << 10;
-/// How often the comparison of the whole range may fail.
+/// How often the comparisons of ranges may fail.
 const ATTEMPTS_MAX: usize = 20;
+/// So many comparisons fit beside 4,000 writes within the default `--max-txn-ops`.
+const RANGES_MAX: usize = 30;
+const CONTENDED: &str = "Error: other clients keep writing to the prefix, so nothing was changed. Pause \
+                         them, or revert narrower prefixes";
 
 /// The result of the writes.
 #[derive(Default)]
@@ -30,6 +36,8 @@ pub(super) struct Done<'a> {
     pub(super) failure: Option<Failure>,
     /// The writes were divided among several transactions.
     pub(super) is_split: bool,
+    /// The failure may have come after some writes.
+    pub(super) may_be_partial: bool,
 }
 
 enum WriteError {
@@ -61,10 +69,13 @@ pub(super) fn carry_out<'a>(
     bytes_max: usize,
 ) -> Done<'a> {
     let mut writer = Writer { source, bytes_max, done: Done::default() };
-    if let Err(WriteError::TooLarge(failure) | WriteError::Failed(failure)) =
-        writer.write(steps, prefix, present)
-    {
-        writer.done.failure = Some(failure);
+    match writer.write(steps, prefix, present) {
+        Ok(()) => {}
+        Err(WriteError::Contended) => writer.done.failure = Some(Failure::new(ERROR, CONTENDED)),
+        Err(WriteError::TooLarge(failure) | WriteError::Failed(failure)) => {
+            writer.done.failure = Some(failure);
+            writer.done.may_be_partial = true;
+        }
     }
     writer.done
 }
@@ -80,14 +91,14 @@ impl<'a> Writer<'a, '_> {
             Err(WriteError::TooLarge(_)) if steps.len() > 1 => {}
             outcome => return outcome,
         }
-        let cause = match self.compare_range(steps, prefix, present) {
-            Err(WriteError::TooLarge(_)) => {
-                "the changes exceed --max-txn-ops or --max-request-bytes"
-            }
-            Err(WriteError::Contended) => "other clients keep writing to the prefix",
+        match self.compare_range(steps, prefix, present) {
+            Err(WriteError::TooLarge(_)) => {}
             outcome => return outcome,
-        };
-        eprintln!("Warning: {cause}, so the keys are reverted in several revisions.");
+        }
+        eprintln!(
+            "Warning: the changes exceed --max-txn-ops or --max-request-bytes, so the keys are \
+             reverted in several revisions."
+        );
         self.done.is_split = true;
         for batch in batches(steps) {
             match self.compare_each(batch) {
@@ -126,14 +137,14 @@ impl<'a> Writer<'a, '_> {
         let count =
             json!({ "key": encoded(&first), "range_end": encoded(&end), "count_only": true });
         let (mut left, mut lost) = (Vec::from_iter(steps), Vec::new());
-        for _ in 0..ATTEMPTS_MAX {
+        let mut busy = BTreeSet::new();
+        for attempt in 0..ATTEMPTS_MAX {
             let counted = self.source.call("kv/range", &count)?;
             let now = number(&counted["header"]["revision"]);
             if now > checked {
-                // The history may have been compacted, and etcd cannot list it.
-                let changed = changed_since(self.source, prefix, true, (checked, now));
-                let changed = changed.map_err(|_| WriteError::Contended)?;
+                let changed = self.changed(&left, prefix, (checked, now))?;
                 lost.extend(left.extract_if(.., |step| changed.contains(&step.key)));
+                busy.extend(changed);
                 checked = now;
             }
             // A lock that is released at the last moment must not come back.
@@ -142,9 +153,31 @@ impl<'a> Writer<'a, '_> {
                 _ => bulk_txn::nested(guarded(step)),
             });
             let range = (first.clone(), end.clone());
-            let response = self.send(&bulk_txn::if_range_at(range, now, operations.collect()))?;
+            let mut request = bulk_txn::if_range_at(range, now, operations.collect());
+            // The first request is the smallest possible, so it alone decides whether the changes fit.
+            if attempt > 0 {
+                let ranges = ranges_around(&left, &busy).into_iter();
+                request.compare = ranges.map(|range| bulk_txn::no_put_after(range, now)).collect();
+            }
+            let response = match self.send(&request) {
+                Err(WriteError::TooLarge(_)) if attempt > 0 => {
+                    busy.clear();
+                    continue;
+                }
+                response => response?,
+            };
             if response.succeeded {
-                if bulk_txn::count_before(&response) != Some(number(&counted["count"])) {
+                // Keys that come and go between the compared ranges make the count meaningless.
+                let has_restored_deleted = if request.compare.len() > 1 {
+                    let before = response.header.as_ref().map_or(now, |it| it.revision - 1);
+                    before > now
+                        && self.changed(&left, prefix, (now, before)).is_ok_and(|changed| {
+                            left.iter().any(|step| changed.contains(&step.key))
+                        })
+                } else {
+                    bulk_txn::count_before(&response) < Some(number(&counted["count"]))
+                };
+                if has_restored_deleted {
                     eprintln!(
                         "Warning: another client deleted keys just after revision {now}. Some of \
                          them may have been restored."
@@ -156,6 +189,31 @@ impl<'a> Writer<'a, '_> {
             }
         }
         Err(WriteError::Contended)
+    }
+
+    /// The keys of `prefix` that changed between two revisions. Without a history, only those of `steps`.
+    fn changed(
+        &mut self,
+        steps: &[&Reversal],
+        prefix: &[u8],
+        (from, to): (i64, i64),
+    ) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        if let Ok(changed) = changed_since(self.source, prefix, true, (from, to)) {
+            return Ok(changed);
+        }
+        // The history has been compacted, or the server is etcd, which cannot list it.
+        let (mut changed, mut rest) = (BTreeSet::new(), steps);
+        while !rest.is_empty() {
+            let keys = Vec::from_iter(rest.iter().take(BATCH).map(|step| step.key.clone()));
+            let found = read(self.source, &keys, to)?;
+            for (step, pair) in rest.iter().zip(&found) {
+                if number(&pair["mod_revision"]) != step.now {
+                    changed.insert(step.key.clone());
+                }
+            }
+            rest = &rest[found.len()..];
+        }
+        Ok(changed)
     }
 
     fn check_size(&self, steps: &[Reversal]) -> Result<(), WriteError> {
@@ -188,6 +246,23 @@ impl<'a> Writer<'a, '_> {
         let invalid = |reason| Failure::new(ERROR, format!("Error: invalid response: {reason}"));
         Ok(json::read(response.to_string().as_bytes()).map_err(invalid)?)
     }
+}
+
+/// Ranges that cover all `steps`, and leave out as many of the `busy` keys as [`RANGES_MAX`] allows.
+fn ranges_around(steps: &[&Reversal], busy: &BTreeSet<Vec<u8>>) -> Vec<(Bytes, Bytes)> {
+    let mut ranges = Vec::<(Bytes, Bytes)>::new();
+    for Reversal { key, .. } in steps {
+        let (end, is_full) = (Bytes::from([&key[..], &[0]].concat()), ranges.len() == RANGES_MAX);
+        match ranges.last_mut() {
+            Some((_, last))
+                if is_full || busy.range(last.to_vec()..key.clone()).next().is_none() =>
+            {
+                *last = end;
+            }
+            _ => ranges.push((key.clone().into(), end)),
+        }
+    }
+    ranges
 }
 
 fn operation(step: &Reversal) -> RequestOp {
