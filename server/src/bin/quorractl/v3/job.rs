@@ -9,7 +9,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, set_child_subreaper,
+    waitid, waitpid,
 };
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,6 +42,12 @@ pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
 pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         while exits.recv().await.is_some() {
+            // Most exits are those of health checks. Let their owner collect them, and spare the scan of /proc.
+            sleep(POLL).await;
+            let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            if matches!(waitid(WaitId::All, peek), Ok(None) | Err(rustix::io::Errno::CHILD)) {
+                continue;
+            }
             for process in processes().unwrap_or_default() {
                 if process.has_exited && process.parent == getpid() && !is_own(process.id) {
                     let _gone = waitpid(Some(process.id), WaitOptions::NOHANG);
