@@ -16,7 +16,7 @@ const KEY: &str = "/skydns/internal/svc/web/127-0-0-1-8080";
 /// Ends with the test's directory at the latest.
 const LOOP: &str = "echo started; while [ -e service ]; do sleep 0.1; done";
 
-fn send(process: &Background, signal: Signal) {
+pub(crate) fn send(process: &Background, signal: Signal) {
     kill_process(Pid::from_raw(process.id().cast_signed()).expect("a PID"), signal)
         .expect("it runs");
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::process::Command;
 
 use crate::background::Background;
 use crate::cluster::Cluster;
@@ -52,6 +53,11 @@ fn files_become_keys_and_come_back_byte_for_byte() {
         assert_eq!(fs::read(cluster.path().join("copy").join(name)).expect(name), content);
     }
     check(cluster, "config export /app/ copy", 1, "is not empty");
+    check(cluster, "config diff copy /app/ --prune", 0, "No differences");
+    check(cluster, "config apply copy ./prod/", 128, "order of the arguments");
+    write(cluster, "next/a/b", "x");
+    check(cluster, "config diff next /app/", 1, "in place of the key \"/app/a\"");
+    check(cluster, "config apply next /app/", 0, "render --prefix will fail");
 }
 
 #[test]
@@ -130,4 +136,51 @@ fn thousands_of_keys_are_applied_and_reverted_in_one_revision() {
     }
     let output = check(cluster, "undo --prefix /app/ --rev 1", 0, "in several revisions");
     assert!(output.contains("deleted 4200 keys"), "{output}");
+}
+
+#[test]
+fn half_an_export_cannot_be_applied() {
+    let cluster = &Cluster::start("config-killed-export", 1);
+    write(cluster, "prod/d/a", "x");
+    write(cluster, "prod/d/b", vec![0; 100_000]);
+    check(cluster, "config apply prod /app/", 0, "2 created");
+    // SIGXFSZ kills the export in its second file.
+    let script =
+        r#"ulimit -c 0; ulimit -f 8; exec "$0" --endpoints "$1" config export /app/ all/copy"#;
+    let arguments = ["-c", script, env!("CARGO_BIN_EXE_quorractl"), &cluster.endpoints()];
+    let export = Command::new("sh").args(arguments).current_dir(cluster.path()).output();
+    assert!(!export.expect("a shell").status.success());
+    // Where that signal is ignored, the write fails instead, and the export removes its files.
+    if cluster.path().join("all/copy/d").exists() {
+        for directory in ["all", "all/copy", "all/copy/d"] {
+            check(cluster, &format!("config apply {directory} /app/ --prune"), 1, "not finished");
+        }
+    } else {
+        check(cluster, "config apply all/copy /app/ --prune", 1, "has no files");
+    }
+}
+
+#[test]
+fn other_writers_never_split_an_undo() {
+    let cluster = &Cluster::start("config-busy-undo", 1);
+    let value = |number| if number % 1000 == 0 { "MARKER" } else { "x" };
+    (1000..2500).for_each(|number| write(cluster, &format!("prod/{number}"), value(number)));
+    check(cluster, "config apply prod /app/", 0, "revision 2: 1500 created");
+    // The rival acts before each transaction. `#` stands for a new number each time.
+    for (rival, code, expected, missing) in [
+        ("put /app/1700-heartbeat #", 0, "restored 1500 keys", "No differences"),
+        ("put /app/#-new x", 2, "nothing was changed", "1500 to create"),
+    ] {
+        check(cluster, "del --prefix /app/", 0, "15");
+        let (endpoints, mut number) = (cluster.endpoints(), 1100);
+        let relay = relay::intercepting_each("MARKER", &cluster.members[0], move || {
+            number += 1;
+            said(&endpoints, &rival.replace('#', &number.to_string()), 0);
+            true
+        });
+        let output = said(&relay, "undo --prefix /app/ --rev 2", code);
+        assert!(output.contains(expected), "{output}");
+        assert!(!output.contains("Warning") && !output.contains("Partly"), "{output}");
+        check(cluster, "config diff prod /app/", i32::from(code != 0), missing);
+    }
 }

@@ -3,6 +3,9 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use rustix::process::Signal;
+
+use crate::catalog::send;
 use crate::cluster::{Cluster, wait_for};
 use crate::config_apply::{check, start, write};
 
@@ -50,6 +53,7 @@ fn templates_are_strict_and_take_values_as_text() {
         write(cluster, "t.html", template);
         check(cluster, "config render --template t.html", code, expected);
     }
+    check(cluster, "config render --template t.html --to ./t.html", 128, "overwrite the template");
     check(cluster, "config render --template builtin:prometheus --allow-empty", 0, "[\n]\n");
 }
 
@@ -95,6 +99,9 @@ fn a_directory_is_switched_whole_and_outlasts_an_empty_cluster() {
     check(cluster, "config render --prefix /app/ --to current", 0, "from revision 2");
     assert_eq!([mode(cluster, "current"), mode(cluster, "current/d/a")], [0o700, 0o600]);
     check(cluster, "config render --prefix /app/ --to current/ --mode 640", 0, "Wrote");
+    // A deleted link comes back with the same permissions.
+    fs::remove_file(cluster.path().join("current")).expect("the link");
+    check(cluster, "config render --prefix /app/ --to current", 0, "Wrote");
     let watcher =
         start(cluster, "watcher", "config render --prefix /app/ --to current --watch", &[]);
     check(cluster, "put /app/e/b two", 0, "OK");
@@ -131,4 +138,31 @@ fn a_dead_service_blocks_no_other_and_an_outage_removes_nothing() {
     wipe(cluster);
     put(cluster, "b", 4);
     wait_for_file(cluster, "out", "a1b34");
+    wait_for("the saved list", || {
+        read(cluster, ".out.quorra-services").contains(":4").then_some(())
+    });
+    drop(watcher);
+    put(cluster, "b", 5);
+    let restarted = start(cluster, "restarted", line, &[]);
+    wait_for_file(cluster, "out", "a1b345");
+    drop(restarted);
+    // A single run forgets them.
+    check(cluster, line.trim_end_matches(" --watch"), 0, "Wrote");
+    put(cluster, "c", 6);
+    let _watcher = start(cluster, "last", line, &[]);
+    wait_for_file(cluster, "out", "b5c6");
+}
+
+#[test]
+fn a_signal_lets_a_running_reload_finish() {
+    let cluster = &Cluster::start("render-signal", 1);
+    check(cluster, "put /app/a one", 0, "OK");
+    let reload =
+        "--reload=echo stopped >state; until test -e go; do sleep 0.1; done; echo started >state";
+    let line = "config render --prefix /app/ --to current --watch";
+    let mut watcher = start(cluster, "watcher", line, &[reload]);
+    wait_for_file(cluster, "state", "stopped\n");
+    send(&watcher, Signal::TERM);
+    write(cluster, "go", "");
+    assert_eq!((watcher.exit_code(), read(cluster, "state").as_str()), (Some(0), "started\n"));
 }

@@ -37,9 +37,19 @@ pub(crate) fn intercepting(
     member: &Member,
     before: impl FnOnce() -> bool + Send + 'static,
 ) -> String {
+    let mut before = Some(before);
+    intercepting_each(marker, member, move || before.take().is_none_or(|before| before()))
+}
+
+/// The same for each time that a client sends `marker`.
+pub(crate) fn intercepting_each(
+    marker: &'static str,
+    member: &Member,
+    before: impl FnMut() -> bool + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-    let (address, before) = (member.client.address.clone(), Arc::new(Mutex::new(Some(before))));
+    let (address, before) = (member.client.address.clone(), Arc::new(Mutex::new(before)));
     let serve = move |client: TcpStream| {
         let server = TcpStream::connect(&address).expect("the member listens");
         let responds = Mutex::new(true);
@@ -70,10 +80,8 @@ pub(crate) fn intercepting(
             });
             pass(&client, &server, &|bytes| {
                 let is_marked = memchr::memmem::find(bytes, marker.as_bytes()).is_some();
-                if let Some(before) =
-                    before.lock().expect("no thread panics").take_if(|_| is_marked)
-                {
-                    *responds.lock().expect("no thread panics") = before();
+                if is_marked && !before.lock().expect("no thread panics")() {
+                    *responds.lock().expect("no thread panics") = false;
                 }
                 true
             });

@@ -138,7 +138,7 @@ fn is_label(text: &str) -> bool {
         && text.trim_matches('-') == text
 }
 
-fn check_name(name: &str) -> Result<&str, Invalid> {
+pub(crate) fn check_name(name: &str) -> Result<&str, Invalid> {
     match name {
         "any" => Err(Invalid::Wildcard),
         _ if is_label(name) => Ok(name),
@@ -164,7 +164,7 @@ struct Record {
 }
 
 /// The value of an instance's key. It refuses what a reader would skip.
-pub(super) fn encode(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
+pub(crate) fn encode(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
     let value = serde_json::to_string(&Record {
         host: Some(address.host()),
         port: Some(address.port),
@@ -177,7 +177,8 @@ pub(super) fn encode(address: &Address, metadata: Metadata) -> Result<String, In
     Ok(value)
 }
 
-fn decode(value: &[u8]) -> Result<(Address, Metadata), Invalid> {
+/// Reads and validates the value of an instance's key.
+pub(crate) fn decode(value: &[u8]) -> Result<(Address, Metadata), Invalid> {
     if value.len() > RECORD_BYTES_MAX {
         return Err(Invalid::TooLarge);
     }

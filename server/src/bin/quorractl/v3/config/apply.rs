@@ -10,7 +10,7 @@ use quorra_net::proto::TxnResponse;
 
 use super::plan::{self, LeasedKeys, Plan};
 use super::tree::Files;
-use super::{diff, failure, files_and_prefix, listed, read, revision_flag};
+use super::{diff, failure, files_and_prefix, listed, read, revision_flag, warn_of_conflicts};
 use crate::failure::Outcome;
 use crate::flags::Flags;
 use crate::insight::wants_json;
@@ -70,6 +70,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let (files, prefix) = files_and_prefix(flags)?;
     let client = Client::open(flags, out)?;
     let (plan, revision) = apply(&client, prefix, &files, prunes, base).map_err(failure)?;
+    warn_of_conflicts(prefix, &files, &plan);
     if is_json {
         return Ok(writeln!(out, "{}", diff::as_json(&plan, revision))?);
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use similar::TextDiff;
 
 use super::plan::{Change, Plan};
-use super::{failure, files_and_prefix, listed, read};
+use super::{failure, files_and_prefix, listed, read, warn_of_conflicts};
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 use crate::go;
@@ -38,6 +38,7 @@ fn show(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Plan, Failure> {
     let (files, prefix) = files_and_prefix(flags)?;
     let (live, revision) = read(&Client::open(flags, out)?, prefix, None).map_err(failure)?;
     let plan = Plan::new(prefix, &files, &live, prunes).map_err(failure)?;
+    warn_of_conflicts(prefix, &files, &plan);
     if is_json {
         writeln!(out, "{}", as_json(&plan, revision))?;
         return Ok(plan);

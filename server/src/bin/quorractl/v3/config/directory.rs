@@ -15,6 +15,8 @@ use crate::v3::revision_reader::BYTES_MAX;
 
 pub(super) const PRIVATE_FILE: u32 = 0o600;
 pub(super) const PRIVATE_DIRECTORY: u32 = 0o700;
+/// This file marks a directory until its export is complete.
+pub(super) const INCOMPLETE: &str = ".quorra-export-incomplete";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FileError {
@@ -28,6 +30,8 @@ pub(super) enum FileError {
     TooLarge(PathBuf),
     #[error("{0:?} is not empty. Give a new or empty directory")]
     NotEmpty(PathBuf),
+    #[error("{0:?} marks an export that has not finished. Export again, to a new directory")]
+    Incomplete(PathBuf),
 }
 
 /// Adds the path to an I/O error.
@@ -45,6 +49,9 @@ pub(super) fn read(root: &Path) -> Result<Files, FileError> {
     // `root` may be a link that is switched to another checkout during the read.
     let root = &fs::canonicalize(root).map_err(at(root))?;
     fs::read_dir(root).map_err(at(root))?;
+    if let Some(marker) = root.ancestors().map(|it| it.join(INCOMPLETE)).find(|it| it.exists()) {
+        return Err(FileError::Incomplete(marker));
+    }
     let (mut files, mut room) = (Files::new(), BYTES_MAX);
     let entries = WalkDir::new(root).min_depth(1).into_iter();
     for entry in entries.filter_entry(|entry| entry.file_name() != ".git") {
@@ -52,6 +59,8 @@ pub(super) fn read(root: &Path) -> Result<Files, FileError> {
         let path = entry.path();
         if entry.file_type().is_dir() {
             continue;
+        } else if entry.file_name() == INCOMPLETE {
+            return Err(FileError::Incomplete(path.into()));
         } else if !entry.file_type().is_file() {
             return Err(FileError::NotRegular(path.into()));
         }
@@ -74,17 +83,22 @@ pub(super) fn export(root: &Path, files: &Files) -> Result<(), FileError> {
     if fs::read_dir(root).map_err(at(root))?.next().is_some() {
         return Err(FileError::NotEmpty(root.into()));
     }
+    // Applying half an export with --prune would delete the other half.
+    let marker = root.join(INCOMPLETE);
+    create(&marker, b"").map_err(at(&marker))?;
     let written = files.iter().try_for_each(|(name, content)| {
         let path = path_of(root, name);
         directories.create(path.parent().unwrap_or(root)).map_err(at(&path))?;
         create(&path, content).map(drop).map_err(at(&path))
     });
-    // Applying half an export with --prune would delete the other half.
-    written.inspect_err(|_| {
+    if written.is_err() {
         for name in files.keys() {
-            let _reported = remove(&path_of(root, tree::parents(name).next().unwrap_or(name)));
+            if remove(&path_of(root, tree::parents(name).next().unwrap_or(name))).is_err() {
+                return written;
+            }
         }
-    })
+    }
+    written.and(fs::remove_file(&marker).map_err(at(&marker)))
 }
 
 /// Writes a new, private file.

@@ -110,7 +110,27 @@ fn path_and_prefix<'a>(path: &'a [u8], prefix: &'a [u8]) -> Result<(&'a Path, &'
         return Err(invalid("the directory's name is empty. For the current directory, give ."));
     }
     let prefix = str::from_utf8(prefix).map_err(|_| invalid("the prefix is not UTF-8"))?;
+    if prefix.starts_with("./") || prefix.starts_with("../") {
+        return Err(invalid(format!(
+            "the prefix {prefix:?} looks like a directory. Check the order of the arguments"
+        )));
+    }
     Ok((Path::new(OsStr::from_bytes(path)), options::prefix(prefix)?))
+}
+
+/// Warns if kept keys will stop `render` and `export`, as when a file has become a directory.
+///
+/// This is no error, because programs that read the keys themselves may use such names.
+fn warn_of_conflicts(prefix: &str, files: &tree::Files, plan: &plan::Plan) {
+    if plan.kept.is_empty() {
+        return;
+    }
+    let applied = files.keys().map(|name| [prefix.as_bytes(), name].concat().into());
+    let keys = plan.kept.iter().cloned().chain(applied);
+    let pairs = Vec::from_iter(keys.map(|key| KeyValue { key, ..Default::default() }));
+    if let Err(error) = tree::from_keys(prefix, &pairs) {
+        log(format_args!("Warning: export and render --prefix will fail, because {error}"));
+    }
 }
 
 fn revision_flag(flags: &Flags<'_>, name: &str) -> Result<Option<i64>, Failure> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorra_net::proto::KeyValue;
 
+use super::directory::INCOMPLETE;
 use super::listed;
 use crate::go;
 
@@ -24,6 +25,8 @@ pub(super) enum BadName {
     /// Git runs commands that it finds in such a directory.
     #[error("has the path segment .git")]
     Git,
+    #[error("has the reserved path segment {INCOMPLETE}")]
+    Reserved,
     #[error("contains a NUL byte")]
     Nul,
     #[error("is longer than {PATH_BYTES_MAX} bytes, or has a segment over {SEGMENT_BYTES_MAX}")]
@@ -60,6 +63,7 @@ pub(super) fn check(name: &[u8]) -> Result<(), BadName> {
         b"" => Err(BadName::Empty),
         b"." | b".." => Err(BadName::Dots),
         _ if segment.eq_ignore_ascii_case(b".git") => Err(BadName::Git),
+        _ if segment == INCOMPLETE.as_bytes() => Err(BadName::Reserved),
         _ if segment.contains(&0) => Err(BadName::Nul),
         _ if segment.len() > SEGMENT_BYTES_MAX || name.len() > PATH_BYTES_MAX => {
             Err(BadName::TooLong)

@@ -102,7 +102,8 @@ fn run(
     let outcome = wait(async {
         tokio::select! {
             biased;
-            () = interrupts.next() => Err(DeliveryError::Interrupted),
+            // Half a reload may leave the program stopped, so the signal waits for its end.
+            () = interrupts.next(), if candidate.is_some() => Err(DeliveryError::Interrupted),
             outcome = hook.run(|it| it.envs(variable).stdout(stream()).stderr(stream())) => Ok(outcome),
         }
     })?;

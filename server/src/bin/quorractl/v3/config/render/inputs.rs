@@ -1,6 +1,7 @@
 //! Reads what a render asks for, all at one revision, and remembers it for the watch.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use quorra_net::grpc::Code;
 use quorra_net::proto::KeyValue;
 
 use super::retention::{Gap, Kept, Retention};
+use super::saved_services::{self, SavedServicesError};
 use crate::v3::catalog::record::{self, Catalog, Instances, Invalid};
 use crate::v3::client::{CallError, Client, wait};
 use crate::v3::revision_reader::{Position, Query, ReadError, RevisionReader, Triggers, explain};
@@ -90,6 +92,19 @@ impl Inputs {
             gap: Gap::None,
             retention: Retention::new(allows_empty),
         }
+    }
+
+    /// Continues with the instances of an earlier run. The time since then counts as a broken watch.
+    pub(super) fn load_services(&mut self, path: &Path) -> Result<(), SavedServicesError> {
+        for (name, instances) in saved_services::load(path, &self.catalog_prefix)? {
+            self.retention.resolve(&name, instances);
+        }
+        self.note_interruption();
+        Ok(())
+    }
+
+    pub(super) fn save_services(&self, path: &Path) -> Result<(), SavedServicesError> {
+        saved_services::save(path, &self.catalog_prefix, self.retention.lists())
     }
 
     /// The next read chooses a new revision.
@@ -190,7 +205,9 @@ impl Inputs {
     fn resolve(&mut self, name: &str, live: Instances) {
         let (instances, kept) = self.retention.resolve(name, live);
         self.round.warnings.extend(kept.map(|kept| match kept {
-            Kept::AfterOutage => format!("delaying removals from {name:?} after an outage"),
+            Kept::AfterOutage => {
+                format!("delaying removals from {name:?} after an outage or a restart")
+            }
             Kept::LastOnes => format!("{name:?} has no instances, so its last ones are kept"),
         }));
         if !instances.is_empty() {

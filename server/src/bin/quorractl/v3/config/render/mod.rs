@@ -8,6 +8,7 @@ mod delivery;
 mod inputs;
 mod output;
 mod retention;
+mod saved_services;
 mod schedule;
 mod template;
 
@@ -30,7 +31,7 @@ use crate::flags::{Flags, boolean, repeated, verb};
 use crate::v3::client::{Client, wait};
 use crate::v3::hook::Hook;
 use crate::v3::options::{self, duration, invalid, positive_duration, text};
-use crate::v3::report::Warnings;
+use crate::v3::report::{Warnings, log};
 use crate::v3::revision_reader::Trigger;
 use crate::v3::session::Interrupts;
 use crate::v3::{catalog, none};
@@ -100,6 +101,8 @@ struct Renderer {
     allows_empty: bool,
     delivery: Delivery,
     warnings: Warnings,
+    /// Whether the instances of the current output are on disk.
+    has_saved_services: bool,
 }
 
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
@@ -108,6 +111,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if flags.is_set("watch") {
         let delay = flags.duration("delay").unwrap_or(DELAY);
         let delay_max = flags.duration("max-delay").unwrap_or_else(|| delay.max(DELAY_MAX));
+        renderer.load_services();
         return renderer.watch(Schedule::new(delay, delay_max), out);
     }
     match renderer.render(Duration::ZERO, out) {
@@ -123,6 +127,10 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 impl Renderer {
     fn new(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Self, Failure> {
         let allows_empty = flags.is_set("allow-empty");
+        let file = |flag| Path::new(flags.text(flag)?).canonicalize().ok();
+        if file("to").is_some_and(|output| Some(output) == file("template")) {
+            return Err(invalid("--to would overwrite the template. Give it another path"));
+        }
         let client = Client::prepare(flags, out)?;
         let inputs = SharedInputs::new(Inputs::new(client, catalog::prefix(flags)?, allows_empty));
         let source = match flags.text("template") {
@@ -147,7 +155,14 @@ impl Renderer {
             interrupts: wait(async { Interrupts::catch() })?,
             printed: None,
         };
-        Ok(Self { source, inputs, allows_empty, delivery, warnings: Warnings::default() })
+        Ok(Self {
+            source,
+            inputs,
+            allows_empty,
+            delivery,
+            warnings: Warnings::default(),
+            has_saved_services: false,
+        })
     }
 
     /// One round without its reload. Returns whether the output has changed.
@@ -155,7 +170,28 @@ impl Renderer {
         let content = self.evaluate(now);
         self.warnings.set(self.inputs.lock().end_round(content.is_ok()));
         let revision = self.inputs.lock().revision();
-        Ok(self.delivery.deliver(content?, revision, out)?)
+        let is_changed = self.delivery.deliver(content?, revision, out)?;
+        if is_changed || !self.has_saved_services {
+            self.save_services();
+        }
+        Ok(is_changed)
+    }
+
+    fn load_services(&self) {
+        let Some(path) = self.delivery.output.as_ref().map(Output::services_path) else { return };
+        let loaded = self.inputs.lock().load_services(&path);
+        if let Err(error) = loaded {
+            log(format_args!("Warning: ignoring the instances in {path:?}: {error}"));
+        }
+    }
+
+    fn save_services(&mut self) {
+        let Some(path) = self.delivery.output.as_ref().map(Output::services_path) else { return };
+        let saved = self.inputs.lock().save_services(&path);
+        self.has_saved_services = saved.is_ok();
+        if let Err(error) = saved {
+            log(format_args!("Warning: cannot save the instances in {path:?}: {error}"));
+        }
     }
 
     fn evaluate(&self, now: Duration) -> Result<Content, RenderError> {
@@ -190,10 +226,7 @@ impl Renderer {
                     .set(rendered.err().map(|it| format!("keeping the last output: {it}")));
             }
             if schedule.is_reload_due(start.elapsed()) {
-                let reloaded = match self.delivery.reload() {
-                    Err(DeliveryError::Interrupted) => return Ok(()),
-                    reloaded => reloaded,
-                };
+                let reloaded = self.delivery.reload();
                 schedule.reloaded(start.elapsed(), reloaded.is_ok());
                 reload_errors.set(reloaded.err().map(|error| error.to_string()));
             }

@@ -4,6 +4,7 @@
 //!
 //! - `.NAME.quorra` is locked while a renderer runs. It is not empty while a reload is owed.
 //! - `.NAME.quorra-new` is the candidate. A check finds relative includes from there.
+//! - `.NAME.quorra-services` has the instances that the output was rendered from.
 //! - `.NAME.quorra-1`, `-2` and so on are the generations of a directory. `NAME` is a link to the newest.
 
 use std::collections::BTreeMap;
@@ -107,10 +108,12 @@ impl Place {
         number.parse().ok().filter(|number| *number < u64::MAX)
     }
 
-    /// The generation to which the link points, or zero if there is no link yet.
+    /// The generation to which the link points. Without a link, it is the newest one, or zero.
     fn generation(&self) -> Result<u64, OutputError> {
         if metadata(&self.path).map_err(at(&self.path))?.is_none() {
-            return Ok(0);
+            let entries = fs::read_dir(&self.parent).into_iter().flatten().flatten();
+            let numbers = entries.filter_map(|it| self.generation_named(it.file_name().as_ref()));
+            return Ok(numbers.max().unwrap_or(0));
         }
         let generation = fs::read_link(&self.path).ok().and_then(|it| self.generation_named(&it));
         generation.ok_or_else(|| OutputError::Foreign(self.path.clone()))
@@ -196,6 +199,10 @@ impl Output {
         &self.place.path
     }
 
+    pub(super) fn services_path(&self) -> PathBuf {
+        self.place.beside("services")
+    }
+
     pub(super) fn owes_reload(&self) -> bool {
         self.owes_reload
     }
@@ -261,7 +268,10 @@ impl Output {
             old.as_ref().is_some_and(|old| old.get(name) == files.get(name))
                 && self.has_wanted_mode(&path_of(&current, name))
         };
-        if old.as_ref().map(Files::len) == Some(files.len()) && files.keys().all(|it| is_same(it)) {
+        if self.path().is_symlink()
+            && old.as_ref().map(Files::len) == Some(files.len())
+            && files.keys().all(|it| is_same(it))
+        {
             return Ok(false);
         }
         let old_metadata = |name: &[u8]| metadata(&path_of(&current, name)).map_err(at(&current));

@@ -69,6 +69,11 @@ impl Retention {
         self.services.keys()
     }
 
+    /// The instances that were last rendered for each service.
+    pub(super) fn lists(&self) -> impl Iterator<Item = (&String, &Instances)> {
+        self.services.iter().map(|(name, it)| (name, &it.instances))
+    }
+
     /// The instances to render for a service whose records are `live`.
     pub(super) fn resolve(&mut self, name: &str, mut live: Instances) -> (Instances, Option<Kept>) {
         let mut old = self.services.remove(name).unwrap_or_default();
