@@ -86,12 +86,16 @@ impl Target {
         Ok((Catalog::of_listing(&sizes), sizes))
     }
 
-    /// The same, with retries.
+    /// The same, with retries unless credentials are missing or rejected.
     ///
     /// # Errors
     /// If the target still cannot be reached.
     pub fn catalog(&mut self) -> Result<(Catalog, Listing), String> {
-        let sizes = backup::list(self).map_err(|it| format!("cannot list the backup: {it}"))?;
+        let listed = match self.storage.list() {
+            Err(error) if error.kind() != ErrorKind::PermissionDenied => backup::list(self),
+            listed => listed.map_err(fault),
+        };
+        let sizes = listed.map_err(|it| format!("cannot list the backup: {it}"))?;
         Ok((Catalog::of_listing(&sizes), sizes))
     }
 
@@ -267,5 +271,48 @@ impl<W: Write> Write for Hashed<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::storage::Fill;
+
+    /// Its first listing fails in this way.
+    struct FailsOnce(Cell<Option<ErrorKind>>);
+
+    impl Storage for FailsOnce {
+        fn list(&self) -> io::Result<Listing> {
+            self.0.take().map_or_else(|| Ok(Listing::new()), |kind| Err(kind.into()))
+        }
+
+        fn prepare(&self) -> io::Result<()> {
+            unreachable!("it is only listed")
+        }
+
+        fn open(&self, _: &str) -> io::Result<Box<dyn Read + '_>> {
+            unreachable!("it is only listed")
+        }
+
+        fn create(&self, _: &str, _: Fill<'_>) -> io::Result<()> {
+            unreachable!("it is only listed")
+        }
+
+        fn delete(&self, _: &str) -> io::Result<()> {
+            unreachable!("it is only listed")
+        }
+    }
+
+    #[test]
+    fn a_listing_is_not_retried_without_credentials() {
+        for (kind, is_retried) in
+            [(ErrorKind::PermissionDenied, false), (ErrorKind::TimedOut, true)]
+        {
+            let mut target =
+                Target::new(&Location::Directory("unused".into()), None).expect("valid");
+            target.storage = Box::new(FailsOnce(Cell::new(Some(kind))));
+            assert_eq!(target.catalog().is_ok(), is_retried, "{kind}");
+        }
     }
 }

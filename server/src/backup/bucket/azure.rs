@@ -33,14 +33,27 @@ fn setting(variables: &[&str], field: &str) -> Option<String> {
 /// The storage account and its URL. They may be missing, because they come with the credentials.
 pub(super) fn endpoint() -> Result<Option<(String, Url)>, String> {
     let names = ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"];
-    let Some(account) = setting(&names, "AccountName") else { return Ok(None) };
+    let endpoint_names = ["AZURE_STORAGE_SERVICE_ENDPOINT", "AZURE_STORAGE_ENDPOINT"];
+    let endpoint = setting(&endpoint_names, "BlobEndpoint");
+    let account = setting(&names, "AccountName").or_else(|| account_in(endpoint.as_deref()?));
+    let Some(account) = account else { return Ok(None) };
     let account = label(names[0], account)?;
-    let names = ["AZURE_STORAGE_SERVICE_ENDPOINT", "AZURE_STORAGE_ENDPOINT"];
-    let endpoint = setting(&names, "BlobEndpoint").unwrap_or_else(|| {
+    let endpoint = endpoint.unwrap_or_else(|| {
         let suffix = setting(&[], "EndpointSuffix");
         format!("https://{account}.blob.{}", suffix.as_deref().unwrap_or("core.windows.net"))
     });
-    Ok(Some((account, url(names[0], endpoint.trim_end_matches('/'))?)))
+    Ok(Some((account, url(endpoint_names[0], endpoint.trim_end_matches('/'))?)))
+}
+
+/// A connection string with a SAS names its account only in the endpoint: in the host name, or for an
+/// emulator in the path.
+fn account_in(endpoint: &str) -> Option<String> {
+    let url = Url::parse(endpoint).ok()?;
+    let account = match url.domain().filter(|host| host.contains(".blob.")) {
+        Some(host) => host.split('.').next(),
+        None => url.path_segments()?.find(|segment| !segment.is_empty()),
+    };
+    account.map(String::from)
 }
 
 pub(super) fn connect(container: &str, access: &Access) -> Result<Box<dyn Store>, String> {
@@ -194,5 +207,18 @@ impl Source for AzureSource {
             AzureCredential::BearerToken(token) => is_sendable(token),
             AzureCredential::AccessKey(_) | AzureCredential::SASToken(_) => true,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::account_in;
+
+    #[test]
+    fn the_account_is_found_in_the_endpoint() {
+        for endpoint in ["https://shop.blob.core.windows.net/", "http://127.0.0.1:10000/shop"] {
+            assert_eq!(account_in(endpoint).as_deref(), Some("shop"));
+        }
+        assert_eq!(account_in("https://files.example.com/"), None);
     }
 }
