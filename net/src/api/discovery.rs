@@ -54,6 +54,11 @@ pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Option<Be
     Some(v2::begin(request, &key, view))
 }
 
+/// The v2 key that a path stands for, if the path is below a token.
+pub(crate) fn key_of(path: &[u8]) -> Option<Vec<u8>> {
+    Place::of(path).map(|_| [REGISTRY.as_bytes(), path].concat())
+}
+
 /// A path below a token.
 #[derive(Debug, PartialEq, Eq)]
 struct Place<'a> {

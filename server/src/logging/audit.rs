@@ -4,12 +4,16 @@
 //! host drops and counts further records.
 
 use std::io::{self, Write};
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
 use quorra_core::limits::AUDIT_QUEUE_BYTES_MAX;
 use quorra_net::host::{AuditLevel, AuditQueue};
+use rustix::fs::{FileType, fstat};
 
 use super::sink::{LogFile, Sink};
 use super::{Output, Rotation};
@@ -21,6 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const EXIT_TIME: Duration = Duration::from_secs(2);
 /// Lines are written in pieces of about this size. The file is rotated only between them.
 const PIECE_BYTES: usize = 64 << 10;
+/// The longest write to a socket. It is well below Linux's default send buffer of 208 KiB.
+const SOCKET_PIECE_BYTES: usize = 32 << 10;
 
 /// `--audit-log`, `--audit-level` and the rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,8 +152,8 @@ fn write(sink: &mut Sink, mut lines: &[u8]) {
                 }
                 file.write_some(lines)
             }),
-            Sink::Stdout => io::stdout().write(lines),
-            Sink::Stderr => io::stderr().write(lines),
+            Sink::Stdout => write_to_stream(io::stdout(), lines),
+            Sink::Stderr => write_to_stream(io::stderr(), lines),
         };
         match written {
             Ok(bytes) => lines = &lines[bytes..],
@@ -163,5 +169,57 @@ fn write(sink: &mut Sink, mut lines: &[u8]) {
     }
     if has_failed {
         log::info!("the audit log is written again");
+    }
+}
+
+/// Writes some of the lines, and never fills a socket.
+///
+/// Under systemd, stdout and stderr are one socket. If audit records filled it, the next log line would
+/// block the event loop. Linux reports a Unix socket as writable only while three quarters of its buffer
+/// are free, so waiting for that leaves the rest to the log.
+fn write_to_stream(mut stream: impl Write + AsFd, lines: &[u8]) -> io::Result<usize> {
+    if FileType::from_raw_mode(fstat(&stream)?.st_mode) != FileType::Socket {
+        return stream.write(lines);
+    }
+    let mut poll = Poll::new()?;
+    poll.registry().register(
+        &mut SourceFd(&stream.as_fd().as_raw_fd()),
+        Token(0),
+        Interest::WRITABLE,
+    )?;
+    match poll.poll(&mut Events::with_capacity(1), None) {
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(0),
+        waited => waited?,
+    }
+    let piece = &lines[..lines.len().min(SOCKET_PIECE_BYTES)];
+    let line_end = piece.iter().rposition(|byte| *byte == b'\n');
+    stream.write(line_end.map_or(piece, |end| &piece[..=end]))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    #[test]
+    fn records_leave_room_for_the_log_in_a_socket_that_is_not_read() {
+        let (mut journal, output) = UnixStream::pair().expect("a socket pair");
+        // A write that would block fails instead.
+        output.set_nonblocking(true).expect("it is a socket");
+        let records = "record\n".repeat(200_000);
+        let writer = thread::spawn(move || {
+            let mut rest = records.as_bytes();
+            while !rest.is_empty() {
+                rest = &rest[write_to_stream(&output, rest).expect("it waits for room")..];
+                (&output).write_all(b"log\n").expect("there is room for the log");
+            }
+        });
+        let mut text = String::new();
+        thread::sleep(10 * PAUSE);
+        journal.read_to_string(&mut text).expect("it is text");
+        writer.join().expect("no write has failed");
+        assert_eq!(text.lines().filter(|line| *line == "record").count(), 200_000);
     }
 }

@@ -3,6 +3,7 @@
 //! The lines of a turn are offered to a queue of the driver's before that turn's responses are sent. If
 //! the queue is full they are dropped and counted, and the next lines begin with a record of the gap.
 
+mod nesting;
 mod record;
 
 use bytes::{BufMut, BytesMut};

@@ -12,9 +12,10 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v2;
 use quorra_core::store::v3::{self, Answer};
 
+use super::nesting::Nesting;
 use super::{AuditLevel, put, put_raw, put_word};
-use crate::api::View;
 use crate::api::v3::{describe, rejects_credentials};
+use crate::api::{View, discovery};
 use crate::go::http::decoded;
 use crate::grpc::Code;
 use crate::host::accesses::{self, Operation};
@@ -34,6 +35,7 @@ pub(in crate::host) struct Record {
     /// JSON: the items of `ranges`.
     ranges: Vec<u8>,
     ranges_omitted: u64,
+    nesting: Option<Box<Nesting>>,
     /// Later requests to the replica add no ranges.
     has_ranges: bool,
     /// JSON: the fields that say what an administrative request changes.
@@ -103,9 +105,14 @@ impl Record {
             return Some((Box::new(Self::new(Route::V3 { service, method }, level)), user));
         }
         let reads = matches!(request.method, Method::Get | Method::Head | Method::Options);
-        let key = path.strip_prefix(b"/v2/keys");
+        let serves_discovery = view.options.discovery_service;
+        let registered = serves_discovery.then(|| discovery::key_of(&path)).flatten();
+        let key = registered.as_deref().or_else(|| path.strip_prefix(b"/v2/keys"));
+        let key_level = if reads { AuditLevel::All } else { AuditLevel::Writes };
         let (route, level): (&[u8], _) = match key {
-            Some(_) => (b"/v2/keys", if reads { AuditLevel::All } else { AuditLevel::Writes }),
+            Some(_) if registered.is_some() => (b"/TOKEN", key_level),
+            Some(_) => (b"/v2/keys", key_level),
+            None if serves_discovery && *path == *b"/new" => (b"/new", AuditLevel::Writes),
             None if path.starts_with(b"/rejoin/") => (b"/rejoin", AuditLevel::Admin),
             None if !path.starts_with(b"/v2/") && !path.starts_with(b"/config/") => return None,
             None if reads && !path.starts_with(b"/v2/auth") => (&path, AuditLevel::All),
@@ -131,6 +138,7 @@ impl Record {
             level,
             ranges: Vec::new(),
             ranges_omitted: 0,
+            nesting: None,
             has_ranges: false,
             details: Vec::new(),
             outcome: Outcome::Open,
@@ -175,6 +183,7 @@ impl Record {
             _ => {}
         }
         if !self.has_ranges {
+            self.nesting = Nesting::of(request);
             accesses::for_each(request, &mut |operation, branch| self.add(operation, branch));
         }
     }
@@ -218,6 +227,7 @@ impl Record {
             put(out, "truncated", true);
         }
         put_more(out);
+        self.nesting.iter_mut().for_each(|nesting| nesting.ends.push(out.len()));
         out.push(b'}');
     }
 
@@ -252,6 +262,9 @@ impl Record {
                 (self.revision, self.deleted) = (Some(answer.revision()), deleted(answer));
                 if let Answer::Txn { succeeded, .. } = answer {
                     self.succeeded.get_or_insert(*succeeded);
+                    if let Some(nesting) = self.nesting.take() {
+                        self.ranges = nesting.mark(&self.ranges, answer);
+                    }
                 }
             }
             Ok(Response::V2(Ok(event))) => {

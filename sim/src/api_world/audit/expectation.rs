@@ -19,7 +19,7 @@ use crate::api_world::ledger::{Ledger, Sent, State};
 use crate::api_world::operations::Operation;
 use crate::api_world::permissions::{Asking, is_denial};
 use crate::api_world::server::Peer;
-use crate::api_world::validation::{THROTTLED, is_read_only};
+use crate::api_world::validation::{THROTTLED, is_read_only, ops};
 use crate::api_world::watches::Created;
 use crate::api_world::{SECOND, admin, v2, v3};
 use crate::check::{Verdict, Violation};
@@ -362,6 +362,13 @@ fn put_result(
             deleted = count_deleted(&result);
             if let ResponseOpKind::Txn(txn) = &result {
                 fields["succeeded"] = txn.succeeded.into();
+                let branch = if txn.succeeded { "success" } else { "failure" };
+                let ranges = fields["ranges"].as_array_mut().into_iter().flatten();
+                for (range, has_run) in ranges.zip(executed(op, &result)) {
+                    if !has_run && range["branch"] == branch {
+                        range["skipped"] = true.into();
+                    }
+                }
             }
             revision = v3::header(&mut result).as_ref().map(|header| header.revision);
         }
@@ -380,6 +387,21 @@ fn put_result(
         fields["deleted"] = deleted.into();
     }
     Ok(revision)
+}
+
+/// Whether each of [`Operation::all`] has run.
+fn executed(op: &Op, result: &ResponseOpKind) -> Vec<bool> {
+    let (Op::Txn(txn), ResponseOpKind::Txn(result)) = (op, result) else { return vec![true] };
+    let mut all = vec![true; txn.compare.len()];
+    for (is_success, list) in [(true, &txn.success), (false, &txn.failure)] {
+        if is_success == result.succeeded {
+            let results = result.responses.iter().flat_map(|it| &it.response);
+            all.extend(ops(list).zip(results).flat_map(|(op, result)| executed(op, result)));
+        } else {
+            all.extend(ops(list).flat_map(Operation::all).map(|_| false));
+        }
+    }
+    all
 }
 
 fn count_deleted(result: &ResponseOpKind) -> i64 {
