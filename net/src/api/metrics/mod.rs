@@ -229,6 +229,16 @@ fn process(families: &mut Families, view: View<'_>) {
     families.seconds("process_cpu_seconds_total", help, processor);
     let help = "Resident memory size in bytes.";
     families.gauge("process_resident_memory_bytes", help, measured.resident_bytes as f64);
+    // Metricbeat and many dashboards for etcd take their memory panels from these.
+    let help = "The same as process_resident_memory_bytes, because there is no Go heap.";
+    for name in [
+        "go_memstats_alloc_bytes",
+        "go_memstats_heap_alloc_bytes",
+        "go_memstats_heap_inuse_bytes",
+        "go_memstats_sys_bytes",
+    ] {
+        families.gauge(name, help, measured.resident_bytes as f64);
+    }
     let help = "Virtual memory size in bytes.";
     families.gauge("process_virtual_memory_bytes", help, measured.virtual_bytes as f64);
     families.gauge("process_open_fds", "Number of open file descriptors.", open);

@@ -35,7 +35,10 @@ etcd 3.7.4 no longer has these. They count v2 requests, or are older names of th
 
 /// Why a metric of etcd is absent, by the start of its name.
 const ABSENT: [(&[&str], &str); 9] = [
-    (&["go_", "etcd_server_go_version", "promhttp_"], "Quorra is not written in Go."),
+    (
+        &["go_", "etcd_server_go_version", "promhttp_"],
+        "Quorra is not written in Go. Only the `go_memstats_*` gauges above exist.",
+    ),
     (&["etcd_grpc_proxy_"], "Quorra has no gRPC proxy."),
     (&["etcd_debugging_disk_backend_commit_"], "The data is not stored in a bbolt file."),
     (
