@@ -43,6 +43,8 @@ pub fn run(bytes: &[u8]) {
         both::<FindingsRequest>("Findings", bytes),
         both::<TimelineRequest>("Timeline", bytes),
         both::<SeriesRequest>("Series", bytes),
+        both::<MemberSeriesRequest>("MemberSeries", bytes),
+        both::<SessionRequest>("Session", bytes),
         both::<TopRequest>("Top", bytes),
         both::<ClusterTopRequest>("ClusterTop", bytes),
     ];

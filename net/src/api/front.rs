@@ -23,7 +23,8 @@ use quorra_core::time::Instant;
 
 use super::origins::{self, Origins};
 use super::{
-    Begun, Exchange, Left, Outcome, View, discovery, gateway, health, page, plain, respond, v2, v3,
+    Begun, Exchange, Left, Outcome, Scan, View, discovery, gateway, health, page, plain, respond,
+    v2, v3,
 };
 use crate::go::http::{bad_request, cleaned, decoded, moved, not_found, plain_error, without_port};
 use crate::grpc::{Code, Status};
@@ -266,6 +267,11 @@ impl Call {
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.exchange.held_bytes()
+    }
+
+    /// See [`Exchange::scan`].
+    pub(crate) fn scan(&self) -> Option<Scan> {
+        self.exchange.scan()
     }
 
     /// See [`Exchange::watches`].

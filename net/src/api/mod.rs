@@ -70,6 +70,15 @@ pub(crate) fn v2_bypass(state: &State) -> Option<&'static str> {
     }
 }
 
+/// What a call has read from the stores by itself, without a request to the replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scan {
+    /// The keys that it has visited.
+    pub(crate) keys: u64,
+    /// The size of its response.
+    pub(crate) bytes: u64,
+}
+
 /// What follows from a request or a reply.
 #[derive(Debug)]
 pub enum Outcome {
@@ -225,7 +234,12 @@ pub trait Exchange: std::fmt::Debug {
         0
     }
 
-    /// The number of watches, if this is a stream of v3 watches.
+    /// What it has read, if this is a call of the diagnostics API that reads keys.
+    fn scan(&self) -> Option<Scan> {
+        None
+    }
+
+    /// The number of watches, if this is a stream of v3 watches or observes an election.
     fn watches(&self) -> Option<u64> {
         None
     }

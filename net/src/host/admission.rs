@@ -109,7 +109,8 @@ impl Host {
             Request::Read(Read::V2Watch(_)) => Some(1),
             _ => None,
         };
-        if account.is_admitted && watches.is_none() || !cost::is_limited(&held.request, state.v3())
+        if account.is_admitted && watches.is_none()
+            || !cost::is_limited(&call.call, &held.request, state.v3())
         {
             return self.submit(now, held);
         }
@@ -142,10 +143,10 @@ impl Host {
         };
         let Some(verdict) = verdict else {
             account.timing.since = Instant(u64::MAX);
-            return self.statistics.throttled.count_delay(name);
+            return self.statistics.throttled.count_delay(now.monotonic, name);
         };
         if verdict.1.is_err() {
-            self.statistics.throttled.count_refusal(name);
+            self.statistics.throttled.count_refusal(now.monotonic, name);
         }
         self.on_verdict(now, verdict);
     }
@@ -192,7 +193,7 @@ impl Host {
 
     fn submit(&mut self, now: Now, Held { id, request, .. }: Held) {
         let Some(owner) = self.owners.get(&id) else { return };
-        if let Some((Waiting { account, .. }, _, security, address)) =
+        if let Some((Waiting { account, call, .. }, _, security, address)) =
             call_of(&mut self.clients, Some(owner))
         {
             account.record.iter_mut().for_each(|record| record.on_submit(&request));
@@ -200,7 +201,7 @@ impl Host {
                 let client = account.client(Origin(security, address, &self.replica)).identity;
                 account.samples = Samples::count(
                     &self.statistics.top,
-                    (id, &request),
+                    (id, call, &request),
                     client,
                     self.replica.state().v3(),
                 );

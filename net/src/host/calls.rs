@@ -168,8 +168,12 @@ impl Host {
         if let Some(counted) = &mut call.account.watches {
             counted.set(call.call.watches().unwrap_or(1));
         }
-        if call.account.streams_keys {
-            let cost = Cost::of_piece(outcome.body_bytes());
+        let cost = match outcome {
+            _ if call.account.streams_keys => Some(Cost::of_piece(outcome.body_bytes())),
+            Outcome::Respond(_) => call.call.scan().map(Cost::of_scan),
+            _ => None,
+        };
+        if let Some(cost) = cost {
             call.account.charge.iter_mut().for_each(|charge| charge.add(now.monotonic, cost));
             let origin = Origin(&connection.security, &connection.remote, &self.replica);
             traffic::count_piece(&self.statistics.top, call.account.client(origin).identity, cost);

@@ -6,6 +6,7 @@ use quorra_core::store::v2;
 use quorra_core::store::v3::{self, Answer, Detail, Interval};
 
 use super::accesses::{self, Operation};
+use crate::api::{Call, Scan};
 
 /// Visiting this many keys counts as one request.
 pub(crate) const KEYS_PER_REQUEST: u64 = 100;
@@ -48,6 +49,11 @@ impl Cost {
         }
     }
 
+    /// A read of the diagnostics API, without the one request that its admission has charged.
+    pub(super) fn of_scan(Scan { keys, bytes }: Scan) -> Self {
+        Self { keys: keys.saturating_sub(KEYS_PER_REQUEST), bytes }
+    }
+
     /// A piece of a `RangeStream` or of a large v2 listing.
     pub(super) fn of_piece(bytes: usize) -> Self {
         Self { keys: bytes as u64 / STREAMED_KEY_BYTES, bytes: bytes as u64 }
@@ -56,7 +62,7 @@ impl Cost {
 
 /// Whether limits apply to a request. Keep-alives, revocations, logins, compaction, health checks and
 /// administration are exempt.
-pub(super) fn is_limited(request: &Request, store: &v3::Store) -> bool {
+pub(super) fn is_limited(call: &Call, request: &Request, store: &v3::Store) -> bool {
     use v2::Write::{CompareAndSwap, Set, Update};
     match request.asked() {
         // etcdctl and Kubernetes check health by reading such a key, which does not exist.
@@ -64,6 +70,7 @@ pub(super) fn is_limited(request: &Request, store: &v3::Store) -> bool {
             range: v3::Range { interval: Interval::Key(key), revision: 0, .. },
             ..
         }) => !(key == "health" || key.ends_with(b"/health")) || store.value_bytes(key) > 0,
+        Request::Read(Read::CaughtUp) => call.scan().is_some(),
         Request::Read(read) => matches!(
             read,
             Read::V3Range { .. }

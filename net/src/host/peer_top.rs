@@ -1,4 +1,5 @@
-//! The peers' side of `ClusterTop`: sends this member's requests, and measures for other members.
+//! The peers' side of `ClusterTop` and `MemberSeries`: sends this member's requests, and serves those of
+//! other members.
 //!
 //! The member that has the call authorizes it. A measurement for a peer takes a permit like a client's,
 //! and ends by itself. A lost message only makes the response list a member as missing.
@@ -9,7 +10,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::time::Instant;
 
 use super::Host;
-use crate::api::v3::Top;
+use crate::api::v3::{Top, series_for_peer};
 use crate::peer::TopMessage;
 use crate::proto::insight::TopRequest;
 
@@ -63,7 +64,8 @@ impl Host {
             survey.number = Some(number);
             let request = TopMessage::Request(number, survey.request.clone());
             for &peer in self.statistics.peers.keys() {
-                if self.replica.levels().of(peer) >= Level::Three
+                if survey.peer.is_none_or(|only| only == peer)
+                    && self.replica.levels().of(peer) >= Level::Three
                     && self.links.send_top(now, peer, &request)
                 {
                     survey.awaited.insert(peer);
@@ -75,6 +77,12 @@ impl Host {
     fn on_top_message(&mut self, now: Instant, peer: MemberId, message: TopMessage) {
         match message {
             TopMessage::Request(number, request) => {
+                let series =
+                    series_for_peer(&request, self.replica.id(), &self.statistics, &self.options);
+                if series.is_some() {
+                    self.links.send_top(now, peer, &TopMessage::Response(number, series));
+                    return;
+                }
                 let request = TopRequest::decode(request.as_slice()).ok();
                 match request.and_then(|it| Top::begin(&it, &self.statistics.top, now).ok()) {
                     Some(top) => {

@@ -173,7 +173,7 @@ impl Throttle {
                 match is_wanted(held.id) {
                     true if is_open => released.push(meter.admit(now, held, state)),
                     true => {
-                        counts.count_refusal(name);
+                        counts.count_refusal(now, name);
                         released.push((held, Err(Failure::TooManyRequests)));
                     }
                     false => {}

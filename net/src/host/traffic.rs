@@ -12,6 +12,7 @@ use quorra_core::store::v3::Store;
 use super::accesses::{self, Operation};
 use super::cost::{self, Cost};
 use super::watch_counts::WatchCounts;
+use crate::api::Call;
 use crate::statistics::{Access, Measurements, Phase, Traffic};
 
 const WATCHERS_PER_TICK: usize = 1_000;
@@ -38,7 +39,7 @@ impl Samples {
     #[cold]
     pub(super) fn count(
         top: &Measurements,
-        (id, request): (RequestId, &Request),
+        (id, call, request): (RequestId, &Call, &Request),
         client: &str,
         store: &Store,
     ) -> Self {
@@ -62,7 +63,7 @@ impl Samples {
                     weight,
                 });
             }
-            if cost::is_limited(request, store)
+            if cost::is_limited(call, request, store)
                 && let Some(load) = traffic.load_of_client(client)
             {
                 let cost = Cost::of_request(request, store);

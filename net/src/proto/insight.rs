@@ -226,7 +226,7 @@ messages! {
         6 behind: Option<u64>,
         /// Replication lag, in seconds at the current write rate.
         7 late: Option<f64>,
-        /// WAL fsync latency, p99, in milliseconds.
+        /// WAL fsync latency, p99, in milliseconds. Zero if there was no recent fsync.
         8 sync: Option<f64>,
         /// The size of its data, in bytes.
         9 size: Option<u64>,
@@ -251,6 +251,20 @@ messages! {
         2 ms: Option<f64>,
         /// When the connection was lost, if it is down.
         3 lost: Option<i64>,
+    }
+
+    SessionRequest {}
+
+    SessionResponse {
+        1 member: String,
+        /// The caller's user, or the common name of its certificate. Empty if it has neither.
+        2 user: String,
+        /// The member's --ui-cluster-name, if it is set.
+        3 cluster_name: String,
+        /// The member's --ui-services-prefix, if it is set.
+        4 services_prefix: String,
+        /// When the first of the member's certificates expires.
+        5 certificate_expiry: Option<i64>,
     }
 
     FindingsRequest {}
@@ -335,6 +349,14 @@ messages! {
         2 before: i64,
     }
 
+    /// `ago` and `before` are the same as in SeriesRequest.
+    MemberSeriesRequest {
+        1 ago: i64,
+        2 before: i64,
+        /// The ID of any member, in hexadecimal.
+        3 member: String,
+    }
+
     SeriesResponse {
         1 member: String,
         /// The time between two values, in seconds.
@@ -355,7 +377,7 @@ messages! {
 
     Line {
         1 label: String,
-        /// Oldest first.
+        /// Oldest first. A latency of zero means that nothing was measured in that interval.
         2 values: Vec<f64>,
     }
 

@@ -36,7 +36,7 @@ impl Counter {
 }
 
 /// There are no more methods of v3 than that.
-pub const METHODS_MAX: usize = 72;
+pub const METHODS_MAX: usize = 80;
 
 /// All that is counted of requests.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,19 +6,24 @@ use std::rc::Rc;
 
 use quorra_core::identity::MemberId;
 
-/// One request to all peers, and their responses.
+/// Concurrent surveys of a single peer.
+const SINGLE_PEER_MAX: usize = 8;
+
+/// One request to the peers, and their responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Survey {
-    /// An encoded `TopRequest`.
+    /// The only peer that gets the request. None if all do.
+    pub(crate) peer: Option<MemberId>,
+    /// An encoded `TopRequest`, or a tagged `SeriesRequest`.
     pub(crate) request: Vec<u8>,
     /// Identifies the responses. None until the request is sent.
     pub(crate) number: Option<u64>,
     pub(crate) awaited: BTreeSet<MemberId>,
-    /// Encoded `TopResponse`s.
+    /// Encoded `TopResponse`s or `SeriesResponse`s.
     pub(crate) responses: BTreeMap<MemberId, Vec<u8>>,
 }
 
-/// The surveys whose calls are still running. Each holds a permit of `top`, which limits their number.
+/// The surveys whose calls are still running. Those of all peers are limited by the permits of `top`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Surveys(RefCell<Vec<Rc<RefCell<Survey>>>>);
 
@@ -27,6 +32,19 @@ impl Surveys {
         let survey = Rc::new(RefCell::new(Survey { request, ..Survey::default() }));
         self.0.borrow_mut().push(Rc::clone(&survey));
         survey
+    }
+
+    /// Begins a survey of one peer. None if too many are running.
+    pub(crate) fn begin_with(
+        &self,
+        peer: MemberId,
+        request: Vec<u8>,
+    ) -> Option<Rc<RefCell<Survey>>> {
+        let mut running = 0;
+        self.for_each(|survey| running += usize::from(survey.peer.is_some()));
+        let survey = (running < SINGLE_PEER_MAX).then(|| self.begin(request))?;
+        survey.borrow_mut().peer = Some(peer);
+        Some(survey)
     }
 
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&mut Survey)) {

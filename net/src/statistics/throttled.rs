@@ -2,26 +2,47 @@
 
 use std::collections::BTreeMap;
 
+use quorra_core::time::Instant;
+
 /// Each pair counts the delayed requests and the refused ones. A request can be both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Throttled {
-    by_limit: BTreeMap<Box<str>, (u64, u64)>,
+    by_limit: BTreeMap<Box<str>, Counts>,
     pub(crate) total: (u64, u64),
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Counts {
+    delayed: u64,
+    refused: u64,
+    /// When one of them last grew.
+    last: Instant,
+}
+
 impl Throttled {
-    pub(crate) fn count_delay(&mut self, limit: &str) {
-        self.by_limit.entry(limit.into()).or_default().0 += 1;
+    pub(crate) fn count_delay(&mut self, now: Instant, limit: &str) {
+        self.touch(now, limit).delayed += 1;
         self.total.0 += 1;
     }
 
-    pub(crate) fn count_refusal(&mut self, limit: &str) {
-        self.by_limit.entry(limit.into()).or_default().1 += 1;
+    pub(crate) fn count_refusal(&mut self, now: Instant, limit: &str) {
+        self.touch(now, limit).refused += 1;
         self.total.1 += 1;
     }
 
+    fn touch(&mut self, now: Instant, limit: &str) -> &mut Counts {
+        let counts = self.by_limit.entry(limit.into()).or_default();
+        counts.last = now;
+        counts
+    }
+
+    /// When a limit that still exists last delayed or refused a request.
+    pub(crate) fn last(&self) -> Option<Instant> {
+        self.by_limit.values().map(|it| it.last).max()
+    }
+
     pub(crate) fn of(&self, limit: &str) -> (u64, u64) {
-        self.by_limit.get(limit).copied().unwrap_or_default()
+        self.by_limit.get(limit).map(|it| (it.delayed, it.refused)).unwrap_or_default()
     }
 
     /// The limit was changed or deleted.

@@ -39,7 +39,7 @@ mod watch;
 
 pub(crate) use errors::rejects_credentials;
 pub(super) use format::Format;
-pub(crate) use insight::Top;
+pub(crate) use insight::{Top, series_for_peer};
 pub use parse::logged_write;
 pub(super) use rights::are_open;
 pub(crate) use services::methods;

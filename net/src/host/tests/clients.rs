@@ -261,3 +261,106 @@ fn slow_requests_are_logged_at_a_bounded_rate() {
     let line = r#"request stats identity="test" remote="test" response type="/etcdserverpb.KV/Put" time spent="1µs" request content="put key:\"a\"""#;
     assert_eq!(driver.log, [line; 5]);
 }
+
+#[test]
+fn limits_apply_to_the_diagnostics_api_without_authentication() {
+    for (method, body) in [
+        ("find", "{}"),
+        ("children", "{}"),
+        ("children", r#"{"tree":"v2"}"#),
+        ("history", r#"{"key":"YQ=="}"#),
+        ("changes", "{}"),
+    ] {
+        let mut driver = Driver::new();
+        limit(&mut driver, r#""requests":10"#);
+        driver.open(C);
+        driver.send(C, post(&format!("quorra/{method}"), body).repeat(50).as_bytes());
+        assert_eq!([0, 10].map(|tenths| served(&mut driver, tenths)), [2, 10], "{method} {body}");
+    }
+}
+
+#[test]
+fn a_search_is_charged_for_its_keys_and_bytes_and_the_delay_is_a_finding() {
+    for fields in [r#""requests":1"#, r#""bytes":100"#] {
+        let mut driver = Driver::new();
+        let is_reported =
+            |driver: &mut Driver| call(driver, "quorra/findings", "{}").contains("client-limited");
+        fill(&mut driver, 10);
+        limit(&mut driver, fields);
+        assert!(!is_reported(&mut driver));
+        driver.open(C);
+        driver.send(C, post("quorra/find", r#"{"limit":1000}"#).repeat(2).as_bytes());
+        assert_eq!(served(&mut driver, 49), 1, "{fields}");
+        driver.run(Duration::from_millis(200));
+        assert!(driver.text(C).contains("too many requests"));
+        assert!(is_reported(&mut driver));
+        driver.run(Duration::from_secs(61));
+        assert!(!is_reported(&mut driver));
+    }
+}
+
+#[test]
+fn a_delayed_search_is_denied_if_authentication_was_enabled_meanwhile() {
+    let mut driver = Driver::new();
+    limit(&mut driver, r#""requests":1"#);
+    driver.open(C);
+    driver.send(C, post("quorra/find", "{}").repeat(2).as_bytes());
+    assert_eq!(served(&mut driver, 0), 1);
+    driver.guard_v3();
+    driver.run(Duration::from_secs(2));
+    let text = driver.text(C);
+    assert!(text.contains("user name is empty"), "{text}");
+}
+
+#[test]
+fn observing_an_election_counts_as_a_watch() {
+    let (mut driver, election) = (Driver::new(), r#"{"name":"YQ=="}"#);
+    limit(&mut driver, r#""watches":1"#);
+    driver.open(C);
+    driver.send(C, post("election/observe", election).as_bytes());
+    driver.settle();
+    assert!(ask(&mut driver, "POST /v3/election/observe", "", election).contains("too many"));
+    assert_eq!(driver.host.admission.watches.of("test"), 1);
+    driver.input(Input::Closed(C));
+    assert_eq!(driver.host.admission.watches.of("test"), 0);
+}
+
+#[test]
+fn the_audit_log_marks_what_a_nested_transaction_has_skipped() {
+    let (mut driver, queue) = audited(AuditLevel::Writes);
+    let delete = |key| json!([{ "request_delete_range": { "key": key } }]);
+    for (version, skipped) in [(0, 2), (1, 1)] {
+        let compare = json!([{ "key": "YQ==", "target": "VERSION", "version": version }]);
+        let nested =
+            json!({ "compare": compare, "success": delete("Yg=="), "failure": delete("Yw==") });
+        let txn = json!({ "success": [{ "request_txn": nested }], "failure": delete("ZA==") });
+        call(&mut driver, "kv/txn", &txn.to_string());
+        let mut expected = json!([
+            { "op": "compare", "key": "a", "branch": "success" },
+            { "op": "delete", "key": "b", "branch": "success" },
+            { "op": "delete", "key": "c", "branch": "success" },
+            { "op": "delete", "key": "d", "branch": "failure" },
+        ]);
+        expected[skipped]["skipped"] = true.into();
+        assert_eq!(queue.take(&["ranges"])[0][0], expected);
+    }
+}
+
+#[test]
+fn the_discovery_service_is_audited() {
+    let (mut driver, queue) = audited(AuditLevel::Writes);
+    driver.host.options.discovery_service = true;
+    driver.host.service = Service::new(&driver.host.options);
+    let response = ask(&mut driver, "GET /new", "", "");
+    let (_, token) = response.trim_end().rsplit_once('/').expect("a URL");
+    for method in ["PUT", "GET", "DELETE"] {
+        ask(&mut driver, &format!("{method} /{token}/m?value=secret"), "", "");
+    }
+    let range = |op, name| json!([{ "op": op, "key": format!("/_etcd/registry/{token}/{name}") }]);
+    let expected = json!([
+        ["GET /new", range("put", "_config/size"), "ok"],
+        ["PUT /TOKEN", range("put", "m"), "ok"],
+        ["DELETE /TOKEN", range("delete", "m"), "ok"],
+    ]);
+    assert_eq!(queue.take(&["method", "ranges", "outcome"]), expected);
+}

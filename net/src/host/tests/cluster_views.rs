@@ -70,3 +70,24 @@ fn requests_count_as_failed_or_slow_when_their_client_gives_up() {
     let statistics = &cluster.nodes[leader].host.statistics;
     assert_eq!((statistics.proposals_failed, statistics.reads_slow), (1, 1));
 }
+
+#[test]
+fn a_member_returns_the_series_of_any_member() {
+    let mut cluster = Cluster::of(3);
+    cluster.run(3 * SECOND);
+    cluster.post(2, "kv/range", &json!({ "key": "YQ==" }));
+    cluster.run(2 * SECOND);
+    let requests = [0, 1, 2]
+        .map(|place| json!({ "member": cluster.nodes[place].host.replica.id().to_string() }));
+    for (request, has_read) in requests.iter().zip([false, false, true]) {
+        let response = cluster.post(0, "quorra/memberseries", request);
+        assert_eq!(response["member"], request["member"]);
+        let reads = response["series"][1]["lines"][0]["values"].as_array().expect("values");
+        assert_eq!(reads.iter().any(|it| it.as_f64() > Some(0.0)), has_read);
+    }
+    assert_eq!(cluster.post(0, "quorra/memberseries", &json!({ "member": "m1" }))["code"], 5);
+    cluster.nodes[2].is_frozen = true;
+    let calls = [(); 8].map(|()| cluster.send(0, "quorra/memberseries", &requests[2]));
+    assert_eq!(cluster.post(0, "quorra/memberseries", &requests[1])["code"], 8);
+    assert_eq!(cluster.response(calls[0])["code"], 14);
+}

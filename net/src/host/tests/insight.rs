@@ -323,3 +323,20 @@ fn top_counts_a_login_for_its_user() {
     let rows = &driver.lines(C)[0]["rows"];
     assert_eq!((&rows[0]["name"], &rows[1]), (&json!(STANDARD.encode("ann")), &Value::Null));
 }
+
+#[test]
+fn a_session_names_only_an_authenticated_user() {
+    let mut driver = Driver::new();
+    driver.host = driver.host.with_settings(vec!["ui-cluster-name=a=b".into()]);
+    let open = driver.gateway("quorra/session", &basic("ann", "guess"), &json!({}));
+    assert_eq!([&open["user"], &open["cluster_name"]], ["", "a=b"]);
+    let [_, token] = driver.guard_v3();
+    for (login, user) in [
+        (token, Some("ann")),
+        (basic("ann", "p"), Some("ann")),
+        (basic("ann", "guess"), None),
+        (String::new(), None),
+    ] {
+        assert_eq!(driver.gateway("quorra/session", &login, &json!({}))["user"].as_str(), user);
+    }
+}

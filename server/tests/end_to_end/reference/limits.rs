@@ -540,6 +540,11 @@ fn operations() -> Vec<Row> {
             "Further streams fail with `ResourceExhausted`.",
         ),
         row(
+            "Concurrent `MemberSeries` requests for other members",
+            count(integer("net/src/statistics/survey.rs", "SINGLE_PEER_MAX")),
+            "Further requests fail with `ResourceExhausted`.",
+        ),
+        row(
             "Spans that wait for the trace collector",
             count(integer("server/src/otlp.rs", "QUEUE_SPANS_MAX")),
             "Further spans are dropped, and their number is logged.",

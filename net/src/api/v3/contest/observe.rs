@@ -127,6 +127,10 @@ impl Exchange for Observer {
         self.stream.left(view)
     }
 
+    fn watches(&self) -> Option<u64> {
+        Some(1)
+    }
+
     fn held_bytes(&self) -> usize {
         self.name.len()
     }

@@ -1,5 +1,4 @@
-//! The calls about members: how they are, in a sentence and in figures; who led when; and the figures of
-//! the last quarter of an hour.
+//! The calls about members: how they are, in a sentence and in figures; and who led when.
 
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::WallTime;
@@ -9,7 +8,7 @@ use super::{MILLISECOND, Query, Step, millis};
 use crate::api::View;
 use crate::options::Ui;
 use crate::proto::insight::*;
-use crate::statistics::{Cursor, Figure, PLOTS};
+use crate::statistics::Cursor;
 
 impl Query for OverviewRequest {
     type Response = OverviewResponse;
@@ -225,36 +224,5 @@ impl Query for TimelineRequest {
             events: events.collect(),
             before: excerpt.before,
         }))
-    }
-}
-
-impl Query for SeriesRequest {
-    type Response = SeriesResponse;
-    type State = ();
-
-    fn step(&self, (): &mut (), view: View<'_>) -> Step<SeriesResponse> {
-        let window = view.statistics.series.window(self.ago, self.before);
-        let memory_limit = view.statistics.vitals.memory.map(|memory| memory.limit_bytes);
-        let limit = |figure| match figure {
-            Figure::Size => view.options.quota_bytes,
-            Figure::Memory => memory_limit,
-            _ => None,
-        };
-        let line = |&(label, figure): &(&str, Figure)| Line {
-            label: label.into(),
-            values: window.values(figure).collect(),
-        };
-        // Memory is measured only while it has a limit.
-        let plots =
-            PLOTS.iter().filter(|plot| plot.lines[0].1 != Figure::Memory || memory_limit.is_some());
-        let plots = plots.map(|plot| Plot {
-            name: plot.name.into(),
-            unit: plot.unit.into(),
-            digits: plot.digits.into(),
-            top: limit(plot.lines[0].1).map(|bytes| bytes as f64 / 1e6),
-            lines: plot.lines.iter().map(line).collect(),
-        });
-        let member = view.replica.id().to_string();
-        Ok(Some(SeriesResponse { member, interval: window.interval, series: plots.collect() }))
     }
 }

@@ -7,6 +7,7 @@ mod disk;
 mod loading;
 mod operations;
 mod repair;
+mod throttling;
 mod upgrade;
 
 use quorra_core::store::alarm::Kind;
@@ -85,6 +86,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(snapshot_loading(&standing, view));
     found.extend(backup::all(&standing, view));
     found.extend(operations::import(view));
+    found.extend(throttling::client_limited(&standing, view));
     found.extend(upgrade::pending(view));
     found.extend(operations::import_watch(view));
     found.extend(operations::import_second_writer(view));

@@ -123,6 +123,17 @@ impl Guard {
         if is_permitted { Ok(()) } else { Err(Denial::NotPermitted.into()) }
     }
 
+    /// The name of a caller that [`Self::judge`] has accepted for [`Need::Name`].
+    pub(super) fn user(&self, view: View<'_>) -> Option<String> {
+        let password = self.need_of_v3(view).and_then(|_| self.password(view));
+        match password.as_ref().unwrap_or(&self.v3) {
+            Credential::Password(login) => Some(login.0.clone()),
+            Credential::Token(token) => view.replica.user_of_token(token).map(String::from),
+            Credential::Certificate(name) => Some(String::from_utf8_lossy(name).into()),
+            _ => None,
+        }
+    }
+
     /// `Authorization: Basic`, taken to name a user of v3.
     fn password(&self, view: View<'_>) -> Option<Credential> {
         let Said::Claimed(user, password) = &self.said else { return None };

@@ -104,6 +104,7 @@ fn children_of_v2(asked: &ChildrenRequest, view: View<'_>) -> Step<ChildrenRespo
             ..Row::default()
         });
     }
+    view.statistics.requests.looked.add(response.rows.len() as u64);
     Ok(Some(response))
 }
 
@@ -141,6 +142,7 @@ impl Query for HistoryRequest {
     fn step(&self, (): &mut (), view: View<'_>) -> Step<HistoryResponse> {
         let store = view.replica.state().v3();
         let (past, more) = store.past(&self.key, self.before.max(0), rows(self.limit));
+        view.statistics.requests.looked.add(past.len() as u64);
         let (mut versions, mut bytes) = (Vec::new(), 0);
         for found in &past {
             versions.push(match found {

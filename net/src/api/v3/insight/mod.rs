@@ -3,7 +3,7 @@
 //!
 //! Every call reads what this member knows by itself, within bounds; the replica is asked for
 //! nothing but whether the caller may. So all of them work without a leader. Only `ClusterTop`
-//! also waits for the other members.
+//! and `MemberSeries` also wait for the other members.
 //!
 //! A call goes in steps, most in one. **Its caller is judged anew before each step**, so a stream
 //! or a measurement ends with his rights. A stream's message is made when there is room for it:
@@ -16,6 +16,8 @@ mod contract;
 mod findings;
 mod guard;
 mod keys;
+mod series;
+mod session;
 mod standing;
 mod top;
 
@@ -23,17 +25,19 @@ use std::fmt::Debug;
 use std::rc::Rc;
 
 use bytes::BytesMut;
-use quorra_core::replica::{Failure, Need, Reply};
+use prost::Message as _;
+use quorra_core::replica::{Failure, Need, Read, Reply, Request as Question};
 use quorra_core::time::{Duration, Instant, WallTime};
 
 pub(super) use self::cluster::span;
 use self::guard::{Guard, Right};
+pub(crate) use self::series::series_for_peer;
 pub(crate) use self::top::Top;
 use super::errors;
 use super::method::Flow::{self, ServerStream, Unary};
 use super::method::{Method, reads};
 use super::stream::{Lasting, Stream, lasting};
-use crate::api::{Begun, Exchange, Left, Outcome, View};
+use crate::api::{Begun, Exchange, Left, Outcome, Scan, View};
 use crate::grpc::{Code, Status};
 use crate::http::{Body, Request};
 use crate::proto::Declared;
@@ -63,6 +67,8 @@ pub(super) const METHODS: &[Method] = &[
     method("Series", &handler::<SeriesRequest>(Unary), &["/quorra/series"]),
     method("Top", &handler::<TopRequest>(Unary), &["/quorra/top"]),
     method("ClusterTop", &handler::<ClusterTopRequest>(Unary), &["/quorra/clustertop"]),
+    method("MemberSeries", &handler::<MemberSeriesRequest>(Unary), &["/quorra/memberseries"]),
+    method("Session", &handler::<SessionRequest>(Unary), &["/quorra/session"]),
 ];
 
 const fn method(name: &'static str, handler: &'static Lasting, paths: &'static [&str]) -> Method {
@@ -83,6 +89,9 @@ trait Query: Declared + Default + 'static {
     fn right(&self) -> Result<Right, Status> {
         Ok(Right::V3(Need::Name))
     }
+
+    /// Precedes each step of a unary call.
+    fn on_authorized(_state: &mut Self::State, _guard: &Guard, _view: View<'_>) {}
 
     fn step(&self, state: &mut Self::State, view: View<'_>) -> Step<Self::Response>;
 
@@ -112,6 +121,10 @@ struct Call<Q: Query> {
     next_step: Option<Instant>,
     /// A stream's place among [`STREAMS_MAX`], once its caller was let in.
     permit: Option<Rc<()>>,
+    /// None unless the call reads keys. Only such calls count against client limits.
+    scan: Option<Scan>,
+    /// It has made a request to the replica that client limits apply to.
+    is_admitted: bool,
 }
 
 /// What a call waits for.
@@ -119,6 +132,8 @@ struct Call<Q: Query> {
 enum Stage {
     Time,
     Permission,
+    /// The client's limit.
+    Admission,
     Room,
 }
 
@@ -133,6 +148,8 @@ fn begin<Q: Query>(stream: Stream, request: &Request, view: View<'_>) -> Begun {
     }
     let state = Q::State::default();
     let mut call = Call {
+        scan: right.keys().map(|_| Scan::default()),
+        is_admitted: false,
         guard: Guard::new(right, stream.format, &request.headers, view),
         stream: if query.is_stream() { stream } else { stream.without_lookout() },
         next_step: query.next_step(&state, view.now.monotonic),
@@ -151,6 +168,7 @@ impl<Q: Query> Call<Q> {
     fn begin_step(&mut self, view: View<'_>) -> Outcome {
         let Some(question) = self.guard.question(view) else { return self.go_on(None, view) };
         self.stage = Stage::Permission;
+        self.is_admitted |= matches!(question.asked(), Question::Permission(Need::Keys(_)));
         Outcome::Ask(Box::new(question))
     }
 
@@ -180,14 +198,28 @@ impl<Q: Query> Call<Q> {
         {
             return Err(errors::of_replica(Failure::Importing));
         }
+        let is_metered =
+            !view.replica.state().client_limits().is_empty() || view.statistics.top.is_counting();
+        if is_metered && self.scan.is_some() && !self.is_admitted {
+            // The host applies limits to requests for the replica. This one needs no work there.
+            (self.stage, self.is_admitted) = (Stage::Admission, true);
+            return Ok(Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))));
+        }
+        Q::on_authorized(&mut self.state, &self.guard, view);
+        let looked = &view.statistics.requests.looked;
+        let looked_before = looked.get();
         let Some(response) = self.query.step(&mut self.state, view)? else {
             return Ok(Outcome::Wait);
         };
+        if let Some(scan) = &mut self.scan {
+            *scan =
+                Scan { keys: looked.get() - looked_before, bytes: response.encoded_len() as u64 };
+        }
         let format = self.stream.format;
         let body = format.write(&response);
         if let Body::Full(bytes) = &body {
             // A connection that asks much has to wait for its turn.
-            view.statistics.requests.looked.add((bytes.len() / BYTES_OF_A_VISIT) as u64);
+            looked.add((bytes.len() / BYTES_OF_A_VISIT) as u64);
         }
         Ok(self.stream.answer(format.succeeded(body), view))
     }
@@ -195,7 +227,18 @@ impl<Q: Query> Call<Q> {
 
 impl<Q: Query> Exchange for Call<Q> {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        self.go_on(Some(reply), view)
+        if self.stage != Stage::Admission {
+            return self.go_on(Some(reply), view);
+        }
+        match reply.outcome {
+            // Permissions may have changed while the call was delayed.
+            Ok(_) => self.begin_step(view),
+            Err(failure) => self.stream.end(Err(errors::of_replica(failure)), view),
+        }
+    }
+
+    fn scan(&self) -> Option<Scan> {
+        self.scan
     }
 
     fn on_pull(&mut self, _bytes: usize, view: View<'_>) -> Outcome {
