@@ -51,6 +51,7 @@ pub mod signals;
 pub mod start;
 pub mod tls;
 pub mod tokens;
+pub mod units;
 pub mod urls;
 pub mod workers;
 

@@ -178,3 +178,30 @@ fn v2_is_explicit_only_if_it_was_set() {
     let config = Config::read(&given, super::Source::File, &mut Vec::new()).expect("it is valid");
     assert!(config.v2_is_explicit);
 }
+
+#[test]
+fn only_flags_that_etcd_does_not_have_take_days() {
+    for flag in
+        ["upgrade-finalize-after", "backup-every", "backup-log-every", "backup-verify-every"]
+    {
+        let with = |value| Config {
+            given: Vec::new(),
+            ..quiet(&format!("--backup-to=/b --{flag}={value}"))
+        };
+        assert_eq!(with("30d"), with("720h"), "{flag}");
+    }
+    assert!(read("--grpc-keepalive-interval=1d").is_err());
+}
+
+#[test]
+fn a_switch_or_a_tilde_is_not_silently_taken_for_a_path() {
+    for value in ["false", "Off", "no"] {
+        assert_eq!(quiet(&format!("--audit-log={value}")).audit, None);
+    }
+    for value in ["true", "on", "~/audit"] {
+        let refusal = read(&format!("--audit-log={value}")).expect_err(value);
+        assert!(refusal.message.contains(&format!("write ./{value}")), "{}", refusal.message);
+        assert!(quiet(&format!("--audit-log=./{value}")).audit.is_some());
+    }
+    warned("--data-dir=~/data", "~ is not expanded");
+}

@@ -281,7 +281,7 @@ impl Config {
             },
             auto_compaction: auto_compaction(&values, warnings)?,
             lease_checkpoint_interval: gates::lease_checkpoint_interval(&values)?,
-            memory_bytes_max: syntax::size(&values.text("memory-limit"))
+            memory_bytes_max: crate::units::size(&values.text("memory-limit"))
                 .and_then(|bytes| bytes.try_into().ok()),
             pre_vote: values.boolean("pre-vote"),
             learners: LearnerPolicy {

@@ -60,7 +60,14 @@ pub(super) fn audit(
     warnings: &mut Vec<String>,
 ) -> Result<Option<AuditSettings>, String> {
     let path = values.text("audit-log");
-    if path.is_empty() {
+    let word = path.to_ascii_lowercase();
+    if matches!(word.as_str(), "true" | "on" | "yes" | "1" | "enabled") || path.starts_with('~') {
+        return Err(format!(
+            "--audit-log={path} is invalid: expected the full path of a file, stdout or off. If that \
+             is the file's name, write ./{path}"
+        ));
+    }
+    if matches!(word.as_str(), "" | "false" | "off" | "no" | "0" | "disabled" | "none") {
         if values.0.contains_key("audit-level") {
             warnings.push("--audit-level has no effect without --audit-log.".into());
         }

@@ -306,6 +306,12 @@ fn warn_of_spellings(given: &Given, warnings: &mut Vec<String>) {
         if flag.kind == Kind::Urls {
             addresses::warn_of_odd_urls(flag.name, text, warnings);
         }
+        if matches!(flag.placeholder, "PATH" | "DIR" | "FILE") && text.starts_with("~/") {
+            warnings.push(format!(
+                "--{}={text} is below a directory named ~, because ~ is not expanded. Give the full path.",
+                flag.name
+            ));
+        }
         if flag.kind == Kind::Number
             && let (Some(number), Ok(decimal)) = (syntax::integer(text), text.parse::<i64>())
             && number != decimal

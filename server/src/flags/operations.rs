@@ -33,13 +33,13 @@ fn warn_of_unused(values: &Values<'_>, family: &str, main: &str, warnings: &mut 
 /// as "never".
 pub(super) fn finalize_after(values: &Values<'_>) -> Result<Option<Duration>, String> {
     let text = values.text("upgrade-finalize-after");
-    match (text.as_str(), syntax::duration(&text)) {
+    match (text.as_str(), syntax::signed_duration(&text)) {
         ("", _) => Ok(Some(quorra_core::replica::FINALIZE_AFTER_DEFAULT)),
         ("never", _) => Ok(None),
         (_, Some(wait)) if !text.starts_with('-') && wait <= INTERVAL_MAX => Ok(Some(wait)),
         _ => Err(format!(
             "--upgrade-finalize-after={text} is invalid: expected never, or a duration of at most a \
-             year, such as 72h"
+             year, such as 72h or 30d"
         )),
     }
 }
@@ -65,7 +65,8 @@ pub(super) fn backup(
             Some(values.duration(name)).filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
         interval.ok_or_else(|| format!("--{name} must be between 100ms and a year"))
     };
-    let spool_bytes = syntax::size(&values.text("backup-spool")).and_then(|it| it.try_into().ok());
+    let spool_bytes =
+        crate::units::size(&values.text("backup-spool")).and_then(|it| it.try_into().ok());
     let policy = Policy {
         target: location.to_string(),
         full_interval: interval("backup-every")?,

@@ -16,6 +16,8 @@ settings in a line with the message `configuration`.
   unset. Setting both a flag and its variable is an error.
 - With `--config-file`, all other flags and variables are ignored, with a warning for each.
 - A `<DURATION>` is a number with a unit, such as `500ms`, `30s` or `1h30m`. Lists are separated by commas.
+- Flags that etcd and `etcdctl` do not have also take days, weeks and years (`30d`, `2w`, `1y`), and sizes with a unit:
+  `KB`, `MB` and `GB` are powers of 1000, and `K`, `M`, `G`, `KiB`, `MiB` and `GiB` are powers of 1024.
 - Integers are parsed as in Go, so `0x10` is 16 and `010` is 8.
 - etcd 3.7 does not read the variables and config keys of removed flags or of Quorra's own flags. Quorra applies a
   valid value, and ignores an invalid one with a warning unless the setting is about security.

@@ -10,7 +10,7 @@ use super::{Config, Given, InitialState};
 use crate::urls::join;
 
 /// Flags with free text that can hold no secret, path or address.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 11] = [
     "name",
     "auto-compaction-mode",
     "auto-compaction-retention",
@@ -19,6 +19,9 @@ const HARMLESS: [&str; 9] = [
     "feature-gates",
     "tls-max-version",
     "tls-min-version",
+    // The dashboard gets these two from this list.
+    "ui-cluster-name",
+    "ui-services-prefix",
     "upgrade-finalize-after",
 ];
 

@@ -1,4 +1,4 @@
-//! Booleans, integers and durations as Go parses them, and sizes with units.
+//! Booleans, integers and durations as Go parses them.
 
 /// An integer as Go's flags take it: `100`, `1_000`, `0x64`, `0o144`, `0144` (octal) or `0b11`.
 ///
@@ -24,16 +24,6 @@ pub(super) fn integer(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -magnitude } else { magnitude })
 }
 
-/// A number of bytes, with or without a unit. As in GNU tools, `K`, `M`, `G` and `KiB`, `MiB`,
-/// `GiB` are powers of 1024, and `KB`, `MB`, `GB` are powers of 1000.
-pub(super) fn size(text: &str) -> Option<i64> {
-    text.parse().ok().or_else(|| {
-        let units = parse_size::Config::new();
-        let units = if text.ends_with(['b', 'B']) { units } else { units.with_binary() };
-        i64::try_from(units.parse_size(text).ok()?).ok()
-    })
-}
-
 /// A boolean as Go's `strconv.ParseBool` reads it.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match text {
@@ -45,37 +35,14 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
 
 /// A duration as Go's `time.ParseDuration` reads it; a negative one is none at all.
 pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(std::time::Duration::ZERO);
-    }
-    let mut seconds = None;
-    while !rest.is_empty() {
-        let unit = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        let number: f64 = rest[..rest.len() - unit.len()].parse().ok()?;
-        let named = UNITS.iter().filter(|(name, _)| unit.starts_with(name));
-        let (name, unit_seconds) = named.max_by_key(|(name, _)| name.len())?;
-        rest = &unit[name.len()..];
-        seconds = Some(seconds.unwrap_or(0.0) + number * unit_seconds);
-    }
-    let seconds = if negative { seconds.map(|_| 0.0) } else { seconds };
-    std::time::Duration::try_from_secs_f64(seconds?).ok()
+    signed_duration(text).filter(|_| !text.contains(['d', 'w', 'y']))
 }
 
-/// Go's units of time, in seconds. It writes the micro sign, and reads the Greek letter too.
-const UNITS: [(&str, f64); 8] = [
-    ("ns", 1e-9),
-    ("us", 1e-6),
-    ("\u{b5}s", 1e-6),
-    ("\u{3bc}s", 1e-6),
-    ("ms", 1e-3),
-    ("s", 1.0),
-    ("m", 60.0),
-    ("h", 3600.0),
-];
+/// The same with days, weeks and years, for Quorra's own flags.
+pub(super) fn signed_duration(text: &str) -> Option<std::time::Duration> {
+    let length = crate::units::duration(text.strip_prefix(['-', '+']).unwrap_or(text))?;
+    Some(if text.starts_with('-') { std::time::Duration::ZERO } else { length })
+}
 
 #[cfg(test)]
 mod tests {
@@ -112,24 +79,6 @@ mod tests {
         for bad in ["", "-", "--1", "0x", "0x+1", "1__0", "_1", "1.0", " 1", "18446744073709551616"]
         {
             assert_eq!(integer(bad), None, "{bad}");
-        }
-    }
-
-    #[test]
-    fn sizes_take_units() {
-        for (text, bytes) in [
-            ("1000", 1000),
-            ("-1", -1),
-            ("2GiB", 2 << 30),
-            ("512M", 512 << 20),
-            ("512Mi", 512 << 20),
-            ("1.5g", 3 << 29),
-            ("2 GB", 2_000_000_000),
-        ] {
-            assert_eq!(size(text), Some(bytes), "{text}");
-        }
-        for bad in ["", "GiB", "2X", "-1G", "80%", "9EiB"] {
-            assert_eq!(size(bad), None, "{bad}");
         }
     }
 }

@@ -51,7 +51,7 @@ impl Values<'_> {
 
     /// Negative ones count as none.
     pub(super) fn duration(&self, name: &str) -> Duration {
-        syntax::duration(&self.text(name)).unwrap_or_default()
+        syntax::signed_duration(&self.text(name)).unwrap_or_default()
     }
 
     /// An empty value means the default, as in etcd.

@@ -58,6 +58,16 @@ fn a_flooding_user_is_found_and_limited_and_the_audit_log_names_readers() {
         wait_for("delays", || {
             root("limit list")["limits"][0]["delayed"].as_u64().filter(|it| *it > 1)
         });
+        for (command, expected) in
+            [("top", "The limit of \"ann\" is slowing"), ("doctor", "client-limited")]
+        {
+            wait_for(expected, || {
+                quorractl(&endpoint, &["--user=root:secret", command])
+                    .0
+                    .contains(expected)
+                    .then_some(())
+            });
+        }
     });
     let deleted = root("del a")["header"]["revision"].clone();
 

@@ -180,6 +180,15 @@ fn certificates_have_their_hosts_and_only_their_own_purpose() {
 }
 
 #[test]
+fn a_wildcard_name_reaches_later_members_and_renewals() {
+    let script = "ctl init a=a.test --san '*.lb.test'; ctl cert member b=b.test; ctl cert renew b --days 2y
+        openssl x509 -checkend 60000000 -in cluster/members/b/server.crt
+        openssl verify -CAfile cluster/ca.crt -verify_hostname x.lb.test cluster/members/*/server.crt";
+    let output = shell(&Directory::new("init-wildcard"), script).expect("it is valid");
+    assert_eq!(output.matches("server.crt: OK").count(), 2, "{output}");
+}
+
+#[test]
 fn a_refused_command_changes_nothing() {
     let directory = Directory::new("init-refusals");
     let script = "ctl init a=a.test; cp -r cluster mixed; cp mixed/peer-ca.key mixed/ca.key; mkdir blocked; touch blocked/clients
@@ -190,6 +199,9 @@ fn a_refused_command_changes_nothing() {
         ("init b=b.test", "already exists"),
         ("init a=a.test --dir blocked", "Nothing was changed"),
         ("init a=a.test --dir ''", "--dir is empty"),
+        ("init a=a.test --dir=~/c", "is not expanded"),
+        ("init a=a.test --san '*.test'", "invalid host"),
+        ("init 'a=*.a.test'", "invalid host"),
         ("init", "needs NAME=HOST"),
         ("init a=https://a.test", "is not NAME=HOST"),
         ("init ../a=a.test", "invalid name"),

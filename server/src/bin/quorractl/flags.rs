@@ -39,8 +39,45 @@ pub(crate) fn number(name: &'static str, help: &'static str) -> Arg {
     valued(name, help).value_name("NUMBER").value_parser(parse)
 }
 
-/// Decimal, or with Go's prefixes and underscores. Unlike in Go, a leading zero does not mean octal.
+/// The same for a flag that etcdctl does not have, and whose error therefore need not be Go's.
+pub(crate) fn count(name: &'static str, help: &'static str) -> Arg {
+    let parse = |text: &str| integer(text).ok_or("expected a whole number without a unit");
+    valued(name, help).value_name("COUNT").value_parser(parse)
+}
+
+/// A flag with a number of bytes, which may have a unit. It is read like a [`number`].
+pub(crate) fn size(name: &'static str, help: &'static str) -> Arg {
+    let parse = |text: &str| {
+        let bytes = integer(text).or_else(|| quorra::units::size(text));
+        bytes.ok_or("expected a number of bytes, or a size such as 5MB or 2GiB")
+    };
+    valued(name, help).value_name("SIZE").value_parser(parse)
+}
+
+/// A flag that is named after its unit of time, such as `--days`. It also takes a duration that is a
+/// multiple of that unit, and is read like a [`number`].
+pub(crate) fn time_in(unit: Duration, name: &'static str, help: &'static str) -> Arg {
+    let convert = move |text: &str| {
+        let (nanos, unit) = (quorra::units::duration(text)?.as_nanos(), unit.as_nanos());
+        i64::try_from(nanos / unit).ok().filter(|_| nanos.is_multiple_of(unit))
+    };
+    valued(name, help).value_parser(move |text: &str| {
+        integer(text).or_else(|| convert(text)).ok_or_else(|| {
+            format!(
+                "expected whole {name}, as a number or with one of the units s, m, h, d, w and y"
+            )
+        })
+    })
+}
+
+/// Decimal, or with Go's prefixes and underscores. Unlike in Go, a leading zero does not mean octal,
+/// and commas may separate thousands, as they do in the dashboard.
 fn integer(text: &str) -> Option<i64> {
+    if let Some((first, rest)) = text.split_once(',') {
+        let is_grouped = matches!(first.as_bytes(), [b'1'..=b'9', more @ ..] if more.len() < 3)
+            && rest.split(',').all(|group| group.len() == 3);
+        return text.replace(',', "").parse().ok().filter(|_| is_grouped);
+    }
     let digits = text.to_ascii_lowercase().replace('_', "");
     let (radix, digits) = match digits.split_at_checked(2) {
         Some(("0x", digits)) => (16, digits),
@@ -366,4 +403,33 @@ impl<'a> Flags<'a> {
 /// A flag that can stand more than once.
 pub(crate) fn repeated(name: &'static str, help: &'static str) -> Arg {
     valued(name, help).action(ArgAction::Append)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_take_separators_and_units() {
+        let days = || time_in(Duration::from_secs(86_400), "n", "");
+        for (flag, text, expected) in [
+            (number("n", ""), "4,000,000,000", Some(4_000_000_000)),
+            (number("n", ""), "1,5", None),
+            (number("n", ""), "0,500", None),
+            (number("n", ""), "1000,200", None),
+            (size("n", ""), "5MB", Some(5_000_000)),
+            (size("n", ""), "0x10", Some(16)),
+            (size("n", ""), "1,5MB", None),
+            (days(), "90", Some(90)),
+            (days(), "1y", Some(365)),
+            (days(), "6m", None),
+        ] {
+            let matches = Command::new("c").arg(flag).try_get_matches_from(["c", "--n", text]);
+            assert_eq!(
+                matches.ok().and_then(|mut it| it.remove_one::<i64>("n")),
+                expected,
+                "{text}"
+            );
+        }
+    }
 }

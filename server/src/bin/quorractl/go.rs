@@ -188,33 +188,10 @@ fn number_error(function: &str, text: &str, error: &ParseIntError) -> String {
     format!("strconv.{function}: parsing {}: {reason}", quote(text.as_bytes()))
 }
 
-/// `time.ParseDuration`, without negative ones: `300ms`, `1.5s`, `2h45m`.
+/// `time.ParseDuration` with days, weeks and years, and without negative ones: `300ms`, `2h45m`, `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let malformed = || "expected a duration such as 5s, 300ms or 1m30s".to_string();
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut total = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(malformed)?;
-        let number: f64 = rest[..digits].parse().map_err(|_| malformed())?;
-        rest = &rest[digits..];
-        let end = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-        let unit = match &rest[..end] {
-            "ns" => 1e-9,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return Err(malformed()),
-        };
-        rest = &rest[end..];
-        let part = Duration::try_from_secs_f64(number * unit).map_err(|_| malformed())?;
-        total = total.checked_add(part).ok_or_else(malformed)?;
-    }
-    if text.is_empty() { Err(malformed()) } else { Ok(total) }
+    quorra::units::duration(text)
+        .ok_or_else(|| "expected a duration such as 5s, 300ms or 1m30s".into())
 }
 
 /// A duration as `time.Duration` writes it: `1.5s`, `713.2\u{b5}s`, `2m0.5s`.

@@ -215,7 +215,7 @@ fn plain(kind: Kind, text: &str) -> String {
             (None, _) => return text.into(),
         },
     };
-    if kind == Kind::Duration { format!("{number}ns") } else { number }
+    if matches!(kind, Kind::Duration | Kind::LongDuration) { format!("{number}ns") } else { number }
 }
 
 /// A boolean in Go's spelling or in that of YAML 1.1, which etcd reads.

@@ -8,7 +8,7 @@ mod working;
 
 use super::syntax;
 use crate::urls::Url;
-use Kind::{Bool, Duration, Ignored, Number, OneOf, Origins, Size, Text, Urls};
+use Kind::{Bool, Duration, Ignored, LongDuration, Number, OneOf, Origins, Size, Text, Urls};
 use others::{MOOT, REFUSED};
 use working::WORKING;
 
@@ -25,6 +25,8 @@ pub(super) enum Kind {
     Size,
     /// As Go writes it: `1h30m`, `300ms`, `0`.
     Duration,
+    /// The same, or in days, weeks or years: `30d`. Only for flags that etcd does not have.
+    LongDuration,
     /// A list of URLs.
     Urls,
     /// A list of origins as browsers name them, or `*`.
@@ -151,8 +153,13 @@ impl Kind {
             Text | Ignored => return Ok(()),
             Bool => (syntax::boolean(text).is_some(), "true or false"),
             Number => (syntax::integer(text).is_some(), "an integer without a unit"),
-            Size => (syntax::size(text).is_some(), "a number of bytes, or a size such as 2GiB"),
+            Size => {
+                (crate::units::size(text).is_some(), "a number of bytes, or a size such as 2GiB")
+            }
             Duration => (syntax::duration(text).is_some(), "a duration such as 500ms or 1h30m"),
+            LongDuration => {
+                (syntax::signed_duration(text).is_some(), "a duration such as 10s, 1h30m or 7d")
+            }
             OneOf(words) if words.contains(&text) => return Ok(()),
             OneOf(words) => {
                 let words: Vec<_> = words.iter().copied().filter(|it| !it.is_empty()).collect();

@@ -1,6 +1,6 @@
 //! The flags that work, in the order of the help.
 
-use super::Kind::{Bool, Duration, Number, OneOf, Origins, Size, Text, Urls};
+use super::Kind::{Bool, Duration, LongDuration, Number, OneOf, Origins, Size, Text, Urls};
 use super::{Kind, Support};
 
 const MEMBER: Support = Support::Works("Member");
@@ -88,6 +88,11 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Also serve the v3 API as JSON over HTTP, under /v3/."),
     (MEMBER, "ui", "MODE", OneOf(&["read", "edit", "off"]), "read",
         "What the dashboard at /ui/ allows: 'read', 'edit' or 'off'."),
+    (MEMBER, "ui-cluster-name", "NAME", Text, "",
+        "Name of the cluster in the dashboard's header, such as 'production'. Without it, the \
+         header shows the cluster ID."),
+    (MEMBER, "ui-services-prefix", "PREFIX", Text, "/skydns/internal/svc/",
+        "Prefix of the records that the dashboard's Services view opens with."),
     (MEMBER, "pre-vote", "BOOL", Bool, "true",
         "Use Raft's pre-vote phase, so that a member that rejoins after a network partition does \
          not disrupt the leader."),
@@ -201,15 +206,15 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "If no credentials for the bucket are configured, request them from the cloud's metadata \
          service. Instance roles, EKS Pod Identity, GKE Workload Identity and Azure managed \
          identities need this."),
-    (BACKUP, "backup-every", "DURATION", Duration, "1h",
+    (BACKUP, "backup-every", "DURATION", LongDuration, "1h",
         "Time between two full backups."),
-    (BACKUP, "backup-log-every", "DURATION", Duration, "10s",
+    (BACKUP, "backup-log-every", "DURATION", LongDuration, "10s",
         "Time between two uploads of the committed log. A disaster loses the writes of about this \
          time."),
     (BACKUP, "backup-keep", "PERIODS", Text, "24h,7d,5w",
         "What to keep: every point of so many hours, and one full backup for each of so many days \
          and weeks. The hours are 24 unless they are given."),
-    (BACKUP, "backup-verify-every", "DURATION", Duration, "24h",
+    (BACKUP, "backup-verify-every", "DURATION", LongDuration, "24h",
         "Longest time between two verifications of all kept pieces. A small backup is verified more \
          often."),
     (BACKUP, "backup-spool", "BYTES", Size, "1GiB",
@@ -387,7 +392,7 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (LOGGING, "experimental-warning-apply-duration", "DURATION", Duration, "100ms",
         "Deprecated name of --warning-apply-duration."),
     (LOGGING, "audit-log", "PATH", Text, "",
-        "Write one line of JSON for each request to this file, or to 'stdout'."),
+        "Write one line of JSON for each request to this file, or to 'stdout'. 'off' disables it."),
     (LOGGING, "audit-level", "LEVEL", OneOf(&["admin", "writes", "all"]), "writes",
         "What the audit log records. 'admin' is logins, administration, snapshots and denied \
          requests. 'writes' adds changes of keys and leases. 'all' adds reads and watches."),

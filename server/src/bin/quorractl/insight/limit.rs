@@ -12,7 +12,7 @@ use super::source::{self, Source, decoded, list, text};
 use super::survey::{ANSWER_TIME, Answers, Survey};
 use super::{WARNING, only, wants_json};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, number, verb};
+use crate::flags::{Flags, boolean, count, size, verb};
 use crate::go;
 
 /// How long `--dry-run` counts requests.
@@ -35,12 +35,12 @@ pub(crate) fn command() -> Command {
         "Count requests for two seconds, print whom the limit would slow, and change nothing.";
     Command::new("limit").about("Limit the requests, bytes and watches of a client.").subcommands([
         verb("limit set", "Set or replace the limit of a client.", "IDENTITY")
-            .arg(number("requests", requests).value_name("COUNT"))
-            .arg(
-                number("bytes", "Bytes of keys and values per second, written and read.")
-                    .value_name("BYTES"),
-            )
-            .arg(number("watches", "Open watches. Those that exist stay open.").value_name("COUNT"))
+            .arg(count("requests", requests))
+            .arg(size(
+                "bytes",
+                "Bytes of keys and values per second, written and read, such as 5MB.",
+            ))
+            .arg(count("watches", "Open watches. Those that exist stay open."))
             .arg(boolean("dry-run", dry))
             .after_help(ABOUT),
         verb(
@@ -87,6 +87,26 @@ fn address_as_shown(text: &str) -> Option<String> {
     Some(address.ok()?.to_canonical().to_string())
 }
 
+/// Whether the text stands for several addresses: a subnet, a range, a list or a pattern.
+fn is_address_range(text: &str) -> bool {
+    let address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+    let is_pattern =
+        text.contains(".*") && text.chars().all(|c| c.is_ascii_digit() || ".*".contains(c));
+    let is_list = text.split_once(['/', '-', ',', ' ']).is_some_and(|(first, rest)| {
+        address(first).is_some()
+            && rest.chars().all(|c| c.is_ascii_hexdigit() || ".:/-, []".contains(c))
+    });
+    is_pattern || is_list || address(text).is_some_and(|it| it.is_unspecified())
+}
+
+/// Whether the text is probably not meant literally. It is not refused, because a user or a
+/// certificate may have such a name: `*.example.com` is a usual common name.
+fn is_unlikely_name(text: &str) -> bool {
+    let has_syntax = text.contains(['*', '?', ',', ';', '|', '=', '/', '"', '\''])
+        || text.contains(char::is_whitespace);
+    text == "localhost" || has_syntax && text != DEFAULT_IDENTITY
+}
+
 fn has_limit(limits: &Value, identity: &str) -> bool {
     list(&limits["limits"]).iter().any(|limit| limit["identity"] == identity)
 }
@@ -95,6 +115,12 @@ fn set(flags: &Flags<'_>, out: &mut dyn Write, silent: &mut Silent) -> Report {
     let (identity, given) = (identity(flags)?, PARTS.map(|(flag, ..)| flags.given_number(flag)));
     if given == [None; 3] || given.iter().flatten().any(|number| *number < 0) {
         return Err(Failure::usage("give --requests, --bytes or --watches a number from 0 up"));
+    }
+    if is_address_range(identity) {
+        return Err(Failure::usage(format!(
+            "{identity} would match no client, because a limit is for one address. Set one for each \
+             address, or for '*', which applies to every client"
+        )));
     }
     if let Some(shown) = address_as_shown(identity).filter(|shown| shown != identity) {
         return Err(Failure::usage(format!(
@@ -106,6 +132,12 @@ fn set(flags: &Flags<'_>, out: &mut dyn Write, silent: &mut Silent) -> Report {
         json!({ "identity": identity, "requests": requests, "bytes": bytes, "watches": watches });
     let mut source = Source::open(flags, out)?;
     let name = go::quote(identity.as_bytes());
+    if is_unlikely_name(identity) {
+        eprintln!(
+            "Warning: this limits only a user or certificate that is named exactly {name}. Patterns, \
+             lists and host names are not expanded. \"quorractl top --by client\" shows the identities."
+        );
+    }
     if !flags.is_set("dry-run") {
         source.call("quorra/limit/set", &limit)?;
         let parts = PARTS.map(|(field, _, unit)| format!("{} {unit}", amount(&limit[field])));
@@ -207,7 +239,7 @@ fn amount(part: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::address_as_shown;
+    use super::*;
 
     #[test]
     fn every_spelling_of_an_address_gives_the_identity() {
@@ -218,5 +250,18 @@ mod tests {
             assert_eq!(address_as_shown(text).as_deref(), Some("10.0.0.1"));
         }
         assert_eq!(address_as_shown("batch"), None);
+    }
+
+    #[test]
+    fn identities_that_would_match_no_client_are_recognized() {
+        for text in ["127.0.0.0/8", "fd00::/8", "10.0.*", "10.0.0.1-9", "::1,::2", "0.0.0.0"] {
+            assert!(is_address_range(text), "{text}");
+        }
+        for text in ["app*", "a,b", "CN=app", "app ", "localhost", "*.example.com"] {
+            assert!(is_unlikely_name(text) && !is_address_range(text), "{text}");
+        }
+        for text in ["*", "10.0.0.1", "::1", "web-1", "10.0.0.1-worker", "system:node:a"] {
+            assert!(!is_unlikely_name(text) && !is_address_range(text), "{text}");
+        }
     }
 }

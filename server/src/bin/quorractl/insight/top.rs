@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::Command;
 use serde_json::{Value, json};
 
-use super::source::{NO_TOKEN, Source, decoded, list, text};
-use super::survey::{ANSWER_TIME, Answers, Survey};
+use super::source::{NO_TOKEN, Source, decoded, list, number, text};
+use super::survey::{ANSWER_TIME, Answers, Survey, at_once};
 use super::{WARNING, wants_json};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, boolean, number, valued, verb};
+use crate::flags::{Flags, boolean, count, time_in, valued, verb};
 use crate::go;
 
 const ROWS: usize = 15;
@@ -40,7 +40,8 @@ const OF_LOAD: &[Column] = &[
 const COST: Column = ("COST/s", "cost");
 
 const ABOUT: &str = "\
-Each member counts the requests that it receives, and top adds them up. MARGIN/s is the margin of \
+Each member counts the requests that it receives, and top adds them up. The latencies above the \
+tables are those of the slowest member, and a dash means that nothing was measured. MARGIN/s is the margin of \
 error of WRITES/s + READS/s. LAG is the replication lag in entries, and FSYNC is the p99 of the WAL \
 fsync latency. --by size scans all v3 keys once, and is exact. If authentication is enabled, top \
 needs the root role. A client is its user, else the common name of its certificate, else its IP \
@@ -54,8 +55,8 @@ pub(super) fn command() -> Command {
     let once = "Print one report and exit. This is the default if the output is not a terminal.";
     verb("top", "Show the members, and the busiest prefixes, clients or keys.", "")
         .arg(valued("by", by).value_name("prefix|client|key|size"))
-        .arg(number("depth", depth).value_name("SEGMENTS"))
-        .arg(number("seconds", seconds).value_name("SECONDS"))
+        .arg(count("depth", depth).value_name("SEGMENTS"))
+        .arg(time_in(Duration::from_secs(1), "seconds", seconds).value_name("SECONDS"))
         .arg(boolean("once", once))
         .after_help(ABOUT)
 }
@@ -105,6 +106,7 @@ struct Request<'a> {
 fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
     let Request { by, seconds, asked, is_json, is_once } = request;
     let mut survey = Survey::of(source)?;
+    let before = if is_json { Throttled::new() } else { throttled(source, &mut survey) };
     let measured = if by == "size" {
         // Whoever answers this is asked first from now on, and worth the long wait.
         source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
@@ -123,6 +125,7 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
         }
         measured => measured?,
     };
+    let after = if before.is_empty() { Throttled::new() } else { throttled(source, &mut survey) };
     let mut overview = survey.overview;
     for member in overview["members"].as_array_mut().into_iter().flatten() {
         if silent.iter().any(|(name, _)| member["name"] == *name) {
@@ -143,6 +146,7 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
             write!(out, "{CLEAR_SCREEN}")?;
         }
         write!(out, "{}\n{}", screen(&overview, &rates), table(&top, by))?;
+        write!(out, "{}", throttling(&before, &after))?;
         for (name, reason) in &silent {
             writeln!(
                 out,
@@ -154,24 +158,51 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
     Ok(silent.is_empty())
 }
 
-/// The figures of the header. A member counts only its own reads, so they are added up if the
-/// endpoints are those of all members.
-fn rates(source: &mut Source, has_all_members: bool) -> Result<Value, Failure> {
-    fn reads(rates: &mut Value) -> Option<&mut Value> {
-        let series = rates["series"].as_array_mut()?.iter_mut().find(|it| it["name"] == "Reads")?;
-        series.pointer_mut("/lines/0/values")?.as_array_mut()?.last_mut()
-    }
+/// The last second of each member's charts, or only of the member that responds first.
+fn rates(source: &mut Source, has_all_members: bool) -> Result<Vec<Value>, Failure> {
     let ask = |source: &mut Source| {
         source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)
     };
-    let mut rates = ask(source)?;
-    if let Some(total) = reads(&mut rates).filter(|_| has_all_members) {
-        let each =
-            source.endpoints().iter().filter_map(|it| ask(&mut source.at(vec![it.clone()])).ok());
-        *total =
-            each.filter_map(|mut it| reads(&mut it)?.as_f64()).fold(0.0, |sum, it| sum + it).into();
+    if !has_all_members {
+        return Ok(vec![ask(source)?]);
     }
-    Ok(rates)
+    let each = at_once(source.endpoints(), |it| ask(&mut source.at(vec![it.clone()])));
+    Ok(each.into_iter().flatten().collect())
+}
+
+/// The requests that each limit has delayed and refused so far, by member and identity.
+type Throttled = BTreeMap<(String, String), [i64; 2]>;
+
+/// Empty if the limits cannot be listed: that needs a leader, and the rest of the report does not.
+fn throttled(source: &Source, survey: &mut Survey) -> Throttled {
+    let (method, request) = ("quorra/limit/list", json!({}));
+    let has_limits = !survey.overview["leader"].is_null() && {
+        let listed =
+            source.at(vec![survey.endpoint.clone()]).call_within(method, &request, ANSWER_TIME);
+        listed.is_ok_and(|it| !list(&it["limits"]).is_empty())
+    };
+    let answers = has_limits.then(|| survey.ask(method, &request, ANSWER_TIME).ok()).flatten();
+    let mut all = Throttled::new();
+    for (member, response) in answers.unwrap_or_default().told {
+        for limit in list(&response["limits"]) {
+            let counts = ["delayed", "refused"].map(|field| number(&limit[field]));
+            all.insert((member.clone(), text(&limit["identity"]).into()), counts);
+        }
+    }
+    all
+}
+
+/// A line for each limit and member whose counts have grown.
+fn throttling(before: &Throttled, after: &Throttled) -> String {
+    let lines = after.iter().filter_map(|(key, now)| {
+        let then = before.get(key)?;
+        let [delayed, refused] = [0, 1].map(|part| (now[part] - then[part]).max(0));
+        let (member, identity) = (go::visible(&key.0), go::quote(key.1.as_bytes()));
+        (delayed + refused > 0).then(|| {
+            format!("The limit of {identity} is slowing requests to {member}: {delayed} delayed, {refused} refused.\n")
+        })
+    });
+    lines.take(ROWS).collect()
 }
 
 /// What can be shown without a token.
@@ -184,7 +215,7 @@ fn members_alone(
     if is_json {
         writeln!(out, "{overview}")?;
     } else {
-        let rates = source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)?;
+        let rates = rates(source, false)?;
         writeln!(out, "{}", screen(overview, &rates))?;
     }
     Err(Failure::new(WARNING, format!("Requests are not counted: {NO_TOKEN}")))
@@ -235,22 +266,49 @@ fn table(top: &Value, by: &str) -> String {
     table
 }
 
-fn screen(overview: &Value, rates: &Value) -> String {
+/// A latency in milliseconds. Members report zero if they have measured nothing.
+fn latency(milliseconds: f64) -> String {
+    match milliseconds {
+        0.05.. => format!("{milliseconds:.1}"),
+        _ if milliseconds > 0.0 => "<0.1".into(),
+        _ => "-".into(),
+    }
+}
+
+/// The first charts as one line each. Reads and watch events are added up. Of the others, which are
+/// latencies or are replicated, the highest value is shown.
+fn totals(overview: &Value, rates: &[Value]) -> String {
+    let (members, mut lines) = (list(&overview["members"]), String::new());
+    let Some(first) = rates.first() else { return lines };
+    if rates.len() < members.len() {
+        let counted = members.iter().filter(|it| rates.iter().any(|of| of["member"] == it["id"]));
+        let names = Vec::from_iter(counted.map(|it| go::visible(text(&it["name"]))));
+        lines += &format!("Measured on {}:\n", names.join(", "));
+    }
+    for (position, series) in list(&first["series"]).iter().enumerate().take(6) {
+        let last =
+            |it: &Value| list(&it["series"][position]["lines"][0]["values"]).last()?.as_f64();
+        let (values, unit) = (rates.iter().filter_map(last), text(&series["unit"]));
+        let total = match unit {
+            "reads/s" | "events/s" => values.reduce(|sum, it| sum + it),
+            _ => values.reduce(f64::max),
+        };
+        let Some(total) = total else { continue };
+        let digits = series["digits"].as_u64().unwrap_or(0) as usize;
+        let total = if unit == "ms" { latency(total) } else { format!("{total:.digits$}") };
+        lines += &format!("{:<32} {total:>10} {unit}\n", go::visible(text(&series["name"])));
+    }
+    lines
+}
+
+fn screen(overview: &Value, rates: &[Value]) -> String {
     let text = |value: &Value| go::visible(value.as_str().unwrap_or("-"));
     let figure = |value: &Value, digits: usize| match value.as_f64() {
         Some(figure) => format!("{figure:.digits$}"),
         None => "-".to_owned(),
     };
     let mut screen = format!("{}\n{}\n\n", text(&overview["verdict"]), text(&overview["then"]));
-    for series in rates["series"].as_array().into_iter().flatten().take(6) {
-        let last = series["lines"][0]["values"].as_array().and_then(|values| values.last());
-        if let Some(last) = last {
-            let digits = series["digits"].as_u64().unwrap_or(0) as usize;
-            let unit = series["unit"].as_str().unwrap_or_default();
-            screen +=
-                &format!("{:<32} {:>10} {unit}\n", text(&series["name"]), figure(last, digits));
-        }
-    }
+    screen += &totals(overview, rates);
     let row = |[name, role, lag, fsync, quota, memory, clients, watchers, version]: [String; 9]| {
         format!(
             "{name:<16} {role:<11} {lag:>7} {fsync:>8} {quota:>7} {memory:>8} {clients:>7} \
@@ -265,7 +323,7 @@ fn screen(overview: &Value, rates: &Value) -> String {
             text(&member["name"]),
             role_name(&text(&member["role"])).to_owned(),
             figure(&member["behind"], 0),
-            figure(&member["sync"], 1),
+            latency(member["sync"].as_f64().unwrap_or(0.0)),
             figure(&member["disk"], 1),
             figure(&memory.map(|(used, limit)| used * 100.0 / limit).into(), 1),
             figure(&member["clients"], 0),
@@ -309,11 +367,11 @@ mod tests {
         let overview = json!({ "verdict": "v", "then": "t", "members": [
             { "name": "infra0", "role": "leads", "behind": 0, "sync": 1.25, "clients": 3, "watchers": 9, "version": "1.0",
               "memory": 50, "memory_limit": 200 },
-            { "name": "infra1", "role": "silent" },
+            { "name": "infra1", "role": "silent", "sync": 0 },
         ]});
         let rates = json!({ "series": [{ "name": "Writes", "unit": "writes/s", "digits": 0,
             "lines": [{ "values": [1.0, 1240.4] }] }] });
-        let screen = screen(&overview, &rates);
+        let screen = screen(&overview, &[rates.clone(), rates]);
         let lines = screen.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" "));
         let lines = Vec::from_iter(lines);
         assert_eq!(lines[3], "Writes 1240 writes/s");
@@ -321,5 +379,20 @@ mod tests {
             lines[6..],
             ["infra0 leader 0 1.2 - 25.0 3 9 1.0", "infra1 unreachable - - - - - - -"]
         );
+    }
+
+    #[test]
+    fn the_totals_cover_all_members_or_name_those_that_they_cover() {
+        let overview =
+            json!({ "members": [{ "id": "a", "name": "one" }, { "id": "b", "name": "two" }] });
+        let rates = [("a", 0.0, 5.0), ("b", 6.5, 7.0)].map(|(member, latency, reads)| {
+            json!({ "member": member, "series": [
+                { "name": "Latency", "unit": "ms", "lines": [{ "values": [latency] }] },
+                { "name": "Reads", "unit": "reads/s", "lines": [{ "values": [reads] }] },
+            ]})
+        });
+        let words = |rates| Vec::from_iter(totals(&overview, rates).split_whitespace()).join(" ");
+        assert_eq!(words(&rates[..]), "Latency 6.5 ms Reads 12 reads/s");
+        assert_eq!(words(&rates[..1]), "Measured on one: Latency - ms Reads 5 reads/s");
     }
 }

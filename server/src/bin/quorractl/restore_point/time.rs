@@ -7,8 +7,9 @@ use quorra_core::time::WallTime;
 
 const MALFORMED: &str = "expected a date and a time of day that exist, such as \
                          2026-03-01T12:30:00Z or \"2026-03-01 13:30 +0100\"";
-const DATES: [&str; 8] = [
+const DATES: [&str; 9] = [
     "%Y-%m-%d",
+    "%a %Y-%m-%d",
     "%Y/%m/%d",
     "%a %b %d %Y",
     "%a %d %b %Y",
@@ -95,7 +96,8 @@ fn in_zone(civil: DateTime, zone: &[&str], local: &TimeZone) -> Result<Timestamp
                 "its time zone is not that of this host at that time. Give an offset such as +0100",
             );
         }
-        [word] => offset(word),
+        // The dashboard writes UTC+01:00.
+        [word] => offset(word.strip_prefix("UTC").filter(|it| it.contains(':')).unwrap_or(word)),
         // Go prints the zone's name after the offset.
         [word, name] if is_name(name) => {
             offset(word).filter(|it| !is_utc(name) || *it == Offset::UTC)
@@ -147,6 +149,8 @@ mod tests {
             "Sun 01 Mar 2026 01:30:00 PM CET",
             "Sun, 01 Mar 2026 13:30:00 +0100",
             "March 1, 2026 12:30pm",
+            "Sun 2026-03-01 13:30:00 CET",
+            "2026-03-01 13:30:00 UTC+01:00",
             "@1772368200",
         ] {
             assert_eq!(read(text).as_deref(), Some("2026-03-01T12:30:00Z"), "{text}");

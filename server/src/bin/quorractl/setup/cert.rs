@@ -79,7 +79,7 @@ pub(super) fn member(
     let mut further_hosts = super::further_hosts(flags)?;
     if directory.join(SAN_FILE).exists() {
         for host in read(SAN_FILE)?.split_whitespace() {
-            further_hosts.push(member::host(host)?);
+            further_hosts.push(member::further_host(host)?);
         }
     }
     let mut files = NewFiles::default();

@@ -39,6 +39,9 @@ impl Directory {
     pub(super) fn new(path: &str) -> Result<Self, String> {
         match path {
             "" => Err("--dir is empty. Give a directory, or leave the flag out".into()),
+            _ if path.starts_with('~') => Err(format!(
+                "the ~ in --dir={path} is not expanded. Use $HOME, or ./{path} if that is the directory's name"
+            )),
             _ => Ok(Self(path.into())),
         }
     }

@@ -190,6 +190,13 @@ fn url(scheme: &str, host: &str, port: u16) -> String {
     }
 }
 
+/// The same as [`host`], or a wildcard. TLS clients need at least two labels after the `*`.
+pub(super) fn further_host(text: &str) -> Result<String, String> {
+    let domain = text.strip_prefix("*.").and_then(|domain| host(domain).ok());
+    let domain = domain.filter(|it| it.contains('.') && it.parse::<IpAddr>().is_err());
+    domain.map_or_else(|| host(text), |domain| Ok(format!("*.{domain}")))
+}
+
 /// The canonical form of an IP address or DNS name.
 pub(super) fn host(text: &str) -> Result<String, String> {
     let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);

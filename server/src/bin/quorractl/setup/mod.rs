@@ -6,11 +6,12 @@ mod init;
 mod member;
 
 use std::io::Write;
+use std::time::Duration;
 
 use clap::{Arg, Command};
 
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, number, repeated, valued};
+use crate::flags::{Flags, repeated, time_in, valued};
 use directory::Directory;
 
 pub(crate) fn commands() -> [Command; 2] {
@@ -39,17 +40,17 @@ fn common_flags() -> [Arg; 2] {
             "Directory with the cluster's CAs, certificates and settings [default: cluster].",
         )
         .value_name("DIR"),
-        number("days", "Validity of member and client certificates, at most 3650 [default: 365].")
+        time_in(Duration::from_secs(86_400), "days", "Validity of member and client certificates, such as 90 or 2y, at most 3650 [default: 365].")
             .value_name("DAYS"),
     ]
 }
 
 fn san_flag() -> Arg {
     let help = "Further DNS names or IP addresses at which clients reach a member, such as a load \
-                balancer's, separated by commas.";
+                balancer's, separated by commas. A name may be a wildcard, such as *.example.com.";
     repeated("san", help).value_name("HOSTS")
 }
 
 fn further_hosts(flags: &Flags<'_>) -> Result<Vec<String>, String> {
-    flags.texts("san").iter().flat_map(|list| list.split(',')).map(member::host).collect()
+    flags.texts("san").iter().flat_map(|list| list.split(',')).map(member::further_host).collect()
 }
