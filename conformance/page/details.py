@@ -9,7 +9,7 @@ from cluster import encoded, until
 def charts(visitor, cluster):
     """Charts have axes and units, and show their values to a pointer and to the arrow keys."""
     memory = "[aria-label=Memory]"
-    visitor.enter(cluster.url() + "/ui/#/health?last=5%20minutes", "writes/s", "WAL fsync, p99")
+    visitor.enter(cluster.url() + "/ui/#/health?last=5%20minutes&charts=all", "writes/s", "WAL fsync, p99")
     visitor.read("MB", "limit: ", within=f".plot:has({memory})")
     has_axes = r"/^\d.*\n0\n.*\d\d:\d\d/s.test(it.innerText)"
     visitor.wait(f"[...document.querySelectorAll('.chart')].every(it => {has_axes})")
@@ -19,6 +19,37 @@ def charts(visitor, cluster):
     visitor.press("ArrowLeft", "ArrowLeft")
     assert visitor.run("document.activeElement.ariaValueNow") == "-2"
     visitor.judge("charts", "p99: ")
+
+
+def other_member(visitor, cluster):
+    """Health shows any member's charts. No client has written to the last one, so it has no write latency."""
+    visitor.enter(cluster.url() + "/ui/#/health", "Metrics")
+    line = "document.querySelector('[aria-label^=\"Write latency\"] .first-line')?.getAttribute('d')"
+    visitor.wait(line)
+    visitor.reach("Member")
+    visitor.press("End")
+    visitor.wait(f"{line} === ''")
+    visitor.judge("other-member", "Write latency, p99no data", brief=True)
+    visitor.turn_to("Cluster")
+    visitor.read("no data", within=".members")
+    assert not visitor.run(r"/\b0\.0 ms/.test(document.body.innerText)")
+
+
+def client_limits(visitor, cluster):
+    cluster.ask("quorra/limit/set", {"identity": "batch", "requests": 200, "bytes": 5_000_000})
+    visitor.enter(cluster.url() + "/ui/#/health")
+    visitor.judge("limits", "batch", "200 requests/s, 5.0 MB/s")
+    cluster.ask("quorra/limit/delete", {"identity": "batch"})
+
+
+def time_zones(visitor, cluster):
+    visitor.open()
+    visitor.call("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
+    for view, table in (("keys?prefix=/app/", "keys"), ("key?key=/app/config", "versions"),
+                        ("watch?prefix=/app/&from=1", "events"), ("health", "happened")):
+        visitor.go(f"{cluster.url()}/ui/#/{view}")
+        visitor.read("UTC+05:30", within=f".{table}")
+        visitor.judge(f"zone-{table}", brief=not visitor.given.pictures)
 
 
 def member_details(visitor, cluster):

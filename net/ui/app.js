@@ -10,10 +10,12 @@ import { keys } from './keys.js';
 import { leases } from './leases.js';
 import { address, place } from './places.js';
 import { call, exchange, logOut, redeem, user } from './server.js';
-import { instead, loading } from './states.js';
+import { services } from './services.js';
+import { identity, instead, loading } from './states.js';
+import { escaped } from './values.js';
 import { watch } from './watch.js';
 
-const pages = { cluster, keys, key, watch, leases, access, health };
+const pages = { cluster, keys, key, services, watch, leases, access, health };
 const main = document.querySelector('main');
 const status = document.querySelector('#status');
 const banner = document.querySelector('.banner');
@@ -21,6 +23,8 @@ let current = null;
 /** The newest answer of `overview`, and since when none has come. */
 let now = null;
 let silent = null;
+/** The user and the dashboard's settings. Null until the member has reported them. */
+let session = null;
 /** When screen readers were told something last. */
 let toldAt = 0;
 
@@ -42,13 +46,17 @@ async function show(again) {
   const late = again !== true && setTimeout(() => put(loading()), 300);
   let nodes;
   try {
+    // A member of an older version has no such method.
+    const asking = session ?? call('session', {}, left.signal).catch((error) => (error.kind === 'other' ? {} : null));
     now ??= await call('overview', {}, left.signal);
-    Object.assign(page, { now, edit: now.ui === 'edit' });
+    session = await asking;
+    Object.assign(page, { now, session: session ?? {}, edit: now.ui === 'edit' });
     nodes = await pages[name](page);
   } catch (error) {
     if (current !== mine) return clearTimeout(late);
     if (!error.kind) console.error(error);
     mine.failed = error;
+    if (error.kind === 'login') session = page.session = null;
     nodes = await instead(error, Object.assign(page, { now }));
   }
   clearTimeout(late);
@@ -61,12 +69,13 @@ async function show(again) {
     link.ariaCurrent = link.hash.slice(2) === (name === 'key' ? 'keys' : name) ? 'page' : null;
   }
   const title = main.querySelector('h1')?.textContent ?? '';
-  document.title = `${title} – Quorra`;
+  document.title = [title, escaped(session?.cluster_name ?? ''), 'Quorra'].filter(Boolean).join(' – ');
   head();
   if (before && again !== true) {
     scrollTo(0, 0);
     (page.focus ?? main).focus({ preventScroll: true });
   }
+  if (again !== true) page.target?.scrollIntoView({ block: 'center' });
   tell(title);
 }
 
@@ -75,10 +84,11 @@ const tell = (words) => status.textContent === words || ((toldAt = Date.now()), 
 
 /** Who answers, and what is wrong with that on every page. */
 function head() {
-  const who = user();
-  out.hidden = !who;
-  out.replaceChildren('Log out', h('span.wide', ' ', visible(who ?? '')));
-  document.querySelector('.served').replaceChildren(...(now ? [h('span.wide', 'Served by '), visible(now.answers), ' · ', now.ui === 'edit' ? 'edit mode' : 'read-only'].flat(2) : []));
+  const who = identity({ session });
+  out.hidden = !user();
+  document.querySelector('.served').replaceChildren(...(now ? [
+    h('span.identity', h('b', { title: `Cluster ID ${now.cluster}` }, visible(session?.cluster_name || `Cluster ${now.cluster}`)), h('span', ' · ', who ? visible(who) : 'anonymous')),
+    h('span', h('span.wide', 'Served by '), visible(now.answers), ' · ', now.ui === 'edit' ? 'edit mode' : 'read-only')] : []));
   // The cluster page says the same in its first sentence.
   banner.hidden = current.failed || current.page.name === 'cluster' || !now || !(silent || !now.leader);
   if (banner.hidden) return;
@@ -122,9 +132,9 @@ const half = h('button.quiet.icon', { type: 'button', onclick: () => theme(theme
 const out = h('button.quiet.out', { type: 'button', hidden: true, onclick: () => {
   if (!current.page.mayLeave()) return;
   logOut();
-  now = null;
+  now = session = null;
   show(true);
-} });
+} }, 'Log out');
 
 // Keyboard. Pages add their own keys; lists are walked in dom.js.
 
@@ -135,6 +145,7 @@ const help = h('dialog', { 'aria-labelledby': 'help' }, h('h1', { id: 'help' }, 
     .map(([press, what]) => [h('dt', h('kbd', press)), h('dd', what)])),
   h('p', h('label', h('input', { type: 'checkbox', checked: localStorage.letters !== 'off', onchange: (event) => (localStorage.letters = event.target.checked ? 'on' : 'off') }),
     ' Enable single-letter shortcuts')),
+  h('p.more', 'For the manual, see ', h('code', 'man quorra'), ', ', h('code', 'man quorractl'), ', and ', h('code', 'docs/diagnostics.md'), ' in the source.'),
   h('form', { method: 'dialog' }, h('button', { autofocus: true }, 'Close')));
 
 // Rows that are still hidden for the first paint cannot take the focus.
@@ -162,7 +173,7 @@ addEventListener('keydown', (event) => {
   press();
 });
 
-document.querySelector('nav').append(...['cluster', 'keys', 'watch', 'leases', 'access', 'health'].map((name) =>
+document.querySelector('nav').append(...['cluster', 'keys', 'services', 'watch', 'leases', 'access', 'health'].map((name) =>
   h('a', { href: `#/${name}` }, name[0].toUpperCase() + name.slice(1))));
 document.querySelector('.tools').append(out, half, h('button.quiet.icon', { type: 'button', 'aria-label': 'Help', title: 'Help (?)', onclick: () => help.showModal() }, '?'));
 document.body.append(help);

@@ -52,6 +52,25 @@ export function points(values, interval, seconds) {
 export const path = (line, top) => `M${line.map(({ x, value }) => `${(x * 100).toFixed(2)} ${(100 - (value / top) * 100).toFixed(1)}`).join('L')}`;
 
 /**
+ * The path of a latency. It has gaps where nothing was measured, which a member reports as zero.
+ * @param {Point[]} line
+ * @param {number} top
+ * @returns {string}
+ */
+export const pathWithGaps = (line, top) => line.map((point, i) => {
+  const move = path([point], top);
+  return !point.value ? '' : line[i - 1]?.value ? `L${move.slice(1)}` : move;
+}).join('');
+
+/**
+ * A path with a dot for each point that has a gap on both sides, and is therefore part of no line.
+ * @param {Point[]} line
+ * @param {number} top
+ * @returns {string}
+ */
+export const dots = (line, top) => line.filter((point, i) => point.value && !line[i - 1]?.value && !line[i + 1]?.value).map((point) => `${path([point], top)}h0`).join('');
+
+/**
  * The index of the point that is nearest to a position, or -1 if the line has no points.
  * @param {Point[]} line
  * @param {number} x

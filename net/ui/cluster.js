@@ -1,6 +1,6 @@
 // The first page: one sentence, the picture of the members, and the three things that matter.
 
-import { bytes, clock, copies, count, every, h, many, mark, name, s, visible, when } from './dom.js';
+import { bytes, clock, copies, count, every, h, latency, many, mark, name, s, visible, when } from './dom.js';
 import { memberButton } from './edits.js';
 import { address } from './places.js';
 import { call } from './server.js';
@@ -57,7 +57,7 @@ function drawing(now, width, side) {
     const label = s('text', { x: (from + to) / 2, y: top + 4 });
     live.push((next) => {
       const { ms = 0, lost } = next.links.find((one) => String(one.between) === String(link.between));
-      label.textContent = lost ? `lost${width > 600 ? ` ${clock(lost)}` : ''}` : `${ms.toFixed(1)} ms`;
+      label.textContent = lost ? `lost${width > 600 ? ` ${clock(lost)}` : ''}` : latency(ms);
     });
     return s('g', s(`path.link-line${link.lost ? '.lost' : carries ? '.carries' : ''}`, { d }), carries && s(`path.flow${late ? '.late' : ''}`, { d }), label);
   });
@@ -79,10 +79,14 @@ function usage(used, share, limit) {
 /** Where a narrow column breaks a line: after a URL's scheme, before its port, before a version's commit, and halfway through an ID. */
 const breaks = /(?<=:\/\/)|(?=:\d+$|\+)|(?<=^[\da-f]{8})(?=[\da-f]+$)/;
 const lines = (texts = []) => texts.length > 0 && texts.map((text) => h('span.url', text.split(breaks).map((part) => [visible(part), h('wbr')])));
+const measured = (ms) => h(ms ? 'span' : 'span.soft', latency(ms));
+const rate = (n) => (n > 0 && n < 10 ? n.toFixed(1) : count(n));
 /** The title of each row, and its cell for a member: false where there is no value. */
 const rows = [
+  ['Reads/s', ({ traffic }) => (traffic ? rate(traffic.reads) : '–')],
+  ['Write latency, p99', ({ traffic }) => (traffic ? measured(traffic.latency) : '–')],
   ['Replication lag', ({ role: is, behind, late }) => is !== 'leads' && behind !== undefined && [many(behind, 'entry', 'entries'), late > 0 && h('span.soft', ` ${count(late * 1000)} ms`)]],
-  ['WAL fsync, p99', ({ sync }) => sync !== undefined && `${sync.toFixed(1)} ms`],
+  ['WAL fsync, p99', ({ sync, traffic }) => sync !== undefined && measured(sync || traffic?.sync)],
   ['Data size', ({ size, disk }) => usage(size, disk === undefined ? disk : disk / 100, 'quota')],
   ['Memory', ({ memory, memory_limit: limit }) => memory !== undefined && usage(memory, memory / limit, bytes(limit))],
   ['Clients', ({ clients }) => clients !== undefined && count(clients)],
@@ -112,7 +116,7 @@ function table(now, page) {
     const words = h('span.soft');
     live.push((next) => {
       const way = next.links.find((link) => link.between.includes(member.name) && link.between.includes(next.leader) && member.name !== next.leader);
-      words.replaceChildren(...[role(next.members[index])].flat(), h('span.hidden', way?.ms ? `, round trip ${way.ms.toFixed(1)} ms` : ''));
+      words.replaceChildren(...[role(next.members[index])].flat(), h('span.hidden', way?.ms ? `, round trip ${latency(way.ms)}` : ''));
     });
     return h('th', { scope: 'col' }, h('b', name(member.name, 10, 5)), words);
   });
@@ -152,6 +156,14 @@ const whole = ({ members = [], links = [], ...rest }) => ({ ...rest, links, memb
 /** What must be drawn anew; all else only changes its figures, so that nothing jumps. */
 const shape = (now) => JSON.stringify([now.leader, now.members.map((one) => [one.name, one.role, one.late > 0.5]), now.links.map((one) => [one.between, one.lost]), filled(now).length]);
 
+/** A member's mean rates and highest latencies in the last five seconds, or null if they are not known. */
+async function trafficOf({ id, role: is }, signal) {
+  const { series = [] } = is === 'silent' ? {} : await call('memberseries', { member: id, ago: 5000 }, signal).catch(() => ({}));
+  const [writes, reads, latencies, syncs] = series.map((plot) => plot.lines[0].values);
+  const mean = (values) => values.reduce((sum, value) => sum + value) / values.length;
+  return writes?.length ? { writes: mean(writes), reads: mean(reads), latency: Math.max(...latencies), sync: Math.max(...syncs) } : null;
+}
+
 export async function cluster(page) {
   const worth = h('div');
   const look = await findings(page.signal, worth, (found) => (found.length ? [h('h2', 'Findings'),
@@ -160,13 +172,15 @@ export async function cluster(page) {
   const frame = h('figure.picture');
   const verdict = h('h1.verdict');
   const then = h('p.then');
-  const backup = h('p.soft.backup');
+  const [writes, backup] = [h('dd'), h('dd')];
+  const traffic = new Map();
   let now = whole(page.now);
   let silent = null;
   let lastLed = '';
   let drawn = [];
   let live = [];
   const show = () => {
+    now.members = now.members.map((member) => ({ ...member, traffic: traffic.get(member.id) }));
     const said = silent ? ['bad', `${now.answers} has been unreachable since ${clock(silent)}.`, 'This is its last report. The member may be restarting. The dashboard retries automatically.']
       : [now.level, now.verdict, (now.leader ? '' : lastLed) + (now.then ?? '')];
     const wanted = [shape(now), frame.clientWidth, ...said];
@@ -182,7 +196,8 @@ export async function cluster(page) {
       frame.replaceChildren(picture.node, figures.node);
       if (page.edit && now.leader && now.leader !== now.answers) frame.append(h('p.more.small', 'To transfer leadership, open the dashboard of the leader, ', visible(now.leader), '.'));
     }
-    backup.textContent = now.backup ? `Continuous backup: ${now.backup.until ? `restorable ${restorable(now.backup)}` : 'no restorable point is known yet'}.` : '';
+    backup.textContent = !now.backup ? 'none' : now.backup.until ? `restorable ${restorable(now.backup)}` : 'no restorable point is known yet';
+    writes.textContent = traffic.get(now.member) ? rate(traffic.get(now.member).writes) : 'no data';
     drawn = wanted;
     live.forEach((update) => update(now));
   };
@@ -196,6 +211,11 @@ export async function cluster(page) {
   };
   recall();
   show();
+  every(3000, page.signal, async () => {
+    // One at a time, because a browser opens few connections.
+    for (const member of now.members) traffic.set(member.id, await trafficOf(member, page.signal));
+    if (!page.signal.aborted) show();
+  });
   page.told = (next, since = null) => {
     silent = since;
     if (next.verdict !== now.verdict) look().catch(() => {});
@@ -210,7 +230,7 @@ export async function cluster(page) {
   return [
     h('div.top.first', verdict, copies(() => 'etcdctl endpoint status -w table', 'overview')),
     then,
-    backup,
+    h('dl.facts', h('div', h('dt', 'Writes/s'), writes), h('div', h('dt', 'Continuous backup'), backup)),
     frame,
     worth,
   ];

@@ -1,6 +1,6 @@
 // Elements, figures in words, and lists that are walked by keyboard. No page knows more of the DOM.
 
-import { addressOf } from './server.js';
+import { addressOf, isForwarded } from './server.js';
 import { escaped, pieces, quoted } from './values.js';
 
 const build = (create) => (name, ...parts) => {
@@ -59,16 +59,27 @@ export function span(ms) {
 }
 
 const two = (n) => String(n).padStart(2, '0');
-export function clock(at, withSeconds = true) {
+/** The browser's time zone at that time: "UTC" or "UTC+01:00". `quorractl` accepts both forms. */
+export function zone(at = Date.now()) {
+  const minutes = -new Date(at).getTimezoneOffset();
+  return minutes ? `UTC${minutes < 0 ? '-' : '+'}${two(Math.floor(Math.abs(minutes) / 60))}:${two(Math.abs(minutes) % 60)}` : 'UTC';
+}
+/** A time without its zone, for an axis that names the zone once. */
+export function timeOfDay(at, withSeconds = true) {
   const date = new Date(at);
   return `${two(date.getHours())}:${two(date.getMinutes())}${withSeconds ? ':' + two(date.getSeconds()) : ''}`;
 }
-/** The time of day, and the day where it is another one. */
-export function when(at) {
+export const clock = (at, withSeconds = true) => `${timeOfDay(at, withSeconds)} ${zone(at)}`;
+/** The date, with the year if it is not the current one. */
+export function day(at) {
   const date = new Date(at);
-  if (date.toDateString() === new Date().toDateString()) return clock(at);
-  return `${date.getDate()} ${date.toLocaleString('en', { month: 'short' })} ${clock(at, false)}`;
+  return `${date.getDate()} ${date.toLocaleString('en', { month: 'short' })}${date.getFullYear() === new Date().getFullYear() ? '' : ` ${date.getFullYear()}`}`;
 }
+/** The time of day, and the day where it is another one. */
+export const when = (at) => (new Date(at).toDateString() === new Date().toDateString() ? clock(at) : `${day(at)} ${clock(at, false)}`);
+
+/** Members report a latency of zero if they have measured nothing. */
+export const latency = (ms) => (!ms ? 'no data' : ms < 0.05 ? '<0.1 ms' : `${ms.toFixed(1)} ms`);
 
 /** Text from outside: what could hide or reorder it is shown as an escape. */
 export const visible = (text) => marked(pieces(text));
@@ -158,7 +169,7 @@ export function save(name, bytes) {
 
 /** Each view as a command, for a terminal or a colleague; `tool` and `body` are called when it is copied. */
 export const copies = (tool, call, body = () => ({})) => h('span.copies', copy(`Copy as ${/\w+ctl/.exec(tool())}`, tool),
-  copy('Copy as curl', () => `curl ${quoted(addressOf(call))} -d ${quoted(JSON.stringify(body()))}`));
+  !isForwarded() && copy('Copy as curl', () => `curl ${quoted(addressOf(call))} -d ${quoted(JSON.stringify(body()))}`));
 
 export const command = (text) => h('div.command', h('code', visible(text)), copy('Copy', text));
 
@@ -172,16 +183,16 @@ export function choice(name, options, chosen, onchange) {
  * Leafs through a list whose latest row is first, `size` rows at a time. `moved` draws it anew, with what `cut`
  * leaves of it. A button that leads nowhere stays, so that it keeps the focus.
  */
-export function pager(size, moved) {
-  const button = (words, by) => h('button', { type: 'button', onclick: ({ target }) => target.ariaDisabled === 'true' || pages.go(pages.first + by) }, words);
-  const [newer, older, place] = [button('Newer', -size), button('Older', size), h('span')];
-  const pages = { first: 0, node: h('p.more', { hidden: true }, newer, ' ', older, ' ', place),
+export function pager(size, moved, [back, forth] = ['Newer', 'Older']) {
+  const button = (words, by) => h('button', { type: 'button', onclick: ({ target }) => target.ariaDisabled === 'true' || pages.go(pages.first + by * pages.size) }, words);
+  const [newer, older, place] = [button(back, -1), button(forth, 1), h('span')];
+  const pages = { first: 0, size, node: h('p.more', { hidden: true }, newer, ' ', older, ' ', place),
     go(first) {
       pages.first = Math.max(0, first);
       moved();
     },
     cut(rows) {
-      const end = Math.min(rows.length, pages.first + size);
+      const end = Math.min(rows.length, pages.first + pages.size);
       [newer.ariaDisabled, older.ariaDisabled] = [pages.first === 0, end === rows.length];
       pages.node.hidden = pages.first === 0 && end === rows.length;
       place.textContent = `${count(pages.first + 1)} to ${count(end)} of ${count(rows.length)}`;

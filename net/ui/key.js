@@ -4,7 +4,7 @@ import { bytes, choice, copies, copy, count, every, h, lined, save, span, visibl
 import { deleteButton, deletion } from './edits.js';
 import { address, folderOf } from './places.js';
 import { version } from './rows.js';
-import { call, v2 } from './server.js';
+import { call, isForwarded, v2 } from './server.js';
 import { unsaved } from './states.js';
 import { base64, differentBytes, differentFields, differentLines, escaped, fromBase64, hex, hexadecimal, inV2, indented, json, kubernetes, protobuf, quoted, text, toBytes } from './values.js';
 
@@ -257,7 +257,7 @@ export async function key(page) {
   }
   return [
     h('div.top', h('h1.key-name', folders, visible(name.slice(name.lastIndexOf('/') + 1))),
-      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), copy('Copy as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`))
+      old ? h('span.copies', copy('Copy as etcdctl', `ETCDCTL_API=2 etcdctl get ${quoted(name)}`), !isForwarded() && copy('Copy as curl', () => `curl ${quoted(new URL(`../v2/keys${inV2(name)}`, document.baseURI).href)}`))
         : copies(() => `etcdctl get ${quoted(name)}${then() ? ` --rev=${then()}` : ''}`, 'kv/range', () => ({ key: base64(name), revision: then() }))),
     lost && h('p.lacks.lead', `The version of revision ${count(wanted)} is no longer available. This is the newest version.`),
     h('dl.facts', fact('API', old ? 'v2' : 'v3'), fact('Revision', count(last.revision)), last.version > 0 && fact('Version', count(last.version)), last.time > 0 && fact('Modified', ago),

@@ -21,6 +21,7 @@ function slider(points, compacted, chosen, moved) {
   const label = h('span.soft');
   const title = h('b');
   const back = h('button.link', { type: 'button', onclick: () => to(0) }, 'Back to now');
+  const hint = h('span', 'Drag to go back in time');
   const input = h('input', { type: 'range', min: -range, max: 0, step: 1, 'aria-label': 'Time', oninput: () => to(Number(input.value)) });
   function to(seconds, revision) {
     input.value = seconds = Math.max(-range, Math.min(0, seconds));
@@ -30,13 +31,14 @@ function slider(points, compacted, chosen, moved) {
     label.textContent = `revision ${count(then)}`;
     input.setAttribute('aria-valuetext', title.textContent);
     back.hidden = !seconds;
+    hint.hidden = !back.hidden;
     bars.forEach((bar, i) => bar.setAttribute('class', first(points) + (i / bars.length) * range * 1000 >= at ? 'later' : ''));
     if (!revision) moved(seconds ? then : null, at);
   }
   to(chosen ? Math.round((timeAt(points, chosen) - newest.time) / 1000) : 0, chosen ?? newest.revision);
   const node = h('div.time', h('p', title, label),
     h('div.track', s('svg', { viewBox: `0 0 ${bars.length} 30`, preserveAspectRatio: 'none', 'aria-hidden': 'true' }, bars), input,
-      h('p.ends', h('span', `${when(first(points)).replace(/(:\d\d):\d\d$/, '$1')}, ${compacted ? 'last compaction' : 'first write'}`), back)));
+      h('p.ends', h('span', `${when(first(points)).replace(/^(\d\d:\d\d):\d\d/, '$1')}, ${compacted ? 'last compaction' : 'first write'}`), hint, back)));
   return { node, say: (revision) => (label.textContent = `revision ${count(revision)}`), step: (by) => to(Number(input.value) + by * Math.ceil(range / bars.length)) };
 }
 
@@ -67,6 +69,20 @@ async function meant(key, tree, signal) {
   if (isOld(key) && (tree === 'v2' || found !== key)) return address('key', { tree: 'v2', key });
   if (found === key || !(found || isOld(folder))) return address('key', { key });
   return address('keys', { tree, prefix: isOld(folder) || found.startsWith(folder) ? folder : key });
+}
+
+/** A button that asks for a name, and opens that key's view. There it can be created, unless it exists. */
+function newKey(prefix) {
+  const field = h('input.code', { type: 'text', value: prefix, size: 32, required: true, 'aria-label': 'Name of the new key', spellcheck: 'false' });
+  const form = h('form.new-key', { onsubmit: (event) => {
+    event.preventDefault();
+    location.hash = address('key', { key: field.value });
+  } }, field, h('button.main', 'Continue'));
+  return h('button', { type: 'button', onclick: ({ target }) => {
+    target.replaceWith(form);
+    field.focus();
+    field.setSelectionRange(prefix.length, prefix.length);
+  } }, 'New key');
 }
 
 /** What "Show more" takes along, so that who leafs quickly asks one question for each part: its times, and that v2 has no more. */
@@ -119,7 +135,7 @@ export async function keys(page) {
 
   const [head, body] = [h('thead'), h('tbody')];
   const more = h('p.more', { role: 'status' });
-  const edits = h('p.top.edits');
+  const edits = h('div.top.edits');
   /** What all rows have in common, in place of a column that would repeat it. */
   const common = h('p.common');
   const removal = h('p.removal');
@@ -135,7 +151,7 @@ export async function keys(page) {
     const href = to(row);
     const node = h(row.folder ? 'tr.folder' : 'tr', { tabindex: -1, 'data-to': href, 'aria-level': 1, 'aria-expanded': row.folder ? 'false' : null },
       h('td.entry', h('a', { href, tabindex: -1 }, name(find ? row.name : stem + row.name)), revision && row.since && h('span.late.small', `${row.since} since`)),
-      differs, size, has.revision && h('td.number.revision', !row.folder && count(row.revision)), has.time && h('td', !row.folder && row.time > 0 && when(row.time)),
+      differs, size, has.revision && h('td.number.revision', !row.folder && count(row.revision)), has.time && h('td.modified', !row.folder && row.time > 0 && when(row.time)),
       has.author && h('td.author', visible(row.by)));
     if (row.folder && row.where.v3) {
       later.set(node, async () => (size.textContent = many(Number((await read({ ...below(row.key), count_only: true })).count ?? 0), 'key')));
@@ -159,7 +175,7 @@ export async function keys(page) {
     const has = { api: tree === 'both' && rows.length > 0 && !only, revision: plain.length > 0, time: plain.some((row) => row.time > 0), author: !author && plain.some((row) => row.by) };
     const th = (kind, text) => h(kind, { scope: 'col' }, text);
     head.replaceChildren(h('tr', th('th', 'Name'), has.api && th('th.api', 'API'), th('th.number', 'Size'), has.revision && th('th.number.revision', 'Revision'),
-      has.time && th('th', 'Modified'), has.author && th('th.author', 'Author')));
+      has.time && th('th.modified', 'Modified'), has.author && th('th.author', 'Author')));
     if (parent) parent.firstChild.colSpan = head.firstChild.children.length;
     common.replaceChildren(...[tree === 'both' && only && `These keys exist only in ${only}. `, author && ['All were last modified by ', visible(author), '.']].flat(2).filter(Boolean));
     return has;
@@ -176,7 +192,7 @@ export async function keys(page) {
     visit([...later.keys()]);
     const onlyOld = tree === 'both' ? rows.filter((row) => row.old && !row.folder && !row.ends) : [];
     const mayEdit = page.edit && !revision && !find;
-    edits.replaceChildren(...(mayEdit && onlyOld.length ? [editButton(page, 'Copy from v2 to v3', () => copying(onlyOld))] : []));
+    edits.replaceChildren(...(mayEdit && tree !== 'v2' ? [newKey(prefix)] : []), ...(mayEdit && onlyOld.length ? [editButton(page, 'Copy from v2 to v3', () => copying(onlyOld))] : []));
     removal.replaceChildren(...(mayEdit && prefix.endsWith('/') && rows.some((row) => row.where.v3) ? [deleteButton(page, 'Delete all v3 keys with this prefix', () => deletion(prefix, true))] : []));
   }
   const next = (from) => h('a.button', { href: here({ after: from }),
@@ -244,7 +260,7 @@ export async function keys(page) {
 
   const hasPast = points.length > 1 && points.at(-1).revision > points[0].revision;
   if (find) search();
-  else if ((await fill()) === 0 && !(prefix || revision || after || given.tree || locked || hasPast)) return empty.keys();
+  else if ((await fill()) === 0 && !(prefix || revision || after || given.tree || locked || hasPast)) return [empty.keys(), page.edit && newKey('/')];
   walk(body, open);
 
   let rests = 0;

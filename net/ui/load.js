@@ -1,4 +1,4 @@
-// Where the cluster's load comes from. Members count only on request, so the reader starts each count.
+// Where the cluster's load comes from. Members count only on request, so there is one count when the view opens, and one for each click.
 
 import { bytes, count, h, name, visible } from './dom.js';
 import { call } from './server.js';
@@ -12,8 +12,8 @@ const table = (title, rows) => h('table.list.load',
   h('tbody', rows.map((row) => h('tr', h('td', name(keyOf(row.name))), h('td.number', count(row.writes)), h('td.number', count(row.reads)),
     h(row.denied ? 'td.number.warn' : 'td.number', count(row.denied)), h('td.number', bytes(Math.round(row.bytes)))))));
 
-/** @type {(page: {signal: AbortSignal}) => HTMLElement} */
-export function load({ signal }) {
+/** @type {(page: {signal: AbortSignal}, mayCount: Promise<boolean>) => HTMLElement} */
+export function load({ signal }, mayCount) {
   const result = h('div', { role: 'status' }, h('p.soft', 'A count takes two seconds. A client is its user, else its certificate’s name, else its address.'));
   let latest = 0;
   /** @param {string} title */
@@ -26,6 +26,7 @@ export function load({ signal }) {
     ], (error) => h('p.soft', error.kind === 'denied' ? 'This needs the root role.' : escaped(error.message)));
     if (mine === latest) result.replaceChildren(h('div', shown));
   };
+  mayCount.then((may) => (may && !latest ? measure('Client') : undefined));
   return h('section', h('div.top', h('h2', 'Load on the cluster'), ['Client', 'Prefix', 'Key'].map((title) =>
     h('button', { type: 'button', onclick: () => measure(title) }, `Count by ${title.toLowerCase()}`))), result);
 }

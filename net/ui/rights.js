@@ -20,5 +20,12 @@ export function range({ from, to }) {
   return { key: from, words: ' up to ', end: to };
 }
 
+/** Sorts results of `range`, and drops the prefixes and single keys that an earlier one includes. */
+export function outermost(ranges) {
+  const sorted = ranges.toSorted((a, b) => order(a.key ?? '', b.key ?? '') || (a.folder === undefined) - (b.folder === undefined));
+  const includes = (outer, one) => (one.folder !== undefined || !one.words) && (outer.folder === undefined ? outer.key === one.key : (one.key ?? '').startsWith(outer.folder));
+  return sorted.filter((one, i) => !sorted.some((outer, j) => j < i && includes(outer, one)));
+}
+
 /** The rights through which a user with these roles reaches a key: [role, right]. */
 export const ways = (has, roles, key) => has.flatMap((role) => (roles.get(role) ?? []).filter((one) => covers(one, key)).map((one) => [role, one]));

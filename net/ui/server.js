@@ -6,7 +6,7 @@ const patience = 5000;
 /** Name and password, while no leader gives a token for them. They are never stored. */
 let held = null;
 /** What a member tells for them, by itself. */
-const health = /^v3\/quorra\/(overview|findings|series|timeline)$/;
+const health = /^v3\/quorra\/(overview|findings|series|memberseries|session|timeline)$/;
 
 /** What came instead of an answer. `kind` says what can be done: log in, ask for less, wait, go on later. */
 export class Refusal extends Error {
@@ -54,6 +54,9 @@ async function whole(path, signal, body, login) {
 /** `call('overview')` asks Quorra, `call('kv/range', …)` etcd's own gateway. */
 export const call = (name, body = {}, signal) => whole(pathOf(name), signal, body);
 const pathOf = (name) => `v3/${/\/|^watch$/.test(name) ? '' : 'quorra/'}${name}`;
+
+/** Whether `quorractl ui` forwards the requests. Its address is of no use to other programs. */
+export const isForwarded = () => Boolean(sessionStorage.secret);
 
 /** The same call for a terminal. */
 export const addressOf = (name) => new URL(`../${pathOf(name)}`, document.baseURI).href;

@@ -1,7 +1,7 @@
 // What stands in place of a page that has nothing to show: each says what is, why, and what to do.
 
 import { address } from './places.js';
-import { range, right } from './rights.js';
+import { outermost, range, right } from './rights.js';
 import { call, logIn, logOut, user } from './server.js';
 import { command, h, visible } from './dom.js';
 import { escaped } from './values.js';
@@ -41,15 +41,32 @@ function form(done) {
     h('button.main', 'Log in'), wrong);
 }
 
-/** What a user may read, as links: whoever is refused the whole store can begin there. */
-async function mine() {
-  const { roles = [] } = await call('auth/user/get', { name: user() });
-  const rights = await Promise.all(roles.map(async (role) => (await call('auth/role/get', { role })).perm ?? []));
-  return rights.flat().map(right).filter((one) => one.may !== 'write').map(range);
+/** The user that has logged in, or else the one that `quorractl ui` acts as. */
+export const identity = (page) => user() ?? page.session?.user;
+
+const rolesOf = async (page) => (await call('auth/user/get', { name: identity(page) }, page.signal)).roles ?? [];
+
+/** Whether requests that need the root role are worth sending. While authentication is disabled, the user need not exist. */
+export const mayAdminister = async (page) => !identity(page) || rolesOf(page).then((roles) => roles.includes('root'), (error) => error.kind === 'other');
+
+/** The key ranges that the user may read, without those that lie within one of its prefixes. */
+export async function readable(page) {
+  const rights = await Promise.all((await rolesOf(page)).map(async (role) => (await call('auth/role/get', { role }, page.signal)).perm ?? []));
+  return outermost(rights.flat().map(right).filter((one) => one.may !== 'write').map(range));
 }
 
-const links = (ranges, page) => ranges.slice(0, 8).flatMap((one, i, all) => [i && (i === all.length - 1 ? ' and ' : ', '),
-  h('a', { href: one.folder === undefined ? address('key', { key: one.key }) : address(page === 'watch' ? page : 'keys', { prefix: one.folder }) }, one.key ? visible(one.key) : one.words)]).filter(Boolean);
+const links = (ranges, page) => ranges.slice(0, 100).flatMap((one, i, all) => [i && (i === all.length - 1 ? ' and ' : ', '),
+  h('a', { href: one.folder === undefined ? address('key', { key: one.key }) : address(page === 'watch' ? page : 'keys', { prefix: one.folder }) }, one.key ? visible(one.key) : one.words),
+  one.key && one.words, one.end && visible(one.end)]).filter(Boolean);
+
+/** Opens the same view at another prefix. */
+function prefixForm(page) {
+  const field = h('input.path', { type: 'text', value: page.given.prefix ?? '', placeholder: 'Prefix, such as /app/', 'aria-label': 'Prefix', spellcheck: 'false' });
+  return h('form.top', { onsubmit: (event) => {
+    event.preventDefault();
+    location.hash = address(page.name, { prefix: field.value });
+  } }, field, h('button', 'Open'));
+}
 
 /** Why a change was not made, or that nobody knows: silence is no refusal. */
 export const unsaved = (error) => ({
@@ -73,16 +90,18 @@ export async function instead(error, page) {
   if (error.kind === 'silent') {
     return say([visible(answers), ' is unreachable'], `${error.message} The member may be restarting. The dashboard retries automatically.`, retry);
   }
-  if (error.kind === 'denied' && user()) {
-    const ranges = await mine().catch(() => []);
+  if (error.kind === 'denied') {
+    const ranges = identity(page) ? await readable(page).catch(() => null) : null;
+    const hasPrefix = ['keys', 'watch'].includes(page.name);
     // A view that was opened without a prefix starts at what the user can read.
-    const isStart = ['keys', 'watch'].includes(page.name) && !page.given.prefix && !page.given.find && ranges.length > 0;
+    const isStart = hasPrefix && !page.given.prefix && !page.given.find && ranges?.length > 0;
     if (isStart && ranges.length === 1 && ranges[0].folder) {
       location.replace(address(page.name, { ...page.given, prefix: ranges[0].folder }));
       return loading();
     }
     const change = h('button', { type: 'button', onclick: () => change.replaceWith(form(again)) }, 'Log in as another user');
-    return say(isStart ? 'Choose where to start' : 'Permission denied', ['You are logged in as ', visible(user()), '. ', ranges.length ? ['This user can read ', links(ranges, page.name), '.'] : 'This user has no read permission on any key.'], change);
+    const scope = ranges && (ranges.length ? ['This user can read ', links(ranges, page.name), '.'] : 'This user has no read permission on any key.');
+    return say(isStart ? 'Choose where to start' : 'Permission denied', [identity(page) ? ['You are logged in as ', visible(identity(page)), '. '] : null, scope], hasPrefix && prefixForm(page), change);
   }
   return say('The request failed', visible(error.message), h('button', { type: 'button', onclick: again }, 'Retry'));
 }

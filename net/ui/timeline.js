@@ -1,13 +1,15 @@
 // Who led, and why that changed: one viewer for the member that answers and for a file of the simulator.
 // A file is read in this tab and sent nowhere.
 
-import { choice, clock, every, h, many, pager, s, visible, when } from './dom.js';
+import { choice, day, every, h, many, pager, s, timeOfDay, visible, when, zone } from './dom.js';
 import { address } from './places.js';
 import { call } from './server.js';
 import { happenings, story, ticks } from './story.js';
 import { escaped } from './values.js';
 
 const shown = 20;
+/** Until the reader asks for older events, the list leaves room for the charts below it. */
+const shownAtFirst = 4;
 const fileBytes = 8e6;
 
 /** Each kind of event has a form, the same in the lanes and in the list. */
@@ -32,9 +34,9 @@ function lanes(told, width, open) {
   const cut = (name) => (escaped(name).length > (wide ? 16 : 8) ? `…${escaped(name).slice(wide ? -15 : -7)}` : escaped(name));
   const left = wide ? 120 : 56;
   const x = (time) => left + ((time - from) / (to - from)) * (width - left - 6);
-  const y = (name) => 34 + members.indexOf(name) * 46;
-  const bottom = 34 + members.length * 46;
-  const label = (time) => (simulated ? `${Math.round(time) / 1000} s` : to - from > 864e5 ? when(time) : clock(time, time % 6e4 > 0 || to - from <= 21e4));
+  const y = (name) => 34 + members.indexOf(name) * 40;
+  const bottom = 34 + members.length * 40;
+  const label = (time) => (simulated ? `${Math.round(time) / 1000} s` : to - from > 864e5 ? `${day(time)} ${timeOfDay(time, false)}` : timeOfDay(time, time % 6e4 > 0 || to - from <= 21e4));
   const thing = (time, words, ...forms) => s('g', { onclick: () => open(time) }, s('title', `${moment(told, time)} ${escaped(words)}`), forms);
   // Of equal signs that would cover each other the last is drawn.
   const apart = new Map(events.map((one) => [`${one.kind} ${y(one.member)} ${Math.round(x(one.time) / 8)}`, one]));
@@ -67,7 +69,8 @@ export async function timeline(page) {
   const figure = h('figure.story');
   const body = h('tbody');
   const source = h('p.more', { role: 'status' });
-  const pages = pager(shown, async () => {
+  const pages = pager(shownAtFirst, async () => {
+    if (pages.size < shown) Object.assign(pages, { size: shown, first: 0 });
     list();
     // Older events are fetched a page before the reader comes to them.
     const [known, oldest] = [own, Number(own.events?.[0]?.time)];
@@ -123,5 +126,5 @@ export async function timeline(page) {
     page.note({ events });
     pages.go(0);
   });
-  return h('section.timeline', h('div.top', h('h2', 'Timeline'), filter, opener, input), source, figure, h('table.list.happened', body), pages.node);
+  return h('section.timeline', h('div.top', h('h2', 'Timeline'), h('span.soft.small', `Times in ${zone()}`), filter, opener, input), source, figure, h('table.list.happened', body), pages.node);
 }

@@ -176,12 +176,12 @@ export async function watch(page) {
   walk(body, (row) => (location.hash = row.dataset.to));
 
   const field = h('input.path', { type: 'text', value: prefix, placeholder: 'Prefix to watch (empty for all keys)', 'aria-label': 'Prefix', spellcheck: 'false' });
-  const start = h('input', { type: 'text', value: given.from ?? '', placeholder: 'last 300', 'aria-label': 'From revision', size: 10, inputmode: 'numeric', pattern: '[0-9]*' });
+  const start = h('input', { type: 'text', value: given.from ?? '', placeholder: 'last 300', 'aria-label': 'From revision', size: 10, inputmode: 'numeric', pattern: '[0-9,]*' });
   return [
     h('h1.hidden', 'Watch'),
     h('form.top', { onsubmit: (submitted) => {
       submitted.preventDefault();
-      location.hash = address('watch', { prefix: field.value, from: start.value });
+      location.hash = address('watch', { prefix: field.value, from: start.value.replaceAll(',', '') });
     } }, field, h('label.soft', 'from revision ', start), pause, h('button.hidden', { tabindex: -1 }, 'Watch'),
       copies(() => `etcdctl watch --prefix ${quoted(prefix)}${since ? ` --rev=${since}` : ''}`, 'watch', () => ({ create_request: { ...below(prefix), start_revision: since } }))),
     h('div.stream', h('div', lacks, state, announced,

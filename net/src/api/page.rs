@@ -32,6 +32,7 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "mark.svg": "image/svg+xml",
     "access.js": "text/javascript; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",
+    "catalog.js": "text/javascript; charset=utf-8",
     "chart.js": "text/javascript; charset=utf-8",
     "cluster.js": "text/javascript; charset=utf-8",
     "dom.js": "text/javascript; charset=utf-8",
@@ -40,11 +41,13 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "key.js": "text/javascript; charset=utf-8",
     "keys.js": "text/javascript; charset=utf-8",
     "leases.js": "text/javascript; charset=utf-8",
+    "limits.js": "text/javascript; charset=utf-8",
     "load.js": "text/javascript; charset=utf-8",
     "places.js": "text/javascript; charset=utf-8",
     "rights.js": "text/javascript; charset=utf-8",
     "rows.js": "text/javascript; charset=utf-8",
     "server.js": "text/javascript; charset=utf-8",
+    "services.js": "text/javascript; charset=utf-8",
     "states.js": "text/javascript; charset=utf-8",
     "timeline.js": "text/javascript; charset=utf-8",
     "values.js": "text/javascript; charset=utf-8",
@@ -185,6 +188,6 @@ mod tests {
         }
         assert!(!index.contains("=\"app.js\""), "files are asked for by their folder");
         let bytes: usize = FILES.iter().map(|(_, _, content)| content.len()).sum();
-        assert!(bytes < 170_000, "the page has {bytes} bytes");
+        assert!(bytes < 200_000, "the page has {bytes} bytes");
     }
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { axisTop, nearest, path, points, timeTicks } from '../chart.js';
+import { axisTop, dots, nearest, path, pathWithGaps, points, timeTicks } from '../chart.js';
 
 test('the value axis ends at a round number that covers the data', () => {
   assert.deepEqual([0, 10, 10.1, 61, 81, 1000, 4321].map((peak) => axisTop(peak)), [10, 10, 20, 80, 100, 1000, 5000]);
@@ -16,6 +16,12 @@ test('merged points keep their peaks, and the newest is at the right edge', () =
   assert.equal(path(line, 10), 'M100.00 70.0L99.67 10.0L99.33 30.0');
   assert.equal(points(Array(960).fill(0), 90, 86400).length, 320);
   assert.deepEqual(points([], 1, 300), []);
+});
+
+test('a latency has gaps where nothing was measured', () => {
+  assert.equal(pathWithGaps(points([5, 0, 2, 1, 0], 1, 10), 10), 'M90.00 90.0L80.00 80.0M60.00 50.0');
+  assert.equal(dots(points([5, 0, 2, 1, 0], 1, 10), 10), 'M60.00 50.0h0');
+  assert.equal(pathWithGaps(points([0, 0], 1, 10), 10), '');
 });
 
 test('the cursor snaps to the nearest point', () => {
