@@ -15,10 +15,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorra_core::disk::DiskFailure;
 
 use super::error::{DataDirError, at};
+use super::layout::{LAYOUT, OWNER};
 use crate::disk::failure_of;
 
 /// It is always empty. Only its lock has a meaning.
 pub(super) const LOCK_FILE: &str = "quorra.lock";
+/// Locked instead, where they exist, if a full disk has no room for the lock file. A member has two,
+/// because either may be replaced while it runs. The others are those of a `--wal-dir` and of a proxy.
+const SUBSTITUTES: [&str; 4] = [LAYOUT, "mark", OWNER, "cluster"];
 /// The file that version 0.1.0 locks.
 pub(super) const FLAT_LOCK: &str = "lock";
 
@@ -62,6 +66,11 @@ impl Lock {
     /// Locks a directory against other hosts. A reader never creates the file, because the volume may
     /// be read-only. Returns whether this call has taken the lock.
     pub(crate) fn add_file_in(&self, directory: &Path) -> Result<bool, DataDirError> {
+        let is_taken = self.hold_lock_file(directory)?;
+        self.check_substitutes(directory).map(|()| is_taken)
+    }
+
+    fn hold_lock_file(&self, directory: &Path) -> Result<bool, DataDirError> {
         let path = directory.join(LOCK_FILE);
         if self.access == Access::Shared {
             return self.add_existing(directory, LOCK_FILE);
@@ -78,16 +87,36 @@ impl Lock {
                 self.hold(directory, &path, at(&path, self.open(&path))?, false)
             }
             // Only a running member can free space.
-            Err(error) if failure_of(&error) == DiskFailure::Full => {
-                log::warn!(
-                    "cannot create {}: {error}. Until the next start, only processes of this host are \
-                     kept out of the data directory",
-                    path.display()
-                );
-                Ok(false)
+            Err(error)
+                if failure_of(&error) == DiskFailure::Full
+                    && substitutes(directory).next().is_some() =>
+            {
+                self.hold_substitutes(directory)
             }
             Err(error) => at(&path, Err(error)),
         }
+    }
+
+    fn hold_substitutes(&self, directory: &Path) -> Result<bool, DataDirError> {
+        let mut is_taken = false;
+        for path in substitutes(directory) {
+            is_taken |= self.hold(directory, &path, at(&path, self.open(&path))?, false)?;
+        }
+        // Another process may have found space meanwhile, and checked the substitutes too early.
+        Ok(self.add_existing(directory, LOCK_FILE)? || is_taken)
+    }
+
+    /// Fails if another process holds a substitute. They do not stay locked, because on SMB that would
+    /// block this process's own writes to them.
+    fn check_substitutes(&self, directory: &Path) -> Result<(), DataDirError> {
+        let probe = Self { access: Access::Shared, held: Mutex::default() };
+        for path in substitutes(directory) {
+            let file = at(&path, probe.open(&path))?;
+            if !self.holds(&file) {
+                probe.hold(directory, &path, file, false)?;
+            }
+        }
+        Ok(())
     }
 
     /// Leaves the lock files in place, for readers and for a start on a full disk.
@@ -118,9 +147,7 @@ impl Lock {
         file: File,
         is_new: bool,
     ) -> Result<bool, DataDirError> {
-        let identity = |found: io::Result<fs::Metadata>| found.ok().map(|it| (it.dev(), it.ino()));
-        let (own, mut held) = (identity(file.metadata()), self.held());
-        if held.iter().any(|other| identity(other.file.metadata()) == own) {
+        if self.holds(&file) {
             return Ok(false);
         }
         let locked = match self.access {
@@ -129,8 +156,8 @@ impl Lock {
         };
         match locked {
             // The previous holder may have removed the file after it was opened here.
-            Ok(()) if identity(path.metadata()) == own => {
-                held.push(Held { file, created: is_new.then(|| path.to_path_buf()) });
+            Ok(()) if identity(path.metadata()) == identity(file.metadata()) => {
+                self.held().push(Held { file, created: is_new.then(|| path.to_path_buf()) });
                 Ok(true)
             }
             Ok(()) | Err(TryLockError::WouldBlock) => Err(DataDirError::Locked(directory.into())),
@@ -138,9 +165,21 @@ impl Lock {
         }
     }
 
+    fn holds(&self, file: &File) -> bool {
+        self.held().iter().any(|held| identity(held.file.metadata()) == identity(file.metadata()))
+    }
+
     fn held(&self) -> MutexGuard<'_, Vec<Held>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn identity(found: io::Result<fs::Metadata>) -> Option<(u64, u64)> {
+    found.ok().map(|it| (it.dev(), it.ino()))
+}
+
+fn substitutes(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    SUBSTITUTES.into_iter().map(move |name| directory.join(name)).filter(|path| path.is_file())
 }
 
 impl Drop for Lock {
@@ -158,6 +197,30 @@ impl Drop for Lock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data_dir::tests::Scratch;
+
+    #[test]
+    fn a_host_without_room_for_the_lock_file_and_other_hosts_exclude_each_other() {
+        let scratch = Scratch::new("substitutes");
+        let directory = scratch.0.as_path();
+        fs::create_dir(directory).expect("it can be made");
+        fs::write(directory.join(LAYOUT), "").expect("it can be written");
+        let host = |access| Lock { access, held: Mutex::default() };
+        let is_refused =
+            |it: Result<bool, DataDirError>| matches!(it, Err(DataDirError::Locked(_)));
+
+        let full = host(Access::Exclusive);
+        assert!(full.hold_substitutes(directory).expect("they are free"));
+        assert!(is_refused(host(Access::Exclusive).hold_substitutes(directory)));
+        assert!(is_refused(host(Access::Exclusive).add_file_in(directory)));
+        assert!(is_refused(host(Access::Shared).add_file_in(directory)));
+        full.add_file_in(directory).expect("its own locks are no obstacle");
+        drop(full);
+
+        let ordinary = host(Access::Exclusive);
+        assert!(ordinary.add_file_in(directory).expect("it was released"));
+        assert!(is_refused(host(Access::Exclusive).hold_substitutes(directory)));
+    }
 
     #[test]
     fn a_dropped_lock_is_free_while_a_copy_of_its_descriptor_is_open() {
