@@ -51,6 +51,14 @@ fn assert_exits(cluster: &mut Cluster) {
     cluster.kill(KEEPER);
 }
 
+/// Whether the newer note in `mark` has a record number that no WAL reaches.
+fn refuses_rollback(cluster: &Cluster) -> bool {
+    let field = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("it has 8 bytes"));
+    let slots = cluster.nodes[&KEEPER].files[&File::Mark].chunks(512);
+    let newer = slots.max_by_key(|slot| field(&slot[8..16])).expect("it has two");
+    field(&newer[16..24]) >= 1 << 62
+}
+
 /// Lets the keeper catch up, and returns the hashes of the states that it has set aside.
 fn catch_up(cluster: &mut Cluster) -> Vec<Option<u64>> {
     cluster.start(KEEPER);
@@ -68,11 +76,13 @@ fn a_conflict_is_remembered_until_a_snapshot_comes() {
     let (mut cluster, hash) = lose(set("/kept", "v", None), None);
     assert_exits(&mut cluster);
     assert_exits(&mut cluster);
+    assert!(refuses_rollback(&cluster));
     outgrow_log(&mut cluster);
     assert_eq!(catch_up(&mut cluster), [hash]);
 
     pass(&mut cluster, Duration::from_secs(2));
     cluster.kill(KEEPER);
+    assert!(!refuses_rollback(&cluster));
     outgrow_log(&mut cluster);
     outgrow_log(&mut cluster);
     assert_eq!(catch_up(&mut cluster), [hash], "an ordinary snapshot sets nothing aside");

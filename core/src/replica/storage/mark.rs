@@ -42,6 +42,9 @@ const SLOT_BYTES: usize = 512;
 const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
 /// Where [`Remembered::only_copy`] lies in a slot. Versions before 0.4.0 ignore it.
 const ONLY_COPY_OFFSET: usize = 400;
+/// Set in the stored record number while a note has [`Remembered::only_copy`]. Versions before 0.4.0 would
+/// let a snapshot replace that copy. With this bit they take the WAL for truncated, and do not run on it.
+const ROLLBACK_GUARD: u64 = 1 << 62;
 /// How long at least lies between two notes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -117,7 +120,7 @@ impl Remembered {
         let mut out = Vec::with_capacity(SLOT_BYTES);
         out.put_bytes(MAGIC);
         out.put_u64(self.number);
-        out.put_u64(self.mark.record);
+        out.put_u64(self.mark.record | self.only_copy.map_or(0, |_| ROLLBACK_GUARD));
         out.put_u64(self.mark.segment);
         out.put_u64(self.mark.last.0);
         out.put_u64(self.member.unwrap_or_default().0);
@@ -153,7 +156,8 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
         return Err(reader.error("the record has an invalid magic number"));
     }
     let number = reader.u64()?;
-    let mark = Mark { record: reader.u64()?, segment: reader.u64()?, last: Index(reader.u64()?) };
+    let record = reader.u64()? & !ROLLBACK_GUARD;
+    let mark = Mark { record, segment: reader.u64()?, last: Index(reader.u64()?) };
     let member = Some(MemberId(reader.u64()?)).filter(|member| *member != MemberId::default());
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
@@ -233,6 +237,13 @@ impl Notes {
     /// Sets that, and makes the next note due at once.
     pub(crate) fn record_only_copy(&mut self, committed: Index) {
         if self.only_copy.replace(committed) != Some(committed) {
+            self.next_at = Instant(0);
+        }
+    }
+
+    /// Removes the record once the commit index has passed it, which allows a rollback again.
+    pub(crate) fn expire_only_copy(&mut self, committed: Index) {
+        if self.only_copy.take_if(|recorded| *recorded < committed).is_some() {
             self.next_at = Instant(0);
         }
     }
@@ -341,6 +352,16 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[flipped] ^= 1;
             assert_eq!(Remembered::decode(&bytes.into()), Some(note(3)), "byte {flipped}");
+        }
+    }
+
+    #[test]
+    fn only_earlier_versions_read_an_unreachable_record_number_beside_an_only_copy() {
+        for (only_copy, stored) in [(None, 40), (Some(Index(4)), 40 + ROLLBACK_GUARD)] {
+            let written = Remembered { only_copy, ..note(4) };
+            let bytes = written.encode();
+            assert_eq!(Reader::new(bytes.slice(16..)).u64().ok(), Some(stored));
+            assert_eq!(Remembered::decode(&bytes), Some(written));
         }
     }
 

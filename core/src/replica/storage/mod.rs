@@ -163,6 +163,9 @@ impl Storage {
         self.transfers.advance(now, load, applied, state, &mut self.bulk, effects);
         self.transfers.outbound.read_ahead(&mut self.next_read, effects);
         self.read_back.advance(now, &mut self.next_read, effects);
+        if self.overruled_at.is_none() {
+            self.notes.expire_only_copy(raft.commit_index());
+        }
         self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }

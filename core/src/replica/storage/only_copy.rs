@@ -8,7 +8,8 @@
 //! | any snapshot, once that is recorded | sets its state aside (`outvoted`), and installs it |
 //! | the same, while its WAL holds commands that it cannot apply | exits, because a copy of the state would lack them |
 //!
-//! The record is the member's commit index, and counts until that index advances. A snapshot does not say
+//! The record is the member's commit index, and counts until that index advances. Until then, earlier
+//! versions refuse the data directory (`mark`). A snapshot does not say
 //! which entries led to it, so [`compare`] finds only the losses that have left a trace.
 
 use super::Storage;
