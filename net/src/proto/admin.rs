@@ -109,7 +109,7 @@ messages! {
     }
 
     ImportRequest {
-        /// "status" (the default), "finish", "abort" or "end-watch". The response does not wait for the action.
+        /// "status" (the default), "finish", "abort", "end-watch" or "force-end-watch". The response does not wait for the action.
         1 action: String,
     }
 

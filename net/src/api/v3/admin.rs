@@ -25,11 +25,15 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
         "" | "status" => None,
         "finish" => Some(Command::Finish),
         "abort" => Some(Command::Abort),
-        "end-watch" => Some(Command::EndWatch),
+        "end-watch" => {
+            check_no_renewals(call.view)?;
+            Some(Command::EndWatch)
+        }
+        "force-end-watch" => Some(Command::EndWatch),
         _ => {
             return Err(Status::new(
                 Code::InvalidArgument,
-                "action must be status, finish, abort or end-watch",
+                "action must be status, finish, abort, end-watch or force-end-watch",
             ));
         }
     };
@@ -44,6 +48,25 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
     ask(Question::Write(Body::Import(Box::new(command))), |reply, call| {
         reply.and_then(|_| call.answer(import_status(call.view)))
     })
+}
+
+/// Without the watch, a lease that is renewed only at the source expires here while its holder goes on.
+fn check_no_renewals(view: View<'_>) -> Result<(), Status> {
+    let is_current =
+        |contact, unverified: &str| contact == Contact::Answering && unverified.is_empty();
+    // Unlike the status, this counts during an election too, because the command would wait for a leader.
+    let watch = view.replica.state().source_watch();
+    let watch = watch.filter(|it| !it.is_ended && is_current(it.contact, &it.observed.unverified));
+    let Some(lease) = watch.and_then(|it| it.observed.renewed_leases.first()) else {
+        return Ok(());
+    };
+    let reason = format!(
+        "clients still renew leases at the source, such as {:016x}, and their locks could get a second \
+         holder. Move those clients and stop the source first. To end the watch anyway, use the action \
+         force-end-watch, or: quorractl import end-watch --force",
+        lease.0
+    );
+    Err(Status::new(Code::FailedPrecondition, reason))
 }
 
 /// Why the fence of an import that is over is not known to be as it should. Empty if it is.

@@ -67,7 +67,7 @@ pub(super) async fn run<E: Environment, M: Member>(
 struct Watch<'a, 'l, E, M> {
     env: &'a E,
     link: &'a mut Link<'l, E, M>,
-    /// As it was when this leader began. Only what the switch has recorded is read from it.
+    /// As it was when this leader began.
     state: SourceWatch,
     seen: Observation,
     /// The keys of slipped writes were read up to this revision.
@@ -165,8 +165,10 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
                 left.push((id, seconds));
                 let Ok(seconds) = u64::try_from(seconds) else { continue };
                 let rest = Duration::from_secs(seconds.min(ttl));
+                // A new leader keeps what the previous one has seen.
+                let was_renewed = self.state.observed.renewed_leases.contains(&id);
                 let (end, is_renewed) =
-                    self.ends.entry(id).or_insert_with(|| (self.env.now() + rest, false));
+                    self.ends.entry(id).or_insert_with(|| (self.env.now() + rest, was_renewed));
                 if asked + rest > *end + RENEWAL_MIN {
                     (*end, *is_renewed) = (self.env.now() + rest, true);
                 }
