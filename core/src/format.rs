@@ -22,6 +22,8 @@
 //! 3. If an upgraded cluster lacks a safeguard until then, add a row to [`PROTECTIONS`].
 //! 4. Run `conformance/upgrade`.
 //!
+//! Version 0.4.0 adds no level: its announcements in the peer protocol go only to peers that send them.
+//!
 //! The layout of the data directory is local to a member and needs no level. But until the upgrade is
 //! finalized, the previous version must be able to read it, and the backups too.
 

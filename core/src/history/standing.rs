@@ -7,14 +7,15 @@
 //! | has a history | has a history | if it is the same |
 //! | initial member without a history | the same | if both began with the same state |
 //! | the same, began empty | has a history | if that began empty |
-//! | the same, was restored | has a history | if that began with the same state, and either its key is in the member's log or a quorum reports it |
+//! | the same, was restored | has a history | if that began with the same state, and either its key is in the member's log or the member has confirmed it |
 //! | has data of an older version, and no key | the same, or has a history that an older version began | yes |
 //! | the same | initial member | if that began empty, and has not proposed a key of its own |
 //! | joins or repairs itself | any | yes: it has nothing to lose |
 //!
 //! The fourth row keeps out a host that a restore missed. The restored members do not hear it, so it
-//! cannot win their first election, and alone it is no quorum. A host that is restored late joins once a
-//! quorum reports the new history. The members that committed the key have it in their logs, so they
+//! cannot win their first election, and alone it is no quorum. A host that is restored late confirms the
+//! new history once that has a quorum, or when the operator names it.
+//! The members that committed the key have it in their logs, so they
 //! never wait for each other.
 
 use alloc::vec::Vec;
@@ -108,7 +109,7 @@ pub enum Stage {
         foundation: Foundation,
         /// The first key in its log, which may not be committed.
         proposed: Option<Root>,
-        /// The history that a quorum of its members has reported.
+        /// The history that has been reported to have a quorum, or that the operator has named.
         confirmed: Option<HistoryId>,
     },
     /// It has applied a cluster key.

@@ -61,7 +61,9 @@ pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
 pub use life::levels::{FINALIZE_AFTER_DEFAULT, Levels, Readiness};
 pub use life::origin::Bootstrap;
-pub use life::recovery::{Damage, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap};
+pub use life::recovery::{
+    Damage, Former, Options, Recovery, RecoveryError, RecoveryStep, needs_bootstrap,
+};
 pub use life::reports::Report;
 pub use machine::Operation;
 pub use snapshots::inbound::Installation;
@@ -141,6 +143,8 @@ pub struct Replica {
     alarming: Vec<(RequestId, Instant)>,
     stopping_since: Option<Instant>,
     farewells: Farewells,
+    /// See [`Self::freeze`].
+    is_frozen: bool,
     stopped: bool,
     memory_is_short: bool,
 }
@@ -207,6 +211,7 @@ impl Replica {
             alarming: Vec::new(),
             stopping_since: None,
             farewells: Farewells::default(),
+            is_frozen: false,
             stopped: false,
             memory_is_short: false,
             options,
@@ -267,9 +272,9 @@ impl Replica {
         if self.has_work() {
             return Instant(0);
         }
-        let leads =
-            self.raft.role() == RoleName::Leader && self.machine.applied().term == self.raft.term();
-        let duty = leads.then(|| self.duties.deadline(self.now.monotonic, self.machine.state()));
+        let duty = self
+            .has_duties()
+            .then(|| self.duties.deadline(self.now.monotonic, self.machine.state()));
         let handover = self.stopping_since.map(|since| since + life::ending::HANDOVER_TIME);
         let handover = self.last_upload_deadline().or(handover);
         let farewell = self.farewells.deadline(&self.options);
@@ -295,6 +300,21 @@ impl Replica {
         ])
     }
 
+    /// While it is frozen, a leader expires, compacts, imports and backs up nothing. That keeps the data
+    /// of a member that serves no clients, who could not renew their leases.
+    pub fn freeze(&mut self, is_frozen: bool) {
+        if core::mem::replace(&mut self.is_frozen, is_frozen) && !is_frozen {
+            // A removal by the other history no longer counts. A real one is reported again.
+            self.farewells = Farewells::default();
+        }
+    }
+
+    /// Whether this member leads, has applied all earlier terms, and is not frozen.
+    fn has_duties(&self) -> bool {
+        let leads = self.raft.role() == RoleName::Leader;
+        leads && self.machine.applied().term == self.raft.term() && !self.is_frozen
+    }
+
     fn has_work(&self) -> bool {
         let has_reads = self.reads.has_left_over() && !self.is_fenced();
         let has_others = self.storage.has_work() || self.watches.are_behind();
@@ -313,7 +333,7 @@ impl Replica {
         let newest_gone = self.compactor.due(now, store.revision());
         let newest_gone =
             newest_gone.filter(|revision| *revision > store.compact_revision().max(0));
-        if self.raft.role() == RoleName::Leader && self.machine.applied().term == self.raft.term() {
+        if self.has_duties() {
             if let Some(revision) = newest_gone {
                 let compact = v3::Write::Compact { revision, physical: false };
                 self.write_own(Body::V3(compact), effects);

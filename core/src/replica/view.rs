@@ -101,9 +101,23 @@ impl Replica {
 
     /// The term in which this member leads, once it has applied all earlier terms, and unless it is fenced.
     pub(super) fn leads_in(&self) -> Option<Term> {
-        let term = self.raft.term();
-        let leads = self.raft.role() == RoleName::Leader && self.machine.applied().term == term;
-        (leads && !self.is_fenced()).then_some(term)
+        (self.has_duties() && !self.is_fenced()).then(|| self.raft.term())
+    }
+
+    /// How long ago a client last wrote. None if no such write follows the snapshot that was loaded.
+    #[must_use]
+    pub fn since_client_write(&self, now: Now) -> Option<Duration> {
+        self.state().witnessed().client_write.map(|stamp| self.since(now, stamp))
+    }
+
+    /// How long ago the cluster key was drawn. None if it came from a snapshot.
+    #[must_use]
+    pub fn since_cluster_key(&self, now: Now) -> Option<Duration> {
+        self.state().witnessed().cluster_key.map(|stamp| self.since(now, stamp))
+    }
+
+    fn since(&self, now: Now, stamp: WallTime) -> Duration {
+        Duration::from_nanos(u64::try_from(self.time(now).0.saturating_sub(stamp.0)).unwrap_or(0))
     }
 
     /// What was carried out of v3's API in the last turn, whoever asked for it.

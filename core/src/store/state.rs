@@ -35,6 +35,16 @@ pub struct State {
     next_work: u64,
     slice_keys: usize,
     is_placeholder: bool,
+    witnessed: Witnessed,
+}
+
+/// The stamps of some commands that were applied to a state. They are not stored, so a state that was
+/// loaded from a checkpoint lacks the earlier ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Witnessed {
+    pub(crate) cluster_key: Option<WallTime>,
+    /// The newest one.
+    pub(crate) client_write: Option<WallTime>,
 }
 
 impl State {
@@ -60,6 +70,7 @@ impl State {
             next_work: 0,
             slice_keys,
             is_placeholder: false,
+            witnessed: Witnessed::default(),
         };
         state.raise_level(level);
         state
@@ -75,12 +86,17 @@ impl State {
         let stores = (self.v2.without_nodes(), v3);
         Self {
             is_placeholder: true,
+            witnessed: Witnessed::default(),
             ..Self::restored(stores, self.particulars.clone(), slice_keys)
         }
     }
 
     pub(crate) fn is_placeholder(&self) -> bool {
         self.is_placeholder
+    }
+
+    pub(crate) fn witnessed(&self) -> Witnessed {
+        self.witnessed
     }
 
     fn raise_level(&mut self, level: Level) {

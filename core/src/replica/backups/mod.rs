@@ -262,6 +262,7 @@ impl Replica {
     /// The member stops. It uploads the rest of its log first, unless another member leads.
     pub(super) fn begin_last_upload(&mut self) {
         let is_needed = self.raft.leader().is_none_or(|leader| leader == self.member)
+            && !self.is_frozen
             && self.state().cluster_key().is_some()
             && !(self.is_importing() || self.is_fenced() || self.is_repairing());
         if let Some(backups) = self.backups.as_mut().filter(|_| is_needed) {

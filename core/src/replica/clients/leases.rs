@@ -289,7 +289,7 @@ impl Replica {
             return self.revoke_although_deposed(effects);
         }
         // The leases of an import belong to its source until it is finished.
-        if !leads || self.machine.applied().term != term || self.state().is_importing() {
+        if !self.has_duties() || self.state().is_importing() {
             self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted());
             return;
         }

@@ -27,6 +27,7 @@ const FAREWELL_TIMEOUTS: u32 = 5;
 /// Who says so while a leader is heard has begun a cluster of its own (`--force-new-cluster`). A cluster
 /// that was at work all the time goes on: it was not lost. One that has begun to work again only since
 /// then comes too late. Both would take writes under one name, so it ends (etcd ends either).
+/// Between members of 0.4.0 or later, the host reports such a removal only after this history has yielded.
 ///
 /// # Invariants
 /// - `heard_from` were voters when they said so.
@@ -66,6 +67,13 @@ impl Replica {
             // A member that cannot hand over simply goes; the others elect.
             let _ = self.raft.transfer(self.now.monotonic, None, &mut self.out);
         }
+    }
+
+    /// Whether this member has applied its removal, or believes a peer that reports it. It may still
+    /// vote, but must serve no client.
+    #[must_use]
+    pub fn accepts_removal(&self) -> bool {
+        self.farewells.since.is_some() || self.membership().removed.contains(&self.member)
     }
 
     /// A peer says that this member was removed.

@@ -3,6 +3,7 @@
 mod alone;
 mod assembly;
 mod error;
+mod former;
 mod options;
 mod repair;
 mod replayed;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 
 pub(crate) use assembly::Parts;
 pub use error::{Damage, RecoveryError};
+pub use former::Former;
 pub use options::Options;
 pub(crate) use repair::truncations;
 use repair::{Assessed, Assessment};
@@ -72,6 +74,8 @@ pub struct Recovery {
     /// The members that were restored to it. One that joins later may be sent the same checkpoint.
     restored_members: Vec<MemberId>,
     alone: bool,
+    /// What a forced start has found.
+    former: Option<Former>,
     repairs: bool,
     skips_covered: bool,
     /// How many states earlier repairs have set aside.
@@ -145,6 +149,7 @@ impl Recovery {
             restored: None,
             restored_members: Vec::new(),
             alone: false,
+            former: None,
             repairs: false,
             skips_covered: false,
             set_aside: 0,
@@ -584,7 +589,7 @@ impl Recovery {
     }
 
     fn finish(
-        &self,
+        &mut self,
         replayed: Replayed,
         recovered: wal::Recovered,
     ) -> Result<RecoveryStep, RecoveryError> {

@@ -41,6 +41,14 @@ impl State {
             return Err(DecodeError { rule: "a command in an entry of another kind", offset: 0 });
         }
         self.particulars.stamp = command.stamp;
+        // A leader proposes these without any client.
+        let may_be_automatic = matches!(
+            command.body,
+            Body::V3(v3::Write::Compact { .. }) | Body::LeaseRevoke { expired: Some(_), .. }
+        );
+        if command.body.is_client_write() && !may_be_automatic {
+            self.witnessed.client_write = Some(command.stamp);
+        }
         let ends_sessions = matches!(command.body, Body::V3Auth(v3::auth::Change::Disable));
         let login = match &command.body {
             Body::V3Login { user, mark, .. } => Some((user.clone(), *mark)),
@@ -167,7 +175,10 @@ impl State {
                 Outcome::Done
             }
             Body::ClusterKey(key) => {
-                self.particulars.cluster_key.get_or_insert(key);
+                if self.particulars.cluster_key.is_none() {
+                    self.particulars.cluster_key = Some(key);
+                    self.witnessed.cluster_key = Some(self.stamp());
+                }
                 Outcome::Done
             }
             Body::Backup(record) => {

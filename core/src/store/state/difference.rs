@@ -18,6 +18,7 @@ impl State {
             next_work: _,
             slice_keys: _,
             is_placeholder: _,
+            witnessed: _,
         } = self;
         let Particulars {
             membership,

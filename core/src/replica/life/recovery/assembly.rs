@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::replayed::{Replayed, apply_fully};
-use super::{Recovery, RecoveryError, RecoveryStep, alone};
+use super::{Former, Recovery, RecoveryError, RecoveryStep, alone};
 use crate::disk::File;
 use crate::history::Foundation;
 use crate::plant::Bug;
@@ -53,7 +53,7 @@ impl Recovery {
     /// Puts the replica together. The log of a founder that holds nothing yet is given its first
     /// entries; that of a member which joins waits for the leader's.
     pub(super) fn assemble(
-        &self,
+        &mut self,
         replayed: Replayed,
         recovered: wal::Recovered,
     ) -> Result<RecoveryStep, RecoveryError> {
@@ -99,6 +99,7 @@ impl Recovery {
                 applied = Position { term: entry.term, index: entry.index };
                 recent.push(entry);
             }
+            self.former = Some(Former::of(&state, identity.member, false));
             let batch =
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
