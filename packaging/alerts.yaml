@@ -73,6 +73,13 @@ groups:
           summary: "The members of {{ $labels.job }} run {{ $value }} different versions."
           description: Finish the rolling upgrade.
 
+      - alert: QuorraHistoryYielded
+        expr: quorra_history_yielded > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met another history of its cluster, and serves no clients."
+          description: Do not delete its data. Run quorractl doctor, which prints how to rejoin or to overrule.
+
       - alert: QuorraSelfRepair
         expr: quorra_repairing + quorra_damaged_files > 0
         labels: {severity: warning}

@@ -10,6 +10,7 @@
 //! as far as anyone can observe.
 
 pub mod api;
+pub mod arbitration;
 mod clients;
 pub mod go;
 pub mod grpc;

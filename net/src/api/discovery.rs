@@ -39,7 +39,8 @@ const SIZE_DEFAULT: usize = 3;
 /// Begins a request that is for this service; none if it is not.
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Option<Begun> {
     if path == b"/new" {
-        return Some(new(request, view));
+        let refusal = super::refusal(view).map(|reason| respond(plain_error(503, reason)));
+        return refusal.or_else(|| Some(new(request, view)));
     }
     let place = Place::of(path)?;
     if !place.methods().contains(&request.method) {

@@ -131,6 +131,9 @@ impl Service {
     pub fn begin_peer(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         let begun = match decoded(&request.path) {
             Some(path) => match path.strip_prefix(b"/rejoin/") {
+                Some(_) if let Some(reason) = super::refusal(view) => {
+                    respond(plain_error(503, reason))
+                }
                 Some(rest) => {
                     v3::own_membership::begin(request, rest, self.peer_key.as_ref(), view)
                 }

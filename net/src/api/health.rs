@@ -27,9 +27,12 @@ fn values<'a>(request: &'a Request, name: &'a str) -> impl Iterator<Item = &'a [
 /// How long a member stays unhealthy after a message from its leader that it could not read.
 const UNREADABLE_FOR: Duration = Duration::from_secs(5);
 
-/// Why this member cannot exchange messages with its leader, if so. A linearizable read can succeed
-/// all the same: it needs only two kinds of message, and only the control connection.
-fn leader_link_fault(view: View<'_>) -> Option<&'static str> {
+/// Why this member refuses clients, or cannot exchange messages with its leader. A linearizable read can
+/// succeed all the same: it needs only two kinds of message, and only the control connection.
+fn serving_fault(view: View<'_>) -> Option<&'static str> {
+    if let Some(reason) = super::refusal(view) {
+        return Some(reason);
+    }
     let (me, now) = (view.replica.id(), view.now);
     let leader = view.replica.raft().leader().filter(|leader| *leader != me)?;
     let Some(peer) = view.statistics.peers.get(&leader).filter(|peer| peer.is_up) else {
@@ -74,6 +77,9 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(reasons, view));
     }
+    if let Some(reason) = super::refusal(view) {
+        return respond(unhealthy(&format!("RANGE ERROR:{reason}"), reasons, view));
+    }
     if view.replica.raft().leader().is_none() {
         return respond(unhealthy("RAFT NO LEADER", reasons, view));
     }
@@ -114,7 +120,7 @@ impl Exchange for HealthCheck {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         Outcome::Respond(match reply.outcome {
             Ok(_) if view.replica.is_published() && view.replica.has_joined() => {
-                match leader_link_fault(view) {
+                match serving_fault(view) {
                     Some(fault) => unhealthy(&format!("RAFT ERROR:{fault}"), self.reasons, view),
                     None => healthy(self.reasons, view),
                 }
@@ -215,9 +221,10 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         .any(|field| field == b"verbose" || field.starts_with(b"verbose="));
     let place = usize::from(path.starts_with(PROBES[READINESS].0));
     let probe = Probe { place, checks, is_verbose };
-    match probe.checks.contains(&Check::LinearizableRead) {
+    let refusal = super::refusal(view);
+    match probe.checks.contains(&Check::LinearizableRead) && refusal.is_none() {
         true => (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(probe))),
-        false => respond(probe.answer(None, view)),
+        false => respond(probe.answer(refusal.map(String::from), view)),
     }
 }
 
@@ -234,7 +241,7 @@ impl Exchange for Probe {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
         let failure = reply.outcome.err().map(v3::text_of);
         let fault =
-            || leader_link_fault(view).or_else(|| view.replica.import_obstacle()).map(String::from);
+            || serving_fault(view).or_else(|| view.replica.import_obstacle()).map(String::from);
         Outcome::Respond(self.answer(failure.or_else(fault), view))
     }
 }
@@ -256,8 +263,9 @@ impl Probe {
                 Check::LinearizableRead => unread.clone(),
                 // A member that is catching up is alive: a restart would only set it back.
                 Check::SerializableRead => {
-                    let is_behind = self.place == READINESS && !view.replica.has_joined();
-                    is_behind.then(|| super::not_joined(view).to_string())
+                    let behind = (!view.replica.has_joined()).then(|| super::not_joined(view));
+                    let reason = super::refusal(view).or(behind);
+                    reason.filter(|_| self.place == READINESS).map(String::from)
                 }
             };
             let counted = &view.statistics.requests.probes[place(self.place, *check)];

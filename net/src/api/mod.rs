@@ -284,3 +284,16 @@ fn not_joined(view: View<'_>) -> &'static str {
         false => "this member is new, and has not yet caught up with the cluster",
     }
 }
+
+/// Why this member serves no clients, if so: it was removed, or another history serves instead.
+pub(crate) fn refusal(view: View<'_>) -> Option<&'static str> {
+    let split = &view.statistics.split;
+    let is_removed = split.was_removed || view.replica.accepts_removal();
+    split.refusal.or_else(|| is_removed.then_some("this member has been removed from the cluster"))
+}
+
+/// The same as the error of a request. For a removed member it is etcd's, which clients recognize.
+fn refusal_error(view: View<'_>) -> Option<String> {
+    let reason = refusal(view).map(|_| view.statistics.split.refusal.unwrap_or("server stopped"));
+    reason.map(|reason| format!("etcdserver: {reason}"))
+}

@@ -1,11 +1,14 @@
 //! What `GET /members` on the peer port tells a member without data, besides etcd's list.
 
+use quorra_core::history::HistoryId;
 use quorra_core::peer_key::PeerKey;
 use quorra_core::replica::Bootstrap;
 
 use super::View;
 use crate::http::{Body, Request, Response};
-use crate::procedures::{APPLIED, CLUSTER, PROOF, RESTORED, STARTED, members_proof};
+use crate::procedures::{
+    APPLIED, CLUSTER, HISTORY, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, members_proof,
+};
 
 /// Adds the fields that `procedures::Answer` reads. `key` is that of `--peer-secret-file`.
 pub(super) fn annotated(
@@ -25,6 +28,13 @@ pub(super) fn annotated(
     }
     if replica.standing().is_restored() {
         response = response.with(RESTORED, "true");
+    }
+    if let Some((history, key)) = replica.state().history().zip(replica.state().cluster_key()) {
+        response = response.with(ROOT, HistoryId::of_key(key).to_string());
+        response = response.with(HISTORY, history.id.to_string());
+    }
+    if view.statistics.split.is_withdrawn {
+        response = response.with(WITHDRAWN, "true");
     }
     if let (Some(key), Some(query), Body::Full(list)) = (key, &request.query, &response.body) {
         let proof = members_proof(key, replica.id(), query, list);

@@ -295,7 +295,8 @@ impl Host {
             Some(Owner::Publish) => {
                 self.owners.swap_remove(&request);
                 if self.on_published(now.monotonic, reply.outcome.is_ok()) {
-                    self.actions.push_back(Action::Ready);
+                    self.is_ready_due = true;
+                    self.report_ready();
                 }
             }
             Some(Owner::Key) => {

@@ -1,5 +1,6 @@
 //! The key by which the members of a cluster know each other: the first leader that finds none has
-//! one drawn, and shares it through the log.
+//! one drawn, and shares it through the log. The key identifies the member's history, so this is also
+//! where the host follows its [`Arbiter`].
 
 use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
@@ -8,7 +9,9 @@ use quorra_core::replica::{Reply, Request, Response};
 use quorra_core::store::command::Body;
 use quorra_core::time::Now;
 
-use super::{Host, Level, Owner};
+use super::{Action, Host, Level, Listener, Owner};
+use crate::arbitration::{Arbiter, RecordStore, Settings};
+use crate::clients::Server;
 
 impl Host {
     /// Every member of the cluster was given this key, and nobody else: strangers are not heard at
@@ -18,6 +21,75 @@ impl Host {
         self.service.set_peer_key(key.clone());
         self.links.give_key(key);
         self
+    }
+
+    /// Continues with what earlier starts have learned about other histories, and stores what this one
+    /// learns. Without it, a member forgets at a restart that its history has yielded.
+    #[must_use]
+    pub fn with_arbitration(
+        mut self,
+        settings: Settings,
+        store: Box<dyn RecordStore>,
+        now: Now,
+    ) -> Self {
+        self.update_standing(now);
+        match settings.join {
+            Some(history) if settings.record.awaits_confirmation => {
+                self.links.confirm_history(now.monotonic, history)
+            }
+            Some(_) if self.replica.standing().is_restored() && !self.links.has_history() => {
+                let line = "--join-history is ignored, because it was already set at the first start after \
+                            the restore. Restart this member without it";
+                self.log(Level::Warn, line.into());
+            }
+            _ => {}
+        }
+        // A removal by a forced start lasts only as long as the verdict does.
+        self.statistics.split.was_removed = settings.was_removed && !settings.record.has_yielded();
+        self.arbiter = Arbiter::new(settings, Some(store), &self.replica, now);
+        self.arbitrate(now);
+        self
+    }
+
+    /// Lets the arbiter decide, logs its news, and stops or resumes serving clients.
+    pub(super) fn arbitrate(&mut self, now: Now) {
+        self.update_standing(now);
+        self.arbiter.advance(now, &self.replica, &mut self.links);
+        let (split, is_withdrawn) = (&mut self.statistics.split, self.arbiter.is_withdrawn());
+        let explanations = self.arbiter.explanations(now.monotonic, &self.replica);
+        for (id, it) in &explanations {
+            let is_known = split
+                .explanations
+                .iter()
+                .any(|(known, old)| known == id && old.outcome == it.outcome);
+            if !is_known && self.complaints.tells(now.monotonic, "other histories") {
+                let line = format!("{}. {} {}", it.summary, it.evidence, it.advice);
+                self.actions.push_back(Action::Log(Level::Error, line));
+            }
+        }
+        (split.explanations, split.refusal) = (explanations, self.arbiter.refusal());
+        self.replica.freeze(is_withdrawn);
+        match (std::mem::replace(&mut split.is_withdrawn, is_withdrawn), is_withdrawn) {
+            // That ends watches, keep-alives, and the requests that are under way.
+            (false, true) => {
+                let clients = self.clients.connections.iter();
+                let clients = clients
+                    .filter(|(_, it)| !matches!(it.listener, Listener::Peer | Listener::Metrics));
+                for id in Vec::from_iter(clients.map(|(id, _)| *id)) {
+                    self.close_at_once(now, id);
+                }
+            }
+            (true, false) => self.log(Level::Warn, "this member serves clients again".into()),
+            _ => {}
+        }
+        self.report_ready();
+    }
+
+    /// Reports that the member is ready, once it is published and serves clients.
+    pub(super) fn report_ready(&mut self) {
+        if self.arbiter.refusal().is_none() && std::mem::take(&mut self.is_ready_due) {
+            self.actions.push_back(Action::Ready);
+        }
     }
 
     /// Takes the key from the log as soon as it is there; a leader sees to it that it comes.
@@ -33,7 +105,7 @@ impl Host {
     }
 
     /// Tells the links what this member holds, and logs its history once that is known.
-    pub(super) fn update_standing(&mut self, now: Now) {
+    fn update_standing(&mut self, now: Now) {
         let was_known = self.links.has_history();
         self.links.set_standing(now.monotonic, self.replica.standing());
         let history = self.replica.state().history();

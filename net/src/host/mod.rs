@@ -85,6 +85,7 @@ use self::shortage::Shortage;
 pub use self::slow_log::SlowThresholds;
 use self::waiting::Waiting;
 use crate::api::{Backlog, Call, Service};
+use crate::arbitration::{self, Arbiter};
 use crate::clients::{Clients, Connection, Server, Sniffed};
 use crate::http::{Limits, StreamId};
 use crate::id_map::IdMap;
@@ -114,6 +115,9 @@ pub struct Host {
     replica: Replica,
     effects: Effects,
     links: Links,
+    arbiter: Arbiter,
+    /// The member is published, and is ready as soon as it serves clients.
+    is_ready_due: bool,
     clients: Clients<Box<Waiting>>,
     /// What the calls of all connections hold that stay, or grow.
     calls_bytes: usize,
@@ -184,6 +188,8 @@ impl Host {
                 leader_since: now.wall,
                 ..Statistics::default()
             },
+            arbiter: Arbiter::new(arbitration::Settings::default(), None, &replica, now),
+            is_ready_due: false,
             options,
             replica,
             effects: Effects::new(),
@@ -290,7 +296,7 @@ impl Machine for Host {
                 }
             }
             Input::Connected(id) => {
-                self.update_standing(now);
+                self.arbitrate(now);
                 let replica = &self.replica;
                 self.links.connected(now.monotonic, id, &|peer| replica.acknowledged_by(peer));
             }
@@ -381,6 +387,7 @@ impl Host {
         self.replica.deadline().or_earlier(&[
             look,
             self.links.deadline(),
+            self.arbiter.deadline(),
             timer,
             call,
             self.publish.deadline(),
@@ -414,6 +421,9 @@ impl Host {
             let replica = &self.replica;
             let mark = |peer| replica.acknowledged_by(peer);
             self.links.receive(now.monotonic, id, bytes, &mark);
+            if self.links.has_encounter() {
+                self.arbitrate(now);
+            }
             if let Some(peer) = self.links.peer_of(id) {
                 self.statistics.peers.entry(peer).or_default().received_bytes += bytes.len() as u64;
             }
@@ -427,9 +437,12 @@ impl Host {
                 self.advance(now, id);
             }
             Sniffed::Peer(beginning) => {
-                self.clients.connections.swap_remove(&id);
-                self.update_standing(now);
+                let caller = self.clients.connections.swap_remove(&id);
+                self.arbitrate(now);
                 self.links.accept(now.monotonic, id);
+                if caller.is_some_and(|it| it.security.identity().is_some()) {
+                    self.links.certify(id);
+                }
                 self.on_received(now, id, &beginning);
             }
         }
@@ -463,6 +476,9 @@ impl Host {
     }
 
     fn on_tick(&mut self, now: Now) {
+        if self.arbiter.is_due(now.monotonic) {
+            self.arbitrate(now);
+        }
         self.step(now, replica::Input::Tick);
         self.links.tick(now.monotonic);
         if self.statistics.top.is_counting() {
@@ -493,6 +509,10 @@ impl Host {
         self.share_work(now);
         self.step(now, replica::Input::Flush);
         self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
+        if !self.links.has_history() && self.replica.state().cluster_key().is_some() {
+            // Before the first response: its peers may have reported that the history has yielded.
+            self.arbitrate(now);
+        }
         self.close_v2();
         self.statistics.top.thin(now.monotonic);
         self.statistics.carried_out(self.replica.operations());

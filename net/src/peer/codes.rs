@@ -34,6 +34,7 @@ pub(super) mod message {
     pub(crate) const IMPORT_PENDING: u32 = 22;
     pub(crate) const TOP_REQUEST: u32 = 30;
     pub(crate) const TOP_RESPONSE: u32 = 31;
+    pub(crate) const ANNOUNCEMENT: u32 = 40;
 }
 
 /// A value that is sent as a number, followed by the fields that the number calls for.

@@ -78,7 +78,7 @@ pub enum Rejection {
     Unknown,
     /// The opener was removed from the cluster.
     Removed,
-    /// A later start of the opener was heard already.
+    /// Another start of the opener has responded at its address.
     Incarnation(Incarnation),
     /// The opener has not shown that it belongs to the cluster.
     Stranger,
@@ -101,8 +101,8 @@ impl fmt::Display for Rejection {
             Self::Incarnation(seen) => {
                 write!(
                     f,
-                    "a newer process with the same member ID has already connected (incarnation \
-                     {})",
+                    "another process with the same member ID has responded at the member's peer URL \
+                     (incarnation {}), so this one may run on a copy of its data directory",
                     seen.0
                 )
             }
@@ -123,12 +123,17 @@ impl Hello {
     }
 
     /// Appends magic, version and the hello. What it says comes back as its bytes: a proof is
-    /// about them.
-    pub(super) fn put(&self, version: Level, standing: &Standing, out: &mut BytesMut) -> Bytes {
+    /// about them. `trailer` begins with the sender's standing.
+    pub(super) fn put(
+        &self,
+        version: Level,
+        trailer: &impl Serialize,
+        out: &mut BytesMut,
+    ) -> Bytes {
         let mut content = BytesMut::new();
         control::put(&mut content, self);
         if version >= Level::Two {
-            control::put(&mut content, standing);
+            control::put(&mut content, trailer);
         }
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&u32::from(version.number()).to_le_bytes());

@@ -9,6 +9,7 @@
 //! - Whoever has not shown who it is has a deadline; that such callers are few is the host's part.
 //! - What strangers say changes nothing: see `belonging`.
 
+mod announcements;
 mod attempt;
 mod backlog;
 mod belonging;
@@ -35,6 +36,7 @@ use quorra_core::replica::Message;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::{Duration, Instant};
 
+use self::announcements::Announcements;
 use self::attempt::{Attempt, Outgoing, RETRY_MAX};
 use self::backlog::Span;
 use self::belonging::Keys;
@@ -73,6 +75,7 @@ pub struct Links {
     keys: Keys,
     versions: Versions,
     standing: Standing,
+    announcements: Announcements,
     /// When these links began.
     began: Option<Instant>,
 }
@@ -80,6 +83,8 @@ pub struct Links {
 #[derive(Debug)]
 struct Peer {
     urls: Vec<String>,
+    /// Other URLs that it has named while this member catches up for the first time.
+    claimed_urls: Vec<String>,
     /// The log does not name it (yet).
     newcomer: bool,
     outgoing: BTreeMap<Lane, Outgoing>,
@@ -89,8 +94,12 @@ struct Peer {
     introduction: Option<PeerKey>,
     /// The start of it that was heard last.
     heard: Option<Incarnation>,
-    /// The newest start of it that has shown to be one.
+    /// The newest start of it that has responded at its address, with a proof.
     seen: Option<Incarnation>,
+    /// The newest start of it that has called.
+    newest: Option<Incarnation>,
+    /// Later starts than `seen`, up to this one, run at another address: on copies of its directory.
+    copies: Option<Incarnation>,
     /// The protocol version that it last used or asked for.
     version: format::Level,
     /// It has refused a connection, and asked for that version.
@@ -120,6 +129,7 @@ impl Links {
             keys: Keys::default(),
             versions: Versions::default(),
             standing: Standing::default(),
+            announcements: Announcements::default(),
             began: None,
         }
     }
@@ -226,8 +236,8 @@ impl Links {
         };
         let mut said = Bytes::new();
         let version = self.versions.for_peer(self.version_for(id));
-        let standing = self.standing;
-        self.put(now, connection, |out| said = hello.put(version, &standing, out));
+        let trailer = (self.standing, self.seal_call(id));
+        self.put(now, connection, |out| said = hello.put(version, &trailer, out));
         if let Some(found) = self.connections.get_mut(&connection) {
             found.hello = said;
         }
@@ -390,10 +400,11 @@ impl Links {
                 }
                 continue;
             }
-            let role = found.role;
+            let (role, is_open) = (found.role, found.open);
             let allowed = |kind| match role {
                 Role::Caller => kind == Kind::Hello,
                 Role::Claimant => kind == Kind::Proof,
+                Role::Outgoing(..) if kind == Kind::Control => !is_open,
                 Role::Outgoing(..) => matches!(kind, Kind::Welcome | Kind::Refused),
                 _ => !matches!(kind, Kind::Hello | Kind::Welcome | Kind::Refused),
             };
@@ -413,13 +424,18 @@ impl Links {
                         self.orders.push_back(Order::Vitals(id, Box::new(vitals)));
                     }
                 }
+                (Role::Incoming(..), _) if self.is_muted(connection) => {}
                 (Role::Incoming(id, _), _) => {
+                    self.read_announcement(connection, &frame)?;
                     self.tops.extend(TopMessage::decode(&frame)?.map(|top| (id, top)));
                     let message = message::decode(frame)?;
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
                 (Role::Caller, _) => {
                     self.greet(now, connection, frame.content, mark)?;
+                }
+                (Role::Outgoing(..), Kind::Control) => {
+                    self.read_announcement(connection, &frame)?
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
                     self.welcomed(now, id, lane, connection, &Signed::get(&frame)?)?;
@@ -571,7 +587,8 @@ impl Links {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(outgoing) = peer.outgoing.get_mut(&lane) else { return };
         let attempt = usize::try_from(outgoing.failures).unwrap_or(0);
-        let Some(url) = attempt.checked_rem(peer.urls.len()).and_then(|i| peer.urls.get(i)) else {
+        let mut urls = peer.urls.iter().chain(&peer.claimed_urls);
+        let Some(url) = attempt.checked_rem(urls.clone().count()).and_then(|i| urls.nth(i)) else {
             outgoing.state = Attempt::Waiting(now + RETRY_MAX);
             return;
         };

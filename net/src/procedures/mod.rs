@@ -1,5 +1,5 @@
 //! The procedures that decide about a member's data and about membership: [`first_start`],
-//! [`may_restore`], [`promote`], [`replace`] and [`retire`].
+//! [`may_restore`], [`ForcedStart`], [`promote`], [`replace`] and [`retire`].
 //!
 //! Each is sequential `async` code over an [`Environment`], which makes the calls and keeps the time.
 //! `quorra` and `quorractl` implement it with sockets, and the simulator with its own network and
@@ -9,7 +9,9 @@
 mod cluster;
 mod decision;
 mod error;
+mod forced_start;
 pub mod import;
+mod join_history;
 mod peer_route;
 mod peers;
 mod plan;
@@ -28,8 +30,11 @@ use prost::Message;
 pub use self::cluster::{Cluster, Survey};
 pub use self::decision::{Decision, Newcomer, decide, founder, restored_id};
 pub use self::error::{CallError, Error};
+pub use self::forced_start::ForcedStart;
+pub use self::join_history::{find_history, join_history};
 pub(crate) use self::peers::{
-    APPLIED, CLUSTER, CODE, PROOF, RESTORED, STARTED, hex, members_proof, rejoin_proof,
+    APPLIED, CLUSTER, CODE, HISTORY, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, hex, members_proof,
+    rejoin_proof,
 };
 pub use self::peers::{Answer, HttpAnswer, Running, empty_answer};
 pub use self::plan::{Plan, Step};

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use quorra_core::history::HistoryId;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::PeerKey;
 use quorra_core::store::membership::Member;
@@ -20,6 +21,12 @@ pub(crate) const STARTED: &str = "X-Quorra-Started";
 pub(crate) const RESTORED: &str = "X-Quorra-Restored";
 /// See [`members_proof`].
 pub(crate) const PROOF: &str = "X-Quorra-Proof";
+/// The history that drew the sender's cluster key. Versions before 0.4.0 send none of these three.
+pub(crate) const ROOT: &str = "X-Quorra-Root";
+/// The sender's history.
+pub(crate) const HISTORY: &str = "X-Quorra-History";
+/// Present if the sender serves no clients, because it has met another history.
+pub(crate) const WITHDRAWN: &str = "X-Quorra-Withdrawn";
 
 /// A complete HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +54,10 @@ impl HttpAnswer {
         let length = answer.header("Content-Length").map_or(Some(0), |it| it.parse().ok())?;
         answer.body = bytes[start..].get(..length)?.to_vec();
         Some(answer)
+    }
+
+    pub(super) fn history(&self, name: &str) -> Option<HistoryId> {
+        u128::from_str_radix(self.header(name)?, 16).ok().map(HistoryId)
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&str> {
@@ -120,6 +131,7 @@ impl Answer {
                 running.applied = answer.header(APPLIED).and_then(|it| it.parse().ok());
                 running.has_started |= answer.header(STARTED).is_some();
                 running.was_restored = answer.header(RESTORED).is_some();
+                running.is_withdrawn = answer.header(WITHDRAWN).is_some();
                 Some(Self::Member(running))
             }
             404 => {
@@ -155,6 +167,8 @@ pub struct Running {
     pub has_started: bool,
     /// Whether the member has said that its history began with a restore.
     pub was_restored: bool,
+    /// Whether the member serves no clients, because it has met another history.
+    pub is_withdrawn: bool,
 }
 
 impl Running {
@@ -162,7 +176,14 @@ impl Running {
     #[must_use]
     pub fn new(cluster: ClusterId, members: Vec<Member>) -> Self {
         let has_started = members.iter().any(has_published);
-        Self { cluster, members, applied: None, has_started, was_restored: false }
+        Self {
+            cluster,
+            members,
+            applied: None,
+            has_started,
+            was_restored: false,
+            is_withdrawn: false,
+        }
     }
 }
 

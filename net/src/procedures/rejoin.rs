@@ -48,6 +48,17 @@ pub(super) async fn ask(
         heard.proved.extend(result.iter().flat_map(|answer| trust.proved_urls(&url, answer)));
         heard.answers.insert(url, Answer::read(&result));
     }
+    // Beside a history that serves, the member list of one that has yielded would only mislead.
+    if heard
+        .answers
+        .values()
+        .filter_map(Answer::running)
+        .any(|it| it.has_started && !it.is_withdrawn)
+    {
+        let others =
+            heard.answers.values_mut().filter(|it| it.running().is_some_and(|it| it.is_withdrawn));
+        others.for_each(|it| *it = Answer::Unknown("its history has yielded".into()));
+    }
     heard
 }
 

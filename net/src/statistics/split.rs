@@ -4,14 +4,26 @@
 
 use std::collections::BTreeMap;
 
-use quorra_core::history::{Conflict, Foundation, Stage, Standing};
+use quorra_core::history::{Conflict, Foundation, HistoryId, Stage, Standing};
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 use quorra_core::store::membership::Member;
 
+use crate::arbitration::Explanation;
+
 /// The peers whose last handshake showed another history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Split(BTreeMap<MemberId, Foreign>);
+pub struct Split {
+    peers: BTreeMap<MemberId, Foreign>,
+    /// What has come of meeting other histories, whatever their cluster IDs.
+    pub(crate) explanations: Vec<(HistoryId, Explanation)>,
+    /// Why this member serves no clients because of them, if so.
+    pub(crate) refusal: Option<&'static str>,
+    /// Its history has yielded, or is suspended.
+    pub(crate) is_withdrawn: bool,
+    /// An earlier start has learned that this member was removed.
+    pub(crate) was_removed: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Foreign {
@@ -26,28 +38,34 @@ pub(crate) struct Description {
     pub(crate) summary: String,
     /// Which side holds what.
     pub(crate) holdings: String,
-    pub(crate) advice: &'static str,
+    pub(crate) advice: String,
     /// It may end by itself.
     pub(crate) is_waiting: bool,
 }
 
 impl Split {
+    /// The most urgent first.
+    pub(crate) fn disputes(&self) -> impl Iterator<Item = &Explanation> {
+        self.explanations.iter().map(|(_, it)| it)
+    }
+
     /// Records a peer. True if that is news.
     pub(crate) fn add(&mut self, peer: MemberId, ours: Standing, holds: Option<Standing>) -> bool {
         let is_unconfirmed = holds.and_then(|it| ours.conflict(&it)) == Some(Conflict::Unconfirmed);
-        let before = self.0.insert(peer, Foreign { holds, is_unconfirmed });
+        let before = self.peers.insert(peer, Foreign { holds, is_unconfirmed });
         before.is_none_or(|before| before.is_unconfirmed != is_unconfirmed)
     }
 
     /// The peer has proven that it belongs to this cluster.
     pub(crate) fn remove(&mut self, peer: MemberId) {
-        self.0.remove(&peer);
+        self.peers.remove(&peer);
     }
 
     /// What has happened, as far as this member can tell. None if no such peer is a member.
     pub(crate) fn describe(&self, replica: &Replica) -> Option<Description> {
         let membership = replica.membership();
-        let apart = self.0.iter().filter_map(|(id, it)| Some((membership.members.get(id)?, it)));
+        let apart =
+            self.peers.iter().filter_map(|(id, it)| Some((membership.members.get(id)?, it)));
         let apart: Vec<_> = apart.collect();
         let names = apart.iter().map(|(member, _)| label(member));
         let names = names.reduce(|all, name| format!("{all}, {name}"))?;
@@ -74,14 +92,20 @@ impl Split {
                 format!("{own} and {names} have the same cluster ID, but different histories")
             }
         };
-        let advice = match is_waiting {
-            true => {
-                "Start the other members. If a restore has missed a host, restore that host too."
-            }
-            false => {
-                "Do not delete any data directory: it may hold the only copy. Read \"quorractl doctor \
-                 explain cluster-replaced\"."
-            }
+        let mut standings = apart.iter().filter_map(|(_, it)| it.holds).chain([ours]);
+        let running = standings.find_map(|it| match it.stage {
+            Stage::Member { root, .. } => Some(root.id()),
+            _ => None,
+        });
+        let advice = match running.filter(|_| is_waiting) {
+            Some(id) => format!(
+                "Start the other members. If history {id} began with this restore, confirm that: restart \
+                 the host with the restored state with \"quorra --join-history={id}\". Only if that \
+                 history is from before this restore, restore its host too."
+            ),
+            None => "Do not delete any data directory: it may hold the only copy. Read \"quorractl doctor \
+                     explain cluster-replaced\"."
+                .into(),
         };
         Some(Description { summary, holdings, advice, is_waiting })
     }

@@ -33,6 +33,10 @@ use crate::http::{Method, Request, Response};
 /// Begins a request below `/v2/`. `path` is decoded and clean; routes and methods are checked
 /// here.
 pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
+    if let Some(text) = super::refusal_error(view).filter(|_| path != b"/v2/stats/self") {
+        let error = errors::KeysError::early(errors::Code::RAFT_INTERNAL, text);
+        return respond(error.response(view.replica.membership().cluster));
+    }
     if let Some(key) = below(path, b"/v2/keys") {
         let begun = keys::begin(request, key, view);
         return auth::guard_key(request, path, key, begun, view);

@@ -12,8 +12,11 @@ use crate::http::Headers;
 
 const STARTING: &str = "this member has started, and has not found a leader yet";
 
-/// A learner serves only the methods that say so.
-pub(super) fn check_learner(route: Route, view: View<'_>) -> Result<(), Status> {
+/// A learner serves only the methods that say so, and so does a member that refuses clients.
+pub(super) fn check_served(route: Route, view: View<'_>) -> Result<(), Status> {
+    if let Some(text) = crate::api::refusal_error(view).filter(|_| !route.method.is_diagnostic) {
+        return Err(Status::new(Code::Unavailable, text));
+    }
     if !route.method.is_on_learners && view.replica.is_learner() {
         return Err(errors::of_replica(replica::Failure::Learner));
     }

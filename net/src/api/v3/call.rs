@@ -3,7 +3,7 @@
 use quorra_core::replica::{self, Credential, Need, Reply, Response as Content};
 use quorra_core::time::Instant;
 
-use super::begin::{check_learner, check_metadata, deadline_exceeded};
+use super::begin::{check_metadata, check_served, deadline_exceeded};
 use super::errors::{self, Denial};
 use super::method::{Flow, Handler, Route, Signature};
 use super::rights::{self, Held};
@@ -60,7 +60,7 @@ fn begin(
     let (began, credential) = (view.now.monotonic, Credential::None);
     let mut call =
         Call { route, began, traced, deadline: None, held: None, credential, then: None };
-    let first = check_learner(route, view).and_then(|()| {
+    let first = check_served(route, view).and_then(|()| {
         // As in etcd, a missing leader is reported before any missing permission.
         call.deadline = check_metadata(route.format, Flow::Unary, headers, view)?;
         call.guard(method(), headers, view)

@@ -1,5 +1,5 @@
 //! `grpc.health.v1.Health`: whether this server serves. There is one answer for all of it, under the
-//! empty name; a member serves once it has caught up for the first time.
+//! empty name; a member serves once it has caught up for the first time, unless it refuses clients.
 
 use bytes::BytesMut;
 use quorra_core::replica::Reply;
@@ -15,8 +15,12 @@ use crate::proto::{self, ServingStatus};
 /// How often a watch checks whether a new member has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+fn serves(view: View<'_>) -> bool {
+    view.replica.has_joined() && crate::api::refusal(view).is_none()
+}
+
 fn health(view: View<'_>) -> proto::HealthCheckResponse {
-    let status = match view.replica.has_joined() {
+    let status = match serves(view) {
         true => ServingStatus::SERVING,
         false => ServingStatus::NOT_SERVING,
     };
@@ -87,7 +91,7 @@ impl Exchange for Watch {
         if let Err(status) = self.stream.look(view) {
             return self.stream.end(Err(status), view);
         }
-        if self.next_poll.take_if(|_| view.replica.has_joined()).is_some() {
+        if self.next_poll.take_if(|_| serves(view)).is_some() {
             self.status = Some(ServingStatus::SERVING);
             return self.stream.speak();
         }

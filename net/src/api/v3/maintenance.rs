@@ -51,6 +51,7 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
         errors: no_leader
             .into_iter()
             .chain(not_joined.or(loading))
+            .chain(crate::api::refusal(view).map(|it| format!("etcdserver: {it}")))
             .chain(hang)
             .chain(alarms)
             .collect(),

@@ -29,6 +29,8 @@ pub(super) struct Method {
     /// It changes something if it succeeds: no page of a foreign origin may call it.
     pub(super) changes: bool,
     pub(super) is_on_learners: bool,
+    /// An operator needs it to find out why a member refuses clients, and it shows no keys.
+    pub(super) is_diagnostic: bool,
     /// What it takes to be told what a unary method knows without the replica, which judges all
     /// that it is asked by itself.
     pub(super) need: Option<&'static Need>,
@@ -91,6 +93,7 @@ pub(super) const fn reads(name: &'static str, handler: &'static dyn Handler) -> 
         paths: &[],
         changes: false,
         is_on_learners: false,
+        is_diagnostic: false,
         need: Some(const { &Need::Root }),
         tells_rights_first: false,
         histogram: None,
@@ -109,6 +112,10 @@ impl Method {
 
     pub(super) const fn on_learners(self) -> Self {
         Self { is_on_learners: true, ..self }
+    }
+
+    pub(super) const fn diagnostic(self) -> Self {
+        Self { is_diagnostic: true, ..self }
     }
 
     pub(super) const fn for_any_user(self) -> Self {

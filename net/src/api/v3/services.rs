@@ -64,6 +64,7 @@ const CLUSTER: &[Method] = &[
 const MAINTENANCE: &[Method] = &[
     reads("Status", &Unary(maintenance::status))
         .at(&["/maintenance/status"])
+        .diagnostic()
         .on_learners()
         .for_any_user(),
     changes("Alarm", &Unary(maintenance::alarm)).at(&["/maintenance/alarm"]),
@@ -85,12 +86,13 @@ const MAINTENANCE: &[Method] = &[
 ];
 
 const HEALTH: &[Method] = &[
-    reads("Check", &Unary(health::check)).for_anybody(),
-    reads("List", &Unary(health::list)).for_anybody(),
+    reads("Check", &Unary(health::check)).diagnostic().for_anybody(),
+    reads("List", &Unary(health::list)).diagnostic().for_anybody(),
     reads(
         "Watch",
         &lasting::<HealthCheckRequest, HealthCheckResponse>(ServerStream, health::watch),
-    ),
+    )
+    .diagnostic(),
 ];
 
 const WATCH: &[Method] =
@@ -116,8 +118,8 @@ const LEASE: &[Method] = &[
 const AUTH: &[Method] = &[
     changes("AuthEnable", &Unary(auth::enable)).at(&["/auth/enable"]),
     changes("AuthDisable", &Unary(auth::disable)).at(&["/auth/disable"]),
-    reads("AuthStatus", &Unary(auth::status)).at(&["/auth/status"]),
-    changes("Authenticate", &Unary(auth::log_in)).at(&["/auth/authenticate"]),
+    reads("AuthStatus", &Unary(auth::status)).at(&["/auth/status"]).diagnostic(),
+    changes("Authenticate", &Unary(auth::log_in)).at(&["/auth/authenticate"]).diagnostic(),
     changes("UserAdd", &Unary(auth::add_user)).at(&["/auth/user/add"]),
     reads("UserGet", &Unary(auth::user)).at(&["/auth/user/get"]),
     reads("UserList", &Unary(auth::users)).at(&["/auth/user/list"]),

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use quorra_core::replica::Failure;
 use quorra_core::time::{Duration, Instant};
 
-use super::begin::{check_learner, check_metadata, deadline_exceeded};
+use super::begin::{check_metadata, check_served, deadline_exceeded};
 use super::errors;
 use super::format::Format;
 use super::method::{Flow, Handler, Route, Signature};
@@ -94,7 +94,7 @@ impl Stream {
         counted.started.count();
         let traced = Traced::begin(route, headers, view);
         let checked =
-            check_learner(route, view).and_then(|()| check_metadata(format, flow, headers, view));
+            check_served(route, view).and_then(|()| check_metadata(format, flow, headers, view));
         let deadline = checked.map_err(|status| {
             counted.ended(status.code, Duration::ZERO);
             traced.end(status.code, Duration::ZERO, view);

@@ -39,7 +39,7 @@ use super::channel::{GREETING_TIME, Role};
 use super::{Links, Outgoing};
 use crate::machine::ConnectionId;
 use crate::peer::frame::{self, Kind};
-use crate::peer::handshake::{Hello, Lane, Rejection, Signed};
+use crate::peer::handshake::{Lane, Rejection, Signed};
 
 /// After so long without a key, a member hears others than those whom its log names.
 const KEYLESS_TIME: Duration = Duration::from_secs(15);
@@ -61,6 +61,10 @@ impl Keys {
 
     pub(super) fn is_given(&self) -> bool {
         self.is_given
+    }
+
+    pub(super) fn shared(&self) -> Option<&PeerKey> {
+        self.shared.as_ref()
     }
 
     /// A member's own key.
@@ -177,10 +181,6 @@ impl Links {
         }
         found.proven = true;
         found.shows_by = None;
-        let incarnation = Hello::get(&found.hello)?.incarnation;
-        if let Some(peer) = self.peers.get_mut(&id) {
-            peer.seen = peer.seen.max(Some(incarnation));
-        }
         Ok(())
     }
 
@@ -234,10 +234,11 @@ impl Links {
     }
 
     /// Whether nothing else is possible than to hear whoever comes. A log that does not name this
-    /// member yet is too old to tell who leads, and so is one that has brought no key for long.
+    /// member yet is too old to tell who leads, and so is one that has brought no key for long,
+    /// or whose restored cluster is already running.
     pub(super) fn hears_anybody(&self, now: Instant) -> bool {
         let is_named = self.membership.members.contains_key(&self.me);
         let is_late = self.began.is_some_and(|began| began + KEYLESS_TIME <= now);
-        !self.keys.are_known() && (!is_named || is_late)
+        !self.keys.are_known() && (!is_named || is_late || self.has_confirmed())
     }
 }

@@ -7,6 +7,7 @@ use quorra_core::peer_key::Proof;
 use quorra_core::time::{Duration, Instant};
 
 use super::super::handshake::Lane;
+use super::announcements::Announced;
 use super::backlog::Backlog;
 
 /// How long a caller may take to show who it is, however much it says meanwhile.
@@ -43,6 +44,9 @@ pub(super) struct Connection {
     pub(super) proof: Option<Proof>,
     /// The other side has shown that it belongs to the cluster, as far as can be judged here.
     pub(super) proven: bool,
+    /// The caller has shown a valid peer certificate.
+    pub(super) is_certified: bool,
+    pub(super) announced: Announced,
     /// When a caller must have shown who it is.
     pub(super) shows_by: Option<Instant>,
 }
@@ -84,6 +88,8 @@ impl Connection {
             hello: Bytes::new(),
             proof: None,
             proven: false,
+            is_certified: false,
+            announced: Announced::Nothing,
             shows_by: (role == Role::Stranger).then(|| now + GREETING_TIME),
         }
     }

@@ -7,6 +7,7 @@ use quorra_core::history::Conflict;
 use quorra_core::identity::MemberId;
 use quorra_core::time::Instant;
 
+use super::announcements::Announced;
 use super::attempt::{Attempt, Outgoing};
 use super::channel::Role;
 use super::{Links, Marks, Order};
@@ -110,7 +111,11 @@ impl Links {
         is_proven: bool,
     ) -> Result<(), Rejection> {
         let seen = self.peers.get(&hello.from).and_then(|peer| peer.seen);
+        let copies = self.peers.get(&hello.from).and_then(|peer| peer.copies);
+        let original =
+            seen.filter(|it| *it < hello.incarnation && Some(hello.incarnation) <= copies);
         let checked = match hello.check(self.me, &self.membership, seen) {
+            Ok(()) => original.map_or(Ok(()), |it| Err(Rejection::Incarnation(it))),
             Err(Rejection::Unknown) if is_proven || self.hears_anybody(now) => {
                 self.check_newcomer(hello, seen)
             }
@@ -134,6 +139,7 @@ impl Links {
         mark: Marks<'_>,
     ) {
         let id = hello.from;
+        self.exchange_announcements(now, connection, &hello);
         // The version is checked last: a removed member of an old version must learn of its removal.
         let version = self.connections.get(&connection).map(|found| found.version);
         let refusal = refusal.or_else(|| self.versions.refuse(version?));
@@ -202,7 +208,7 @@ impl Links {
         found.shows_by = None;
         peer.version = found.version;
         if found.proven {
-            peer.seen = peer.seen.max(Some(hello.incarnation));
+            peer.newest = peer.newest.max(Some(hello.incarnation));
             // A lie about it would make this member take its own disk for damaged.
             peer.acknowledged = peer.acknowledged.max(hello.mark());
         }
@@ -230,6 +236,10 @@ impl Links {
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.foreign = None;
+        if is_proven {
+            peer.seen = peer.seen.max(Some(welcome.value.incarnation));
+            peer.copies = peer.newest;
+        }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());
         }
@@ -253,6 +263,8 @@ impl Links {
     ) {
         let hello = self.connections.get(&connection).map(|found| found.hello.clone());
         let hello = hello.unwrap_or_default();
+        let (announced, accepts_removal) =
+            (self.announced(connection), self.accepts_removal(connection));
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if answer.value == Rejection::Stranger && self.keys.is_of_other_cluster(id, &hello, answer)
         {
@@ -267,10 +279,16 @@ impl Links {
             // Without a given key the peer can prove nothing, and its address has to vouch for it.
             if is_believed || !(peer.newcomer || self.keys.is_given()) {
                 self.on_other_history(now, id, theirs);
+                if announced == Announced::Nothing {
+                    self.report_standing(id, theirs);
+                }
             }
-            return self.abandon(now, connection, "the peer has another history");
+            return self.leave_other_history(now, id, connection);
         }
         peer.foreign = None;
+        if refusal == Rejection::Removed && !accepts_removal {
+            return self.leave_other_history(now, id, connection);
+        }
         match refusal {
             Rejection::Removed if is_believed => self.orders.push_back(Order::Removed(id)),
             Rejection::Incarnation(later) if is_believed && later > self.incarnation => {
@@ -301,6 +319,9 @@ impl Links {
             }
             self.orders.push_back(Order::Event(event));
         }
-        self.abandon(now, connection, "refused");
+        match announced {
+            Announced::Other => self.leave_other_history(now, id, connection),
+            Announced::Nothing | Announced::Same => self.abandon(now, connection, "refused"),
+        }
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use quorra_core::format::Level;
-use quorra_core::history::{Conflict, Stage, Standing};
+use quorra_core::history::{Conflict, HistoryId, Stage, Standing};
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Position;
 use quorra_core::time::Instant;
@@ -30,6 +30,9 @@ impl Links {
         self.standing = standing;
         if !has_changed {
             return;
+        }
+        if standing.is_final() {
+            self.peers.values_mut().for_each(|peer| peer.claimed_urls.clear());
         }
         // What a peer said as an initial member may be outdated, but its data is kept for good.
         let is_foreign = |connection: ConnectionId| {
@@ -127,21 +130,28 @@ impl Links {
             Stage::Member { root, .. } => Some(root),
             _ => None,
         };
-        let (Some(root), Stage::Initial { confirmed, .. }) =
-            (root_of(reported), &mut self.standing.stage)
-        else {
-            return;
-        };
+        let Some(root) = root_of(reported) else { return };
         let voters = self.membership.configuration().voters;
         let reports = |id: &&MemberId| {
             self.peers.get(id).and_then(|peer| root_of(peer.foreign?)) == Some(root)
         };
-        if *confirmed == Some(root.id())
-            || voters.iter().filter(reports).count() <= voters.len() / 2
-        {
+        if voters.iter().filter(reports).count() > voters.len() / 2 {
+            self.confirm_history(now, root.id());
+        }
+    }
+
+    /// Whether this restored member has accepted a history, and is about to catch up with it.
+    pub(crate) fn has_confirmed(&self) -> bool {
+        let has_one = matches!(self.standing.stage, Stage::Initial { confirmed: Some(_), .. });
+        has_one && self.standing.is_restored()
+    }
+
+    /// Lets a restored member accept the history with this root, if that began with the same state.
+    pub(crate) fn confirm_history(&mut self, now: Instant, root: HistoryId) {
+        let Stage::Initial { confirmed, .. } = &mut self.standing.stage else { return };
+        if confirmed.replace(root) == Some(root) {
             return;
         }
-        *confirmed = Some(root.id());
         for outgoing in self.peers.values_mut().flat_map(|peer| peer.outgoing.values_mut()) {
             if matches!(outgoing.state, Attempt::Waiting(_)) {
                 outgoing.state = Attempt::Waiting(now);

@@ -29,6 +29,7 @@ impl Peer {
         let outgoing = Outgoing { state: Attempt::Waiting(now), failures: 0, refusal: None };
         Self {
             urls: Vec::new(),
+            claimed_urls: Vec::new(),
             newcomer: false,
             outgoing: Lane::ALL.map(|lane| (lane, outgoing)).into(),
             incoming: BTreeMap::new(),
@@ -36,6 +37,8 @@ impl Peer {
             introduction: None,
             heard: None,
             seen: None,
+            newest: None,
+            copies: None,
             version: quorra_core::format::Level::One,
             has_named_version: false,
             foreign: None,
@@ -65,6 +68,12 @@ impl Links {
     /// Takes in a caller who may come, unless the log names it anyway.
     pub(super) fn take_in(&mut self, now: Instant, hello: &Hello) {
         if self.membership.members.contains_key(&hello.from) {
+            // A member that starts late knows only the first addresses, and its leader may have moved.
+            let is_late = !self.has_history() && (self.has_confirmed() || self.keys.are_known());
+            if let Some(peer) = self.peers.get_mut(&hello.from).filter(|_| is_late) {
+                let others = hello.urls.iter().filter(|url| !peer.urls.contains(url));
+                peer.claimed_urls = others.cloned().collect();
+            }
             return;
         }
         if !self.peers.contains_key(&hello.from) {

@@ -297,7 +297,7 @@ fn a_restarted_peer_is_found_at_once_although_its_old_connections_seem_open() {
     world.run(Duration::from_secs(2));
     let seen = world.take_seen();
     assert!(
-        seen.iter().any(|line| line.contains("a newer process with the same member ID")),
+        seen.iter().any(|line| line.contains("another process with the same member ID")),
         "{seen:?}"
     );
     assert!(!seen.iter().any(|line| line.starts_with("1 up")), "{seen:?}");

@@ -42,6 +42,12 @@ impl Query for OverviewRequest {
 
 /// How the cluster is, what that means, and a word for the one who has to hurry.
 pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str, String, String) {
+    if let Some(dispute) = view.statistics.split.disputes().find(|it| !it.is_over) {
+        return ("bad", format!("Two histories: {}.", dispute.summary), dispute.evidence.clone());
+    }
+    if let Some(refusal) = crate::api::refusal(view) {
+        return ("bad", format!("Unavailable: {refusal}."), String::new());
+    }
     let (voters, answering, needed) = (standing.voters(), standing.answering(), standing.needed());
     let reachable = reachable(standing);
     if answering >= needed && standing.working() < needed {

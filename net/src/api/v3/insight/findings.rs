@@ -4,6 +4,7 @@
 mod access;
 mod backup;
 mod disk;
+mod histories;
 mod loading;
 mod operations;
 mod repair;
@@ -76,6 +77,7 @@ impl Query for FindingsRequest {
 fn findings(view: View<'_>) -> FindingsResponse {
     let standing = Standing::of(view);
     let mut found = Vec::new();
+    found.extend(histories::disputes(&standing, view));
     of_cluster(&standing, view, &mut found);
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
     found.extend(standing.members.iter().filter_map(memory_limit));
@@ -360,7 +362,7 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
             level: Level::Bad,
             what: split.summary,
             evidence: split.holdings,
-            follows: split.advice.into(),
+            follows: split.advice,
             mend: String::new(),
         });
     }

@@ -61,10 +61,12 @@ pub(super) const METHODS: &[Method] = &[
     method("History", &handler::<HistoryRequest>(Unary), &["/quorra/history"]),
     method("Changes", &handler::<ChangesRequest>(Unary), &["/quorra/changes"]),
     method("Times", &handler::<TimesRequest>(Unary), &["/quorra/times"]),
-    method("Overview", &handler::<OverviewRequest>(ServerStream), &["/quorra/overview"]),
-    method("Findings", &handler::<FindingsRequest>(Unary), &["/quorra/findings"]),
-    method("Timeline", &handler::<TimelineRequest>(ServerStream), &["/quorra/timeline"]),
-    method("Series", &handler::<SeriesRequest>(Unary), &["/quorra/series"]),
+    method("Overview", &handler::<OverviewRequest>(ServerStream), &["/quorra/overview"])
+        .diagnostic(),
+    method("Findings", &handler::<FindingsRequest>(Unary), &["/quorra/findings"]).diagnostic(),
+    method("Timeline", &handler::<TimelineRequest>(ServerStream), &["/quorra/timeline"])
+        .diagnostic(),
+    method("Series", &handler::<SeriesRequest>(Unary), &["/quorra/series"]).diagnostic(),
     method("Top", &handler::<TopRequest>(Unary), &["/quorra/top"]),
     method("ClusterTop", &handler::<ClusterTopRequest>(Unary), &["/quorra/clustertop"]),
     method("MemberSeries", &handler::<MemberSeriesRequest>(Unary), &["/quorra/memberseries"]),

@@ -1,0 +1,134 @@
+//! What a member stores about its history, and about the others that it has met.
+//!
+//! The file is one line of JSON, and a line with its CRC-32C. It is local to the member, so it needs no
+//! format level.
+
+use std::fmt;
+
+use quorra_core::history::HistoryId;
+use serde::{Deserialize, Serialize};
+
+use super::decision::Verdict;
+use super::profile::{Past, Profile};
+
+/// How many other histories a member keeps track of.
+pub const DISPUTES_MAX: usize = 8;
+
+/// Another history, as it was when the verdict was reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dispute {
+    pub(crate) rival: Profile,
+    pub(crate) verdict: Verdict,
+}
+
+impl Dispute {
+    pub(super) fn is_lost(&self) -> bool {
+        self.verdict.winner == self.rival.id
+    }
+}
+
+/// The content of the file `member/history`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The history that the other fields describe.
+    pub(super) history: Option<HistoryId>,
+    pub(super) past: Past,
+    /// The oldest first.
+    pub(super) disputes: Vec<Dispute>,
+    /// It was suspended within its last ten minutes of running, so it does not become established.
+    pub(super) was_suspended: bool,
+    /// The `--overrule-history` that has taken effect. A flag that is left on does so only once.
+    pub(super) overruled: Option<HistoryId>,
+    /// The last start had `--force-new-cluster`.
+    pub(super) had_force_flag: bool,
+    /// The member was restored, and has started without `--join-history`. Only a flag that is added
+    /// afterwards confirms a history: one that was left on is about an earlier restore.
+    pub(crate) awaits_confirmation: bool,
+}
+
+/// A stored [`Record`] cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CorruptRecord;
+
+impl fmt::Display for CorruptRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("its checksum or its content is invalid")
+    }
+}
+
+impl std::error::Error for CorruptRecord {}
+
+impl Record {
+    /// The text of the file.
+    #[must_use]
+    pub fn encode(&self) -> String {
+        let json = serde_json::to_string(self).expect("plain data can be encoded");
+        format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes()))
+    }
+
+    /// Reads what [`Self::encode`] wrote.
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CorruptRecord> {
+        let text = std::str::from_utf8(bytes).map_err(|_| CorruptRecord)?;
+        let (json, checksum) = text.split_once('\n').ok_or(CorruptRecord)?;
+        if u32::from_str_radix(checksum.trim(), 16) != Ok(crc32c::crc32c(json.as_bytes())) {
+            return Err(CorruptRecord);
+        }
+        serde_json::from_str(json).map_err(|_| CorruptRecord)
+    }
+
+    /// The history that it describes.
+    #[must_use]
+    pub fn history(&self) -> Option<HistoryId> {
+        self.history
+    }
+
+    /// Whether the member's history has yielded to another one.
+    #[must_use]
+    pub fn has_yielded(&self) -> bool {
+        self.disputes.iter().any(Dispute::is_lost)
+    }
+
+    /// Whether `--join-history` may set the member's data aside for this history. A flag that was left
+    /// on must not do that to a member that serves.
+    #[must_use]
+    pub fn may_leave_for(&self, target: HistoryId) -> bool {
+        let has_won = self.verdict(target).is_some_and(|it| it.winner != target);
+        self.history != Some(target) && (self.has_yielded() || self.was_suspended && !has_won)
+    }
+
+    pub(crate) fn has_yielded_to(&self, rival: HistoryId) -> bool {
+        self.verdict(rival).is_some_and(|it| it.winner == rival)
+    }
+
+    /// Whether the last start had `--force-new-cluster`. None if it left no record.
+    pub(crate) fn had_force_flag(&self) -> Option<bool> {
+        self.history.map(|_| self.had_force_flag)
+    }
+
+    pub(super) fn verdict(&self, rival: HistoryId) -> Option<Verdict> {
+        self.disputes.iter().find(|it| it.rival.id == rival).map(|it| it.verdict)
+    }
+
+    /// Keeps a verdict, unless it has a greater one. At the limit, the oldest victory is forgotten.
+    pub(super) fn add(&mut self, rival: &Profile, verdict: Verdict) {
+        if self.verdict(rival.id) >= Some(verdict) {
+            return;
+        }
+        self.disputes.retain(|it| it.rival.id != rival.id);
+        self.disputes.push(Dispute { rival: rival.clone(), verdict });
+        if self.disputes.len() > DISPUTES_MAX {
+            self.disputes.remove(self.disputes.iter().position(|it| !it.is_lost()).unwrap_or(0));
+        }
+    }
+
+    /// Begins the record of another history.
+    pub(super) fn begin(&mut self, history: HistoryId, past: Past) {
+        let (overruled, had_force_flag) = (self.overruled, self.had_force_flag);
+        *self = Self { history: Some(history), past, overruled, had_force_flag, ..Self::default() };
+    }
+}

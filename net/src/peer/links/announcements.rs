@@ -1,0 +1,250 @@
+//! Carries the announcements of module [`arbitration`](crate::arbitration), and finds out how far each
+//! can be trusted.
+//!
+//! A hello ends with its sender's announcement, which earlier versions ignore. Only a caller that has
+//! sent one gets one back, in a control frame before the welcome or the refusal.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use quorra_core::codec::DecodeError;
+use quorra_core::history::{HistoryId, Standing};
+use quorra_core::identity::MemberId;
+use quorra_core::peer_key::Proof;
+use quorra_core::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+
+use super::Links;
+use super::attempt::Attempt;
+use super::channel::Role;
+use crate::arbitration::{Announcement, Encounter, Profile, Route};
+use crate::machine::ConnectionId;
+use crate::peer::codes::message::ANNOUNCEMENT;
+use crate::peer::control::{self, Fields};
+use crate::peer::frame::{self, Frame, Kind};
+use crate::peer::handshake::{Hello, Lane};
+
+/// A decision between two histories takes up to three handshakes.
+const REDIAL_TIME: Duration = Duration::from_millis(400);
+/// A proof names the direction, so that a response cannot be used for a call.
+const CALL: &[u8] = b"announcement of a caller";
+const RESPONSE: &[u8] = b"announcement";
+
+/// An encoded announcement. It is empty while its sender does not know its history.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Sealed {
+    content: Vec<u8>,
+    proof: Option<Proof>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Announcements {
+    own: Vec<u8>,
+    history: Option<HistoryId>,
+    has_yielded: bool,
+    received: VecDeque<Encounter>,
+}
+
+/// What the other side of a connection has announced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Announced {
+    /// Nothing, as versions before 0.4.0 do.
+    Nothing,
+    /// This member's history, unless one of the two does not know its own yet.
+    Same,
+    Other,
+}
+
+impl Links {
+    /// Sets what the next handshakes say.
+    pub(crate) fn set_announcement(&mut self, announcement: &Announcement, has_yielded: bool) {
+        let mut content = BytesMut::new();
+        control::put(&mut content, announcement);
+        self.announcements.own = content.into();
+        self.announcements.history = Some(announcement.profile.id);
+        self.announcements.has_yielded = has_yielded;
+    }
+
+    /// Sends it to the connected peers.
+    pub(crate) fn announce(&mut self, now: Instant) {
+        let open = self.connections.iter().filter(|(_, it)| {
+            let is_control = matches!(it.role, Role::Outgoing(_, Lane::Control));
+            is_control && it.open && it.announced == Announced::Same
+        });
+        for connection in Vec::from_iter(open.map(|(id, _)| *id)) {
+            self.put_announcement(now, connection);
+        }
+    }
+
+    pub(crate) fn has_encounter(&self) -> bool {
+        !self.announcements.received.is_empty()
+    }
+
+    pub(crate) fn next_encounter(&mut self) -> Option<Encounter> {
+        self.announcements.received.pop_front()
+    }
+
+    /// The caller on this connection has shown a valid peer certificate.
+    pub(crate) fn certify(&mut self, connection: ConnectionId) {
+        self.connections.entry(connection).and_modify(|it| it.is_certified = true);
+    }
+
+    /// The latest time since which a quorum of the voters has been heard, if one is connected.
+    pub(crate) fn quorum_heard(&self, now: Instant) -> Option<Instant> {
+        let voters = self.membership.members.values().filter(|it| !it.is_learner);
+        let heard = |id: MemberId| {
+            let peer = self.peers.get(&id).filter(|peer| peer.up)?;
+            Some(self.connections.get(peer.incoming.get(&Lane::Control)?)?.heard)
+        };
+        let mut times = Vec::from_iter(
+            voters.map(|it| if it.id == self.me { Some(now) } else { heard(it.id) }),
+        );
+        times.sort_unstable_by(|one, other| other.cmp(one));
+        times.get(times.len() / 2).copied().flatten()
+    }
+
+    /// Whether the messages on a connection are dropped. A peer of an earlier version does not know that
+    /// its history has yielded, so it must not get a quorum with this member's help.
+    pub(super) fn is_muted(&self, connection: ConnectionId) -> bool {
+        self.announcements.has_yielded && self.announced(connection) == Announced::Nothing
+    }
+
+    /// Whether a removal that is reported on this connection counts. That by a forced start does only if
+    /// this member's history has yielded.
+    pub(super) fn accepts_removal(&self, connection: ConnectionId) -> bool {
+        self.announcements.has_yielded || self.announced(connection) != Announced::Other
+    }
+
+    pub(super) fn announced(&self, connection: ConnectionId) -> Announced {
+        self.connections.get(&connection).map_or(Announced::Nothing, |it| it.announced)
+    }
+
+    /// Closes a connection that a peer of another history has refused, and calls it again soon.
+    pub(super) fn leave_other_history(
+        &mut self,
+        now: Instant,
+        id: MemberId,
+        connection: ConnectionId,
+    ) {
+        self.abandon(now, connection, "the peer has another history");
+        if let Some(outgoing) = self.outgoing(id, Lane::Control)
+            && let Attempt::Waiting(until) = &mut outgoing.state
+        {
+            *until = (now + REDIAL_TIME).min(*until);
+        }
+    }
+
+    /// The end of a hello to this member.
+    pub(super) fn seal_call(&self, to: MemberId) -> Sealed {
+        self.seal(CALL, &to.0.to_le_bytes())
+    }
+
+    fn seal(&self, direction: &[u8], context: &[u8]) -> Sealed {
+        let content = self.announcements.own.clone();
+        let proof = self.keys.shared().map(|key| key.prove(&[direction, context, &content]));
+        Sealed { content, proof }
+    }
+
+    fn is_proven(&self, sealed: &Sealed, direction: &[u8], context: &[u8]) -> bool {
+        let given = self.keys.shared().zip(sealed.proof.as_ref());
+        given.is_some_and(|(key, proof)| key.accepts(&[direction, context, &sealed.content], proof))
+    }
+
+    fn put_announcement(&mut self, now: Instant, connection: ConnectionId) {
+        let Some(found) = self.connections.get(&connection) else { return };
+        let message = (ANNOUNCEMENT, self.seal(RESPONSE, &found.hello));
+        self.put(now, connection, |out| {
+            frame::put(out, Kind::Control, |out| control::put(out, &message));
+        });
+    }
+
+    /// Takes the announcement in a caller's hello, and responds with this member's.
+    pub(super) fn exchange_announcements(
+        &mut self,
+        now: Instant,
+        connection: ConnectionId,
+        hello: &Hello,
+    ) {
+        let Some(found) = self.connections.get(&connection) else { return };
+        let is_trusted = found.proven || found.is_certified && !self.keys.is_given();
+        let mut fields = Fields(&found.hello);
+        let Ok((_, standing)) = fields.take::<(Hello, Standing)>() else { return };
+        let Ok(sealed) = fields.take::<Sealed>() else {
+            let profile = Profile::of_standing(standing, hello.cluster, hello.from, &hello.urls);
+            return self.report(profile.map(Into::into), Route::Call, is_trusted);
+        };
+        let is_trusted = is_trusted || self.is_proven(&sealed, CALL, &hello.to.0.to_le_bytes());
+        self.open_sealed(connection, sealed, Route::Call, is_trusted);
+        self.put_announcement(now, connection);
+    }
+
+    /// Takes an announcement, if that is what the frame carries.
+    pub(super) fn read_announcement(
+        &mut self,
+        connection: ConnectionId,
+        frame: &Frame,
+    ) -> Result<(), DecodeError> {
+        let mut fields = Fields(&frame.content);
+        if frame.kind != Kind::Control || fields.take::<u32>()? != ANNOUNCEMENT {
+            return Ok(());
+        }
+        let Some(found) = self.connections.get(&connection) else { return Ok(()) };
+        let sealed = fields.take()?;
+        let (route, is_trusted) = match found.role {
+            Role::Outgoing(id, _) => {
+                let is_listed = self.is_at_listed_address(id) && !self.keys.is_given();
+                (self.route_to(id), is_listed || self.is_proven(&sealed, RESPONSE, &found.hello))
+            }
+            // A copy of a member can call too, with verdicts from a drill.
+            Role::Incoming(id, _) => {
+                let peer = self.peers.get(&id).filter(|peer| peer.up);
+                (
+                    Route::Link,
+                    peer.is_some_and(|peer| peer.seen.is_none() || peer.seen == peer.heard),
+                )
+            }
+            _ => return Ok(()),
+        };
+        self.open_sealed(connection, sealed, route, is_trusted);
+        Ok(())
+    }
+
+    /// A peer of version 0.3.0 has refused a connection, because it has this standing.
+    pub(super) fn report_standing(&mut self, id: MemberId, theirs: Standing) {
+        let Some(peer) = self.peers.get(&id) else { return };
+        let profile = Profile::of_standing(theirs, self.membership.cluster, id, &peer.urls);
+        self.report(profile.map(Into::into), self.route_to(id), true);
+    }
+
+    fn is_at_listed_address(&self, id: MemberId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| !peer.newcomer && peer.claimed_urls.is_empty())
+    }
+
+    /// If the member still calls, then its listed address is wrong, and it has not been replaced.
+    fn route_to(&self, id: MemberId) -> Route {
+        let is_absent = self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty());
+        if is_absent && self.is_at_listed_address(id) { Route::Address(id) } else { Route::Link }
+    }
+
+    fn open_sealed(
+        &mut self,
+        connection: ConnectionId,
+        sealed: Sealed,
+        route: Route,
+        is_trusted: bool,
+    ) {
+        let announcement = control::get::<Announcement>(&Bytes::from(sealed.content)).ok();
+        let histories =
+            announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);
+        let is_other = histories.is_some_and(|(theirs, ours)| theirs != ours);
+        let announced = if is_other { Announced::Other } else { Announced::Same };
+        self.connections.entry(connection).and_modify(|it| it.announced = announced);
+        self.report(announcement, route, is_trusted);
+    }
+
+    fn report(&mut self, announcement: Option<Announcement>, route: Route, is_trusted: bool) {
+        let encounter =
+            announcement.map(|announcement| Encounter { announcement, route, is_trusted });
+        self.announcements.received.extend(encounter);
+    }
+}

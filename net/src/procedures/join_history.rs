@@ -1,0 +1,86 @@
+//! `--join-history`: a member whose history has yielded joins the one that serves.
+//!
+//! Its flags may not list that cluster, so the operator names one of its peer URLs. Once a member has
+//! responded there with the named history, the driver sets the old data aside, and the rest is a rejoin.
+
+use std::collections::BTreeMap;
+
+use quorra_core::history::HistoryId;
+use quorra_core::replica::Bootstrap;
+use quorra_core::store::membership::Member;
+
+use super::peers::HISTORY;
+use super::rejoin::{PAUSE, TIMEOUT, WaitLog};
+use super::{Answer, Environment, Error, Newcomer, first_start};
+
+impl Newcomer {
+    /// Waits for a member of the history `id` at these peer URLs. Returns the flags with which this member
+    /// rejoins that cluster, and never bootstraps.
+    pub async fn rejoining(
+        mut self,
+        environment: &impl Environment,
+        id: HistoryId,
+        urls: &[String],
+    ) -> Self {
+        let members = await_history(environment, id, urls).await;
+        let others = members
+            .into_iter()
+            .filter(|it| it.peer_urls.iter().all(|url| !self.peer_urls.contains(url)));
+        let mut listed = BTreeMap::from([(self.name.clone(), self.peer_urls.clone())]);
+        for member in others {
+            let is_usable = !member.name.is_empty() && !listed.contains_key(&member.name);
+            let name = if is_usable { member.name } else { member.id.to_string() };
+            listed.insert(name, member.peer_urls);
+        }
+        self.initial_cluster = listed;
+        (self.is_existing, self.rejoin_wiped, self.requires_all_members) = (true, true, true);
+        self
+    }
+}
+
+/// The first start of a member that joins the history `id`.
+///
+/// # Errors
+/// If the member must not start.
+pub async fn join_history(
+    environment: &impl Environment,
+    newcomer: &Newcomer,
+    id: HistoryId,
+    urls: &[String],
+) -> Result<Bootstrap, Error> {
+    let newcomer = newcomer.clone().rejoining(environment, id, urls).await;
+    first_start(environment, &newcomer, |running| newcomer.identify(running)).await
+}
+
+/// The members of the history `id`, if one of them serves at one of these peer URLs.
+pub async fn find_history(
+    environment: &impl Environment,
+    id: HistoryId,
+    urls: &[String],
+) -> Option<Vec<Member>> {
+    let results = environment.ask_peers(urls, "GET", "/members", TIMEOUT).await;
+    let mut named =
+        results.iter().filter(|it| it.as_ref().is_ok_and(|it| it.history(HISTORY) == Some(id)));
+    named.find_map(|it| {
+        Some(Answer::read(it).running().filter(|it| !it.is_withdrawn)?.members.clone())
+    })
+}
+
+async fn await_history(
+    environment: &impl Environment,
+    id: HistoryId,
+    urls: &[String],
+) -> Vec<Member> {
+    let mut log = WaitLog::default();
+    loop {
+        if let Some(members) = find_history(environment, id, urls).await {
+            return members;
+        }
+        let reason = format!(
+            "no member of history {id} serves at [{}]. Start one, or correct or remove --join-history",
+            urls.join(", ")
+        );
+        log.report(environment, reason);
+        environment.sleep(PAUSE).await;
+    }
+}
