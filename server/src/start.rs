@@ -13,13 +13,14 @@ use quorra_core::identity::Incarnation;
 use quorra_core::replica::{self, Bootstrap, Recovery, Replica};
 use quorra_core::wal::Found;
 use quorra_core::{limits, raft};
+use quorra_net::arbitration;
 use quorra_net::host::{self, Host, Listener, PEER_CONNECTIONS_RESERVED};
 use quorra_net::trace::Tracer;
 
 use crate::bootstrap::{self, Start};
 use crate::clock::Clock;
 use crate::conversion;
-use crate::data_dir::{DataDir, Purpose};
+use crate::data_dir::{DataDir, DataDirError, Purpose, shell_word};
 use crate::descriptors;
 use crate::disk::{Disk, Syncing};
 use crate::entropy::Entropy;
@@ -149,10 +150,13 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     // Nobody can register twice with a discovery service, and a conversion cannot be undone: what
     // may fail here fails before.
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
-    let listens_early = discovers || conversion::is_needed(&data_dir);
+    let listens_early =
+        discovers && config.histories.join.is_none() || conversion::is_needed(&data_dir);
     let early = listens_early.then(|| listen(config, &tls)).transpose()?;
     let loading = Loading::begin(config.memory_bytes_max.is_some())?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
+    let data_dir =
+        bootstrap::histories::leave_history(config, &tls, data_dir).map_err(|it| it.to_string())?;
     let found = data_dir.found()?;
     data_dir.check_restore(&found)?;
     loading.expect(&found);
@@ -176,6 +180,19 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
             File::Mark
         );
     }
+    let mut histories = arbitration_settings(config, &data_dir, first.as_ref())?;
+    let joins = first.is_some() && config.histories.join.is_some();
+    histories.is_forced = config.force_new_cluster
+        && !joins
+        && (first.is_some()
+            || bootstrap::histories::may_force(
+                config,
+                &tls,
+                &data_dir,
+                &histories.record,
+                &mut listeners,
+            )
+            .map_err(|error| error.to_string())?);
     let clock = Clock::start();
     let incarnation =
         data_dir.next_incarnation(clock.now().wall).map_err(|error| error.to_string())?;
@@ -183,7 +200,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let options = replica_options(config, first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, found, first, clock.now())
         .skipping_covered_wal(config.backup.is_none());
-    let mut replica = loading.recover(forced(config, recovery), &data_dir, &mut listeners)?;
+    let mut replica =
+        loading.recover(forced(histories.is_forced, recovery), &data_dir, &mut listeners)?;
     data_dir.count(incarnation).map_err(|error| error.to_string())?;
     operations.enable(&mut replica)?;
     let status = replica.status();
@@ -195,10 +213,11 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         "recovered"
     );
     warn_of_ignored_correction(config, &replica);
-    if config.force_new_cluster {
+    if histories.is_forced {
         data_dir.set_removed(false)?;
     }
-    let was_removed = data_dir.is_removed() || replica.membership().removed.contains(&replica.id());
+    histories.was_removed = data_dir.is_removed();
+    let was_removed = histories.was_removed || replica.membership().removed.contains(&replica.id());
     if was_removed {
         report_removal(&data_dir);
     }
@@ -226,6 +245,8 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         Some(key) => host.with_peer_key(key),
         None => host,
     };
+    let store = Box::new(data_dir.history_writer(&histories.record)?);
+    let host = host.with_arbitration(histories, store, clock.now());
     let system = |error: std::io::Error| format!("a system call failed: {error}");
     let waiter = Waiter::new().map_err(system)?;
     signals.end();
@@ -267,7 +288,28 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     Ok(ended)
 }
 
+fn arbitration_settings(
+    config: &Config,
+    data_dir: &DataDir,
+    first: Option<&Bootstrap>,
+) -> Result<arbitration::Settings, DataDirError> {
+    let mut settings = arbitration::Settings::default();
+    settings.record = data_dir.history_record()?;
+    settings.has_force_flag = config.force_new_cluster;
+    (settings.join, settings.overrule) = (config.histories.join, config.histories.overrule);
+    settings.may_be_wiped =
+        first.is_some() && (config.rejoin_wiped || config.bootstrap_requires_all_members);
+    Ok(settings)
+}
+
 fn report_removal(data_dir: &DataDir) {
+    if data_dir.history_record().is_ok_and(|record| record.has_yielded()) {
+        return log::error!(
+            "this member has been permanently removed from its cluster by --force-new-cluster, and \
+             keeps its data. To see how to rejoin or to overrule that, run: quorractl doctor --data-dir {}",
+            shell_word(data_dir.root())
+        );
+    }
     log::error!(
         "this member has been permanently removed from its cluster. If another member was started \
          with --force-new-cluster, this one may hold writes that the new cluster lacks: export them \
@@ -366,9 +408,9 @@ fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
     }
 }
 
-/// Makes the member the only one of its cluster if the flags say so. Otherwise it may repair itself.
-fn forced(config: &Config, recovery: Recovery) -> Recovery {
-    if !config.force_new_cluster {
+/// Makes the member the only one of its cluster if it is forced. Otherwise it may repair itself.
+fn forced(is_forced: bool, recovery: Recovery) -> Recovery {
+    if !is_forced {
         return recovery.repairing();
     }
     log::warn!(

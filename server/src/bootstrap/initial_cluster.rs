@@ -13,7 +13,7 @@ use crate::urls::{self, Url};
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The first members: their peer URLs by name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InitialCluster(BTreeMap<String, Vec<Url>>);
 
 impl InitialCluster {

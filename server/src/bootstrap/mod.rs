@@ -6,6 +6,7 @@
 
 mod discovered;
 mod discovery;
+pub(crate) mod histories;
 mod initial_cluster;
 mod newcomer;
 mod running;
@@ -45,7 +46,12 @@ pub fn checked(config: &Config, tls: Option<&ClientTls>) -> Result<Start, String
 
 /// The same for a member that starts now. It may rejoin, and it answers on its ports while it waits.
 pub(crate) fn first_start(config: &Config, tls: &MemberTls) -> Result<Start, String> {
-    begin(config, tls.dialing.as_ref(), Some(tls))
+    let Some(id) = config.histories.join else {
+        return begin(config, tls.dialing.as_ref(), Some(tls));
+    };
+    Procedures::new(config, tls.dialing.as_ref(), Some(tls))?
+        .join(config, tls, id)
+        .map(Start::Member)
 }
 
 /// Whether `restore --if-new` may fill this member's empty data directory. With
@@ -77,19 +83,22 @@ fn begin(
     }
 }
 
-/// With `--rejoin-wiped`, prepares the request for a learner's promotion. Calling the result starts it.
+/// With `--rejoin-wiped` or `--join-history`, prepares the request for a learner's promotion.
+/// Calling the result starts it.
 pub(crate) fn promotion(
     config: &Config,
     tls: &MemberTls,
     cluster: ClusterId,
     id: MemberId,
 ) -> Result<Option<impl FnOnce() -> std::io::Result<()> + use<>>, String> {
-    if !config.rejoin_wiped {
-        return Ok(None);
+    let joined = config.histories.join.map(|id| (id, histories::contacts(config)));
+    match joined {
+        None if !config.rejoin_wiped => return Ok(None),
+        None => check_lists_members(config)?,
+        Some(_) => {}
     }
-    check_lists_members(config)?;
     let procedures = Procedures::new(config, tls.dialing.as_ref(), Some(tls))?;
-    Ok(Some(move || procedures.promote_later(cluster, id)))
+    Ok(Some(move || procedures.promote_later(cluster, id, joined)))
 }
 
 fn check_lists_members(config: &Config) -> Result<(), String> {

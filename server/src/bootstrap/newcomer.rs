@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorra_core::history::HistoryId;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::Bootstrap;
 use quorra_net::host::Listener;
@@ -35,7 +36,12 @@ impl Procedures {
         peer_tls: Option<&ClientTls>,
         own: Option<&MemberTls>,
     ) -> Result<Self, String> {
-        let cluster = super::initial_cluster(config)?;
+        let joins = own.is_some() && config.histories.join.is_some();
+        let cluster = match joins {
+            // The flags may have no member list, and that of the history takes its place.
+            true => InitialCluster::default(),
+            false => super::initial_cluster(config)?,
+        };
         let mut newcomer = Newcomer::default();
         newcomer.name.clone_from(&config.name);
         newcomer.peer_urls = urls::strings(&config.advertise_peer_urls);
@@ -45,23 +51,13 @@ impl Procedures {
         newcomer.is_existing = config.initial_state == InitialState::Existing;
         newcomer.requires_all_members = config.bootstrap_requires_all_members;
         let (mut tls, mut user) = (None, None);
-        if let Some(own) = own.filter(|_| config.rejoin_wiped) {
+        if let Some(own) = own.filter(|_| config.rejoin_wiped || joins) {
             newcomer.rejoin_wiped = true;
             newcomer.trust = trust(config, own)?;
             tls = own.as_client()?;
             user = password(config)?.map(|password| ("root".into(), password));
         }
-        let dialer = Dialer {
-            tls,
-            timeout: TIMEOUT,
-            keepalive_time: 2 * TIMEOUT,
-            keepalive_timeout: TIMEOUT,
-            message_bytes_max: 16 << 20,
-        };
-        let (command_timeout, request_bytes_max, debug) = (TIMEOUT, 1 << 20, false);
-        let settings = Settings { dialer, command_timeout, request_bytes_max, user, debug };
-        let client = Failover::new(Vec::new(), settings, None);
-        let sockets = Sockets::new(client, config.local_address, peer_tls.cloned());
+        let sockets = sockets(config, peer_tls, tls, user);
         Ok(Self { cluster, newcomer, sockets })
     }
 
@@ -107,6 +103,19 @@ impl Procedures {
         Ok(first)
     }
 
+    /// The first start of a member with `--join-history`.
+    pub(super) fn join(
+        mut self,
+        config: &Config,
+        own: &MemberTls,
+        id: HistoryId,
+    ) -> Result<Bootstrap, String> {
+        self.newcomer.is_existing = true;
+        let (sockets, urls) = (&self.sockets, super::histories::contacts(config));
+        let join = || run(procedures::join_history(sockets, &self.newcomer, id, &urls));
+        answering(config, own, &self.newcomer, join)?.map_err(|error| error.to_string())
+    }
+
     /// Runs [`procedures::may_restore`].
     pub(super) fn may_restore(mut self, config: &Config, own: &MemberTls) -> Result<bool, String> {
         self.newcomer.peer_urls = urls::strings(self.cluster.urls_of(&config.name)?);
@@ -114,16 +123,48 @@ impl Procedures {
         answering(config, own, &self.newcomer, decide)
     }
 
-    /// Asks for this member's promotion in the background, until it votes.
-    pub(super) fn promote_later(self, cluster: ClusterId, id: MemberId) -> std::io::Result<()> {
+    /// Asks for this member's promotion in the background, until it votes. `joined` is the history of
+    /// `--join-history`, and where to find it.
+    pub(super) fn promote_later(
+        self,
+        cluster: ClusterId,
+        id: MemberId,
+        joined: Option<(HistoryId, Vec<String>)>,
+    ) -> std::io::Result<()> {
         let promote = move || {
-            if let Err(error) = run(procedures::promote(&self.sockets, &self.newcomer, cluster, id))
-            {
+            let Self { sockets, mut newcomer, .. } = self;
+            let promoted = run(async {
+                if let Some((history, urls)) = joined {
+                    newcomer = newcomer.rejoining(&sockets, history, &urls).await;
+                }
+                procedures::promote(&sockets, &newcomer, cluster, id).await;
+            });
+            if let Err(error) = promoted {
                 log::warn!("cannot complete the rejoin: {error}");
             }
         };
         std::thread::Builder::new().name("rejoin".into()).spawn(promote).map(drop)
     }
+}
+
+/// `tls` and `user` are for client ports.
+pub(super) fn sockets(
+    config: &Config,
+    peer_tls: Option<&ClientTls>,
+    tls: Option<ClientTls>,
+    user: Option<(String, String)>,
+) -> Sockets {
+    let dialer = Dialer {
+        tls,
+        timeout: TIMEOUT,
+        keepalive_time: 2 * TIMEOUT,
+        keepalive_timeout: TIMEOUT,
+        message_bytes_max: 16 << 20,
+    };
+    let (command_timeout, request_bytes_max, debug) = (TIMEOUT, 1 << 20, false);
+    let settings = Settings { dialer, command_timeout, request_bytes_max, user, debug };
+    let client = Failover::new(Vec::new(), settings, None);
+    Sockets::new(client, config.local_address, peer_tls.cloned())
 }
 
 /// Tells peers that this member is empty, and answers liveness probes, while `decide` runs.
@@ -138,11 +179,12 @@ fn answering<T>(
     listeners.extend(own.listen(config, Listener::Metrics)?);
     let Bootstrap { cluster, member, .. } = newcomer.intended();
     let empty = (!newcomer.is_existing).then(|| empty_answer(cluster, member));
-    EarlyProbes::without_data(&mut listeners, empty).during(decide)?
+    EarlyProbes::serving(&mut listeners, empty)
+        .during("this member has no data, and waits for the other members", decide)?
 }
 
 /// Runs a procedure on a runtime of its own, whose descriptors are closed afterwards.
-fn run<T>(procedure: impl Future<Output = T>) -> Result<T, String> {
+pub(super) fn run<T>(procedure: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     Ok(runtime.map_err(|error| format!("a system call failed: {error}"))?.block_on(procedure))
 }

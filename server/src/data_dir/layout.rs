@@ -19,6 +19,8 @@ pub(super) const LAYOUT: &str = "layout";
 pub(super) const OWNER: &str = "owner";
 /// Version 1 is the flat directory of 0.1.0, which has no such file.
 const VERSION: u64 = 2;
+/// The same layout, with a history that has yielded.
+const YIELDED_VERSION: u64 = 3;
 
 /// The content of a `layout` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub(super) struct Layout {
     pub(super) wal_dir: Option<PathBuf>,
     /// A restore, a takeover or a migration has created `member/`. Version 0.2.0 ignores this field.
     pub(super) began_with_data: bool,
+    /// Releases before 0.4.0 must not start on it.
+    pub(super) has_yielded: bool,
 }
 
 impl Layout {
@@ -35,7 +39,7 @@ impl Layout {
     pub(super) fn new(paths: &Paths) -> Self {
         // The keys of the standard hasher come from the system's random number generator.
         let id = format!("{:016x}", RandomState::new().hash_one(&paths.member));
-        Self { id, wal_dir: None, began_with_data: false }.with_wal_of(paths)
+        Self { id, wal_dir: None, began_with_data: false, has_yielded: false }.with_wal_of(paths)
     }
 
     /// For a new `member/` that is given existing data.
@@ -53,7 +57,10 @@ impl Layout {
         // With the WAL in its default place, the `owner` file there holds all that is needed.
         let wal = Paths::flat(directory).wal;
         let id = owner(&wal).filter(|_| has_segments(&wal).unwrap_or(false));
-        Self::read_or(directory, id.map(|id| Self { id, wal_dir: None, began_with_data: false }))
+        Self::read_or(
+            directory,
+            id.map(|id| Self { id, wal_dir: None, began_with_data: false, has_yielded: false }),
+        )
     }
 
     /// The same, with what takes the place of a corrupt file.
@@ -65,12 +72,13 @@ impl Layout {
         };
         let fields: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let problem = match (fields["version"].as_u64(), fields["id"].as_str()) {
-            (Some(VERSION), Some(id)) => {
+            (Some(version @ (VERSION | YIELDED_VERSION)), Some(id)) => {
+                let has_yielded = version == YIELDED_VERSION;
                 let wal_dir = fields["wal_dir"].as_str().map(PathBuf::from);
                 let began_with_data = fields["began_with_data"] == true;
-                return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data }));
+                return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data, has_yielded }));
             }
-            (Some(version), _) if version > VERSION => {
+            (Some(version), _) if version > YIELDED_VERSION => {
                 "was written by a newer version of Quorra. Start that version, or restore a snapshot"
             }
             _ if substitute.is_some() => return Ok(substitute),
@@ -84,8 +92,9 @@ impl Layout {
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), DataDirError> {
         let wal_dir = self.wal_dir.as_ref().map(|path| path.to_string_lossy());
+        let version = if self.has_yielded { YIELDED_VERSION } else { VERSION };
         let fields = json!({
-            "version": VERSION, "id": self.id, "wal_dir": wal_dir, "began_with_data": self.began_with_data,
+            "version": version, "id": self.id, "wal_dir": wal_dir, "began_with_data": self.began_with_data,
         });
         durable::write(&directory.join(LAYOUT), &format!("{fields}\n"))
     }

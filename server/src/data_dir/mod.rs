@@ -12,8 +12,10 @@
 //!     mark           the newest WAL record that is known to be durable
 //!     repair         exists while a self-repair sets the damaged files aside
 //!     set-aside/     1/ 2/ ...                    states that repairs have replaced
+//!     history        the age of the member's history, and its verdicts against others
 //!     removed        the cluster has removed this member
 //!     etcd/          etcd's files after a takeover, unchanged
+//!   yielded/         a data directory with the member that --join-history has replaced
 //!   fixtures/        self-signed certificates
 //!   proxy/           the state of a v2 proxy, which has no member/
 //! ```
@@ -26,6 +28,7 @@
 mod contents;
 mod durable;
 mod error;
+mod history;
 pub(crate) mod install;
 mod layout;
 mod lock;
@@ -120,7 +123,7 @@ impl DataDir {
     }
 
     /// Creates the directory if it does not exist, locks it, and looks at what it holds. Nothing in
-    /// it is changed.
+    /// it is changed, except that an interrupted `--join-history` moves its remaining files.
     ///
     /// # Errors
     /// If another process uses it, or its files do not belong together.
@@ -173,6 +176,9 @@ impl DataDir {
         if target.member.is_dir() {
             lock.add_file_in(&target.member)?;
             lock_wal(&lock, &target)?;
+        }
+        if access == Access::Exclusive {
+            history::resume_leaving(root)?;
         }
         Ok((lock, target))
     }

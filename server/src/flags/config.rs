@@ -142,6 +142,8 @@ pub struct Config {
     pub strict_reconfig_check: bool,
     /// `--rejoin-wiped`
     pub rejoin_wiped: bool,
+    /// `--join-history` and `--overrule-history`
+    pub histories: super::Histories,
     /// `--bootstrap-requires-all-members`
     pub bootstrap_requires_all_members: bool,
     /// `--upgrade-finalize-after`; none is never.
@@ -290,6 +292,7 @@ impl Config {
             },
             strict_reconfig_check: values.boolean("strict-reconfig-check"),
             rejoin_wiped: values.boolean("rejoin-wiped"),
+            histories: super::Histories::read(&values).map_err(|error| error.to_string())?,
             bootstrap_requires_all_members: values.boolean("bootstrap-requires-all-members"),
             upgrade_finalize_after: operations::finalize_after(&values)?,
             backup: operations::backup(&values, warnings)?,

@@ -11,6 +11,7 @@ mod config;
 mod file;
 mod gates;
 mod help;
+mod histories;
 mod logging;
 mod operations;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use std::collections::BTreeMap;
 use clap::{Arg, ArgAction, Command};
 
 pub use config::{Config, Discovery, InitialState, ProxyFlags, ProxyMode, ServiceRecords};
+pub use histories::Histories;
 pub use security::Security;
 use table::{Flag, Kind, Support};
 pub use text::{arguments, environment};

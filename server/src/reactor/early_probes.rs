@@ -54,18 +54,21 @@ impl<'a> EarlyProbes<'a> {
         }
     }
 
-    /// For a member that waits with an empty data directory. It serves all these listeners.
-    pub(crate) fn without_data(listeners: &'a mut [Listening], members: Option<String>) -> Self {
-        Self { listeners: listeners.iter_mut().collect(), callers: Vec::new(), members }
+    /// For a member that waits for its peers. It serves all these listeners.
+    pub(crate) fn serving(
+        listeners: impl IntoIterator<Item = &'a mut Listening>,
+        members: Option<String>,
+    ) -> Self {
+        Self { listeners: listeners.into_iter().collect(), callers: Vec::new(), members }
     }
 
     /// Answers on another thread while `work` runs, and no longer.
-    pub(crate) fn during<T>(mut self, work: impl FnOnce() -> T) -> Result<T, String> {
+    pub(crate) fn during<T>(mut self, reason: &str, work: impl FnOnce() -> T) -> Result<T, String> {
         thread::scope(|scope| {
             let (_running, ended) = channel::<()>();
             let serve = move || {
                 while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    self.answer(&"this member has no data, and waits for the other members");
+                    self.answer(&reason);
                 }
             };
             let spawned =

@@ -124,7 +124,7 @@ impl Listening {
     }
 
     /// What the socket is for.
-    pub(super) fn kind(&self) -> Listener {
+    pub(crate) fn kind(&self) -> Listener {
         self.kind
     }
 

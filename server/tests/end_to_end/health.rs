@@ -82,7 +82,11 @@ fn doctor_compares_all_endpoints_that_it_is_given() {
     // With another peer URL it cannot tell the others that it has removed them.
     let (forced, peer) = (&mut cluster.members[0], crate::cluster::free_urls(1).remove(0));
     forced.kill();
-    forced.start_with(&["--force-new-cluster".into(), format!("--listen-peer-urls={peer}")]);
+    forced.start_with(&[
+        "--force-new-cluster".into(),
+        format!("--listen-peer-urls={peer}"),
+        format!("--initial-advertise-peer-urls={peer}"),
+    ]);
     forced.wait_until_healthy();
     let report = said(&own, "doctor", 2);
     assert!(

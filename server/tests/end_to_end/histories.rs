@@ -9,12 +9,23 @@ use crate::cluster::{Cluster, Member, wait_for};
 use crate::data_directory::doctor;
 use crate::snapshots::quorractl;
 
-fn put(member: &Member, value: &str) {
+pub(crate) fn put(member: &Member, value: &str) {
     wait_for("a write", || Api::V3.put(member, "k/1", value).ok());
 }
 
-fn local_value(member: &Member) -> String {
+pub(crate) fn local_value(member: &Member) -> String {
     wait_for("a value", || Api::V3.local_pairs(member, "k/")?.into_values().next())
+}
+
+/// Kills a member, and replaces its data with a snapshot.
+pub(crate) fn restore(member: &mut Member, file: &str) {
+    member.kill();
+    fs::remove_dir_all(&member.data_dir).expect("it is there");
+    let shared = ["--name", "--data-dir", "--initial-advertise-peer-urls", "--initial-cluster"];
+    let flags = member.flags().windows(2).filter(|pair| shared.contains(&pair[0].as_str()));
+    let command =
+        ["snapshot", "restore", file].into_iter().chain(flags.flatten().map(String::as_str));
+    quorractl(&Vec::from_iter(command)).expect("it is restored");
 }
 
 /// What a stopped member's directory says about its history.
@@ -69,17 +80,7 @@ fn a_host_that_a_second_restore_missed_stays_out_and_a_late_one_joins() {
     let file = cluster.path().join("saved.db").display().to_string();
     quorractl(&["--endpoints", &cluster.members[0].client.to_string(), "snapshot", "save", &file])
         .expect("it is saved");
-    let members =
-        Vec::from_iter(cluster.members.iter().map(|it| format!("{}={}", it.name, it.peer)));
-    let restore = |member: &mut Member| {
-        member.kill();
-        fs::remove_dir_all(&member.data_dir).expect("it is there");
-        let (directory, peer) = (member.data_dir.display().to_string(), member.peer.to_string());
-        let identity = ["--name", &member.name, "--initial-advertise-peer-urls", &peer];
-        let place = ["--data-dir", &directory, "--initial-cluster", &members.join(",")];
-        quorractl(&[&["snapshot", "restore", &file][..], &identity, &place].concat())
-            .expect("it is restored");
-    };
+    let restore = |member: &mut Member| restore(member, &file);
     cluster.members.iter_mut().for_each(restore);
     cluster.members.iter_mut().for_each(Member::start);
     put(&cluster.members[2], "ruined");
@@ -91,7 +92,8 @@ fn a_host_that_a_second_restore_missed_stays_out_and_a_late_one_joins() {
     cluster.members[0].wait_until_healthy();
     assert_eq!(local_value(&cluster.members[0]), "saved");
     cluster.members[2].wait_for_line(&["different histories"]);
-    assert_eq!(local_value(&cluster.members[2]), "ruined");
+    cluster.members[2].wait_for_line(&["infra2 serves no clients"]);
+    assert_eq!(Api::V3.local_pairs(&cluster.members[2], "k/"), None);
 
     put(&cluster.members[0], "later");
     restore(&mut cluster.members[2]);

@@ -30,6 +30,7 @@ mod logs;
 mod main_job;
 mod members;
 mod monitoring;
+mod one_writer;
 mod outages;
 mod profiles;
 mod protobuf;

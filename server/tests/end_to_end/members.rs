@@ -396,6 +396,8 @@ fn the_last_of_a_lost_cluster_begins_again_alone() {
     // The others come back. They were a majority once, elected a leader and served, with the same ids: now they
     // learn that they belong to it no more.
     cluster.members.iter_mut().for_each(Member::start);
+    wait_for("a response", || cluster.members[0].get("/livez").ok());
+    Api::V3.put(&cluster.members[0], "lost", "x").expect_err("a removed member serves no client");
     for back in &mut cluster.members {
         assert_eq!(back.wait_for_end().code(), Some(0));
         assert!(back.log().contains("removed from"), "{}", back.log());

@@ -63,7 +63,7 @@ pub(super) struct Flag {
 
 /// Flags that etcd 3.7 does not have, besides `--experimental-*` and `--proxy*`: those that it has
 /// removed, and Quorra's own.
-const UNKNOWN_TO_ETCD: [&str; 15] = [
+const UNKNOWN_TO_ETCD: [&str; 17] = [
     "debug",
     "discovery",
     "discovery-proxy",
@@ -74,7 +74,9 @@ const UNKNOWN_TO_ETCD: [&str; 15] = [
     "bootstrap-requires-all-members",
     "client-cert-allowed-cn",
     "enable-discovery-service",
+    "join-history",
     "memory-limit",
+    "overrule-history",
     "peer-secret-file",
     "rejoin-password-file",
     "rejoin-wiped",

@@ -194,8 +194,14 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
          enabled and the members have no peer certificates."),
     (CLUSTERING, "force-new-cluster", "BOOL", Bool, "false",
         "Restart as a one-member cluster with this member's data, removing all other members. Use \
-         it for one start only, after quorum is lost for good. Never use it while the other \
-         members still have quorum: it creates a second cluster, and both accept writes."),
+         it for one start only, after quorum is lost for good. It is ignored if a quorum of the other \
+         members responds with intact data."),
+    (CLUSTERING, "join-history", "ID[@URL]", Text, "",
+        "If this member's history has yielded, move its data aside, and join the history with this ID \
+         at this peer URL. On a restored member that waits, confirm that history. The log and \
+         'quorractl doctor' print the value."),
+    (CLUSTERING, "overrule-history", "ID", Text, "",
+        "If this member's history has yielded to the one with this ID, reverse that decision, once."),
     (BACKUP, "backup-to", "URL", Text, "",
         "Back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
          az://CONTAINER/PREFIX. The leader does it, so give every member the same backup flags. A \

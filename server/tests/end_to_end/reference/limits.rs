@@ -65,6 +65,11 @@ fn storage() -> Vec<Row> {
         ),
         row("Alarms of one type", count(ALARMS_MAX), "Further alarms are ignored."),
         row(
+            "Other histories that a member remembers",
+            quorra_net::arbitration::DISPUTES_MAX.to_string(),
+            "It forgets the oldest one that has yielded to it.",
+        ),
+        row(
             "States that repairs have set aside",
             format!(
                 "{SET_ASIDE_STATES_MAX}, each at most the size of the member's WAL and snapshot files"

@@ -85,7 +85,9 @@ pub(super) fn examine(source: &Source) -> Result<Value, Failure> {
             "follows": "All members are reachable, so correct the list of endpoints.", "mend": "",
         }));
     }
-    if !survey.foreign.is_empty() {
+    let has_yielded =
+        findings.iter().any(|it| it["id"] == "history-yielded" && it["level"] == "bad");
+    if !survey.foreign.is_empty() && !has_yielded {
         let others = survey.foreign.iter().map(|(endpoint, overview)| (endpoint, overview));
         let all = [(&survey.endpoint, &survey.overview)].into_iter().chain(others);
         let sides = all.map(|(endpoint, overview)| {
@@ -167,6 +169,7 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
             it["about"] == *name
                 || text(&it["id"]).starts_with("backup-")
                 || it["id"] == "self-repair"
+                || is_about_histories(it)
         };
         list(&told["findings"]).iter().filter(is_own).cloned()
     });
@@ -178,7 +181,8 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         })
     });
     for finding in own.chain(down) {
-        if !findings.iter().any(|it| it["id"] == finding["id"] && it["about"] == finding["about"]) {
+        let subject = if is_about_histories(&finding) { "follows" } else { "about" };
+        if !findings.iter().any(|it| it["id"] == finding["id"] && it[subject] == finding[subject]) {
             findings.push(finding);
         }
     }
@@ -192,6 +196,11 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         )
         .into();
     }
+    if let Some(dispute) = findings.iter().find(|it| is_about_histories(it) && it["level"] == "bad")
+    {
+        best["verdict"] = format!("Two histories: {}.", text(&dispute["what"])).into();
+        best["level"] = "bad".into();
+    }
     best["findings"] = findings.into();
     if !silent.is_empty() && best["level"] == "good" {
         let (answering, all, said) =
@@ -204,6 +213,10 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         best["level"] = "warn".into();
     }
     best
+}
+
+fn is_about_histories(finding: &Value) -> bool {
+    finding["id"] == "history-yielded" || finding["id"] == "split-brain"
 }
 
 fn severity(told: &Value) -> u8 {

@@ -5,6 +5,7 @@ use std::path::Path;
 use quorra::data_dir::{SetAside, shell_word};
 use quorra::inspection::{Inspected, inspect_with_wal_dir};
 use quorra_core::replica::{RecoveryError, Replica};
+use quorra_net::arbitration;
 use serde_json::{Value, json};
 
 use super::UNREACHABLE;
@@ -59,6 +60,14 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     let mut findings: Vec<_> = alarms.collect();
     let is_removed =
         inspection.directory.is_removed() || replica.membership().removed.contains(&replica.id());
+    let record = inspection.directory.history_record().map_err(|it| unreadable(it.to_string()))?;
+    let yielded = arbitration::explain(&record, &replica);
+    findings.extend(yielded.iter().map(|it| {
+        json!({
+            "id": "history-yielded", "level": "bad", "what": it.summary, "evidence": it.evidence,
+            "follows": it.advice, "mend": "",
+        })
+    }));
     if is_removed {
         findings.push(json!({
             "id": "member-removed", "level": "bad",
@@ -82,6 +91,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     }));
     let verdict = match is_removed {
         true => "Removed: this member would start, and exit as soon as it reaches its cluster.",
+        false if yielded.is_some() => "Yielded: this member would start, but serve no clients.",
         false => "Intact: this member would start.",
     };
     Ok(json!({
