@@ -63,6 +63,8 @@ pub enum Rule {
     NoPanic,
     Deterministic,
     OneHistory,
+    OneStore,
+    RightSide,
     LastCopy,
     NoEmptyCluster,
     MeantMember,
@@ -197,6 +199,12 @@ impl Rule {
             Self::Throttle => "A client gets what its limit allows, no more and no less.",
             Self::Counted => "Metrics and statistics count what has happened.",
             Self::OneHistory => "Members of different histories never exchange entries or state.",
+            Self::OneStore => {
+                "Five seconds after two histories meet, a client of both sees one store."
+            }
+            Self::RightSide => {
+                "An empty cluster, a copy or a lost host never stops the cluster with the data."
+            }
             Self::LastCopy => {
                 "No automatic procedure destroys the last intact copy of a committed state."
             }

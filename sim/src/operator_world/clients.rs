@@ -56,14 +56,15 @@ async fn call_forever(link: Link, writes: bool, pause_max: Duration, mut chance:
         madsim::time::sleep(chance.time(Duration::ZERO, pause_max)).await;
         // Most machines are down most of the time, and refuse at once.
         let first = chance.index(MACHINES);
-        for url in (first..first + MACHINES).map(|at| client_url(at % MACHINES)) {
+        for at in (first..first + MACHINES).map(|at| at % MACHINES) {
+            let (url, sent) = (client_url(at), tasks::now());
             let response = match writes {
                 true => write(&link, &url).await,
                 false if chance.per_mille(100) => save_snapshot(&link, &url).await,
                 false => read(&link, &url).await,
             };
             if let Some(response) = response {
-                link.report(Report::Client(response));
+                link.report(Report::Client(at, sent, response));
                 break;
             }
         }

@@ -4,6 +4,7 @@ use quorra_core::format::Level;
 
 use super::commands::{Command, Naming};
 use super::machine::{Listing, address_of};
+use super::splits::HistoryFlags;
 use super::{CLONE, MACHINES, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict, Violation};
 use crate::story::Kind;
@@ -30,6 +31,7 @@ impl OperatorWorld {
         (0..MACHINES).for_each(|at| self.wires.power(at, true));
         self.wires.probe_all();
         (0..self.runs.len()).for_each(|run| self.interrupt(run));
+        self.machines.iter_mut().for_each(|it| it.history_flags = HistoryFlags::default());
         // Every directory gets the chance to meet every other one.
         for at in 0..MACHINES {
             if self.machines[at].id.is_some() {
@@ -119,7 +121,7 @@ impl OperatorWorld {
     }
 
     /// Whether the machine runs a voter that knows so itself.
-    fn votes(&self, at: usize) -> bool {
+    pub(super) fn votes(&self, at: usize) -> bool {
         let own = self.machines[at].replica().and_then(|replica| replica.member());
         own.is_some_and(|own| !own.is_learner && !own.name.is_empty())
             && self.listed().iter().any(|it| it.at == at && it.is_running && !it.is_learner)

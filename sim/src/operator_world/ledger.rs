@@ -100,6 +100,21 @@ impl Ledger {
         self.directories[at].writes.len()
     }
 
+    pub(super) fn first_write(&self, at: usize) -> Option<WriteId> {
+        self.directories[at].writes.first().copied()
+    }
+
+    /// Whether the machine holds the first write that any cluster has acknowledged.
+    pub(super) fn has_first_write(&self, at: usize) -> bool {
+        self.acknowledged.first().is_some_and(|it| self.directories[at].writes.contains(it))
+    }
+
+    /// Whether each has applied a write that the other can never have.
+    pub(super) fn are_split(&self, one: usize, other: usize) -> bool {
+        let [one, other] = [one, other].map(|at| &self.directories[at].writes);
+        one.len().min(other.len()).checked_sub(1).is_some_and(|last| one[last] != other[last])
+    }
+
     /// When the newest acknowledged write was sent.
     pub(super) fn newest_acknowledged(&self) -> Option<u64> {
         self.acknowledged.last().copied()

@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 
 use quorra_core::format::Level;
+use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Bootstrap, RecoveryError, Replica, needs_bootstrap};
+use quorra_core::replica::{Bootstrap, Former, RecoveryError, Replica, needs_bootstrap};
+use quorra_net::arbitration;
 use quorra_net::host::{Host, Listener, Options};
+use quorra_net::procedures::{ForcedStart, find_history};
 
 use super::commands::Intent;
+use super::one_store::Protected;
+use super::splits::{HistoryFlags, RecordFile};
 use super::upgrades::PREVIOUS;
 use super::{Event, MACHINES, MILLISECOND, OperatorWorld, Report, procedures};
 use crate::check::{Rule, Verdict};
@@ -47,6 +52,8 @@ pub(super) struct Flags {
     pub(super) rejoins_wiped: bool,
     pub(super) requires_all_members: bool,
     pub(super) has_peer_secret: bool,
+    /// `--join-history`
+    pub(super) join: Option<(HistoryId, String)>,
 }
 
 /// Where a machine's `--initial-cluster` comes from.
@@ -54,6 +61,8 @@ pub(super) struct Flags {
 pub(super) enum Listing {
     /// The machines that the operator wants, at the time of each start.
     Wanted,
+    /// Only the machine itself, with the state `new`.
+    Alone,
     /// The cluster's members, with the state `existing`, as `member add` and `member replace` print it.
     Members,
     /// The flags were copied from another machine, and `--rejoin-wiped` is among them.
@@ -62,7 +71,7 @@ pub(super) enum Listing {
 
 pub(super) enum Service {
     Stopped,
-    /// The directory is empty, and a task makes the first-start decision.
+    /// A task asks the peers: at a first start, before a forced one, or for `--join-history`.
     Deciding {
         /// The response to `GET /members` on the peer port. Without one, the port is closed.
         answer: Option<String>,
@@ -78,6 +87,10 @@ pub(super) struct Machine {
     /// The highest format level that its binary supports.
     pub(super) version: Level,
     pub(super) disk: Disk,
+    pub(super) record: RecordFile,
+    pub(super) history_flags: HistoryFlags,
+    /// The last line of its log that advises to restart it.
+    pub(super) advice: Option<String>,
     /// The member that the directory belongs to.
     pub(super) id: Option<MemberId>,
     /// The supervisor restarts the service when it exits.
@@ -100,6 +113,9 @@ impl Machine {
                 Level::CURRENT
             },
             disk: world.empty_disk(),
+            record: RecordFile::default(),
+            history_flags: HistoryFlags::default(),
+            advice: None,
             id: None,
             is_enabled: false,
             service: Service::Stopped,
@@ -114,6 +130,10 @@ impl Machine {
             Service::Running(process) if self.incarnation == incarnation => Some(process),
             _ => None,
         }
+    }
+
+    pub(super) fn is_deciding(&self, incarnation: u64) -> bool {
+        self.incarnation == incarnation && matches!(self.service, Service::Deciding { .. })
     }
 
     pub(super) fn replica(&self) -> Option<&Replica> {
@@ -141,13 +161,14 @@ impl OperatorWorld {
     }
 
     pub(super) fn flags(&self, at: usize) -> Flags {
-        let Machine { name, listing, .. } = &self.machines[at];
+        let Machine { name, listing, history_flags, .. } = &self.machines[at];
         let with_own = |mut machines: Vec<usize>| {
             machines.extend((!machines.contains(&at)).then_some(at));
             self.named(&machines)
         };
         let listed = match listing {
             Listing::Wanted => with_own(self.wanted.clone()),
+            Listing::Alone => with_own(Vec::new()),
             Listing::Members => with_own(self.member_machines()),
             Listing::Copied(listed) => listed.clone(),
         };
@@ -157,10 +178,12 @@ impl OperatorWorld {
             at,
             name: name.clone(),
             listed,
-            is_existing: has_switched || matches!(listing, Listing::Members),
+            is_existing: has_switched && !matches!(listing, Listing::Alone)
+                || matches!(listing, Listing::Members),
             rejoins_wiped: self.deployment.rejoins_wiped || matches!(listing, Listing::Copied(_)),
             requires_all_members: self.deployment.requires_all_members,
             has_peer_secret: self.swarm.knobs.has_peer_secret,
+            join: history_flags.join.clone(),
         }
     }
 
@@ -206,6 +229,12 @@ impl OperatorWorld {
             self.trace.record(self.now, &Step::Wiped { seat: at });
         }
         self.machines[at].disk = self.empty_disk();
+        let machine = &mut self.machines[at];
+        (machine.record, machine.history_flags, machine.advice) = Default::default();
+        self.meetings.forget(at);
+        if self.protected == Protected::Survivor(at) {
+            self.protected = Protected::None;
+        }
         self.ledger.wiped(at);
         Ok(())
     }
@@ -240,7 +269,7 @@ impl OperatorWorld {
         let is_empty = needs_bootstrap(&machine.disk.open(), machine.disk.has_run, false);
         let incarnation = self.begin_incarnation(at);
         if !is_empty {
-            return self.boot(at, None, false);
+            return self.launch_with_data(at, incarnation);
         }
         let flags = self.flags(at);
         let guarded = flags.listed.iter().map(|(_, at)| *at).filter(|_| flags.requires_all_members);
@@ -258,18 +287,56 @@ impl OperatorWorld {
         Ok(())
     }
 
+    /// Starts a member that has data. Its flags may make it ask its peers first.
+    fn launch_with_data(&mut self, at: usize, incarnation: u64) -> Verdict {
+        let (link, machine) = (self.calls.link(at, Intent::Nothing), &mut self.machines[at]);
+        let (record, heads) = (machine.record.read(), BTreeMap::new());
+        if let Some((id, url)) =
+            machine.history_flags.join.clone().filter(|(id, _)| record.may_leave_for(*id))
+        {
+            machine.service = Service::Deciding { answer: None, heads };
+            machine.node.spawn(move || async move {
+                let is_found = find_history(&link, id, &[url]).await.is_some();
+                link.report(Report::FoundHistory(at, incarnation, is_found));
+            });
+            return Ok(());
+        }
+        if !machine.history_flags.forces {
+            return self.boot(at, None, false);
+        }
+        let options =
+            member::options(&self.swarm.knobs, machine.id.unwrap_or_default(), incarnation, 0);
+        let (found, now) = (machine.disk.open(), self.clock.read(self.now));
+        let Some(former) = Former::read(&options, &found, now, |it| machine.disk.read(it).ok())
+        else {
+            return self.boot(at, None, true);
+        };
+        let start = ForcedStart::new(former, record, vec![peer_url(at)], self.chance.bits());
+        machine.service = Service::Deciding { answer: Some(start.answer()), heads };
+        machine.node.spawn(move || async move {
+            let is_forced = start.may_force(&link).await;
+            link.report(Report::Forces(at, incarnation, is_forced));
+        });
+        Ok(())
+    }
+
+    /// `--join-history` sets the data aside, or exits if it has not found its history.
+    pub(super) fn leave_history(&mut self, at: usize, is_found: bool) -> Verdict {
+        self.kill(at, Crash::Process);
+        if is_found {
+            let join = self.machines[at].history_flags.join.take();
+            self.wipe(at)?;
+            self.machines[at].history_flags.join = join;
+            self.enable(at, 0);
+        }
+        Ok(())
+    }
+
     pub(super) fn on_decision(
         &mut self,
         at: usize,
-        incarnation: u64,
         decision: Result<Bootstrap, String>,
     ) -> Verdict {
-        let machine = &self.machines[at];
-        if machine.incarnation != incarnation
-            || !matches!(machine.service, Service::Deciding { .. })
-        {
-            return Ok(());
-        }
         let first = match decision {
             Ok(first) => first,
             Err(reason) => {
@@ -282,27 +349,38 @@ impl OperatorWorld {
         let verb = if first.members.is_empty() { "joins" } else { "bootstraps" };
         self.trace.count(verb);
         self.note(Kind::Member(at), format!("m{at} {verb} with ID {:x}", first.member.0));
-        self.close_connections(at);
         self.ledger.decided(&first);
         self.machines[at].id = Some(first.member);
         self.boot(at, Some(first), false)
     }
 
-    /// Starts a stopped member once with `--force-new-cluster`. It refuses if its log does not list it.
+    /// Forces a new cluster on a member while all are stopped. It refuses if its log does not list it.
     pub(super) fn force(&mut self, at: usize) -> Verdict {
-        self.note(Kind::Member(at), format!("m{at} is started with --force-new-cluster"));
-        self.trace.count("forced starts");
         self.begin_incarnation(at);
         self.machines[at].is_enabled = true;
         self.boot(at, None, true)
     }
 
     /// Recovers the replica, and starts the host.
-    fn boot(&mut self, at: usize, first: Option<Bootstrap>, is_forced: bool) -> Verdict {
+    pub(super) fn boot(&mut self, at: usize, first: Option<Bootstrap>, is_forced: bool) -> Verdict {
+        self.close_connections(at);
+        if is_forced {
+            self.note(Kind::Member(at), format!("m{at} forces a new cluster"));
+            self.trace.count("forced starts");
+            self.meetings.forget(at);
+            self.protected = Protected::None;
+        }
         let (flags, now) = (self.flags(at), self.clock.read(self.now));
         let (machine, knobs) = (&mut self.machines[at], &self.swarm.knobs);
         let (id, incarnation) = (machine.id.unwrap_or_default(), machine.incarnation);
         let options = member::options(knobs, id, incarnation, self.chance.bits());
+        let mut settings = arbitration::Settings::default();
+        (settings.record, settings.is_forced) = (machine.record.read(), is_forced);
+        (settings.has_force_flag, settings.overrule) =
+            (machine.history_flags.forces, machine.history_flags.overrule);
+        settings.may_be_wiped =
+            first.is_some() && (flags.rejoins_wiped || flags.requires_all_members);
+        machine.service = Service::Stopped;
         let mut replica = match member::recover(&mut machine.disk, options, (first, is_forced), now)
         {
             Ok(replica) => replica,
@@ -327,8 +405,9 @@ impl OperatorWorld {
         if knobs.has_peer_secret {
             host = host.with_peer_key(procedures::peer_secret());
         }
+        let host = host.with_arbitration(settings, Box::new(machine.record.clone()), now);
         (machine.service, machine.seen) = (Service::Running(Box::new(Process::new(host))), 0);
-        if flags.rejoins_wiped && may_be_learner {
+        if (flags.rejoins_wiped || flags.join.is_some()) && may_be_learner {
             let link = self.calls.link(at, Intent::Rejoin(at));
             machine.node.spawn(move || async move {
                 procedures::promote(&link, &flags, cluster, id).await;

@@ -18,9 +18,11 @@ mod ledger;
 mod link;
 mod machine;
 mod nemesis;
+mod one_store;
 mod operator;
 mod procedures;
 mod process;
+mod splits;
 mod upgrades;
 
 use std::fmt;
@@ -46,6 +48,7 @@ use commands::Run;
 use ledger::Ledger;
 use link::Calls;
 use machine::Machine;
+use one_store::{Meetings, Protected};
 
 /// Up to five members, two machines to move a member to, and one for clones.
 const MACHINES: usize = 8;
@@ -81,11 +84,16 @@ enum Event {
 enum Report {
     /// The first-start decision of a machine, in an incarnation.
     Decided(usize, u64, Result<Bootstrap, String>),
+    /// Whether its `--force-new-cluster` forces anything.
+    Forces(usize, u64, bool),
+    /// Whether it has found the history of its `--join-history`.
+    FoundHistory(usize, u64, bool),
     /// A command has exited.
     Exited(usize, Result<(), String>),
     /// A line of a procedure's log.
     Logged(usize, String),
-    Client(clients::Response),
+    /// A machine has served a request that was sent at this time.
+    Client(usize, u64, clients::Response),
 }
 
 /// The settings that all machines share.
@@ -96,6 +104,10 @@ struct Deployment {
     rejoins_wiped: bool,
     requires_all_members: bool,
     begins_with_previous_version: bool,
+    /// The first member bootstraps alone, and the others are added.
+    grows_from_one: bool,
+    /// The supervisor also restarts a member that exits because it was removed.
+    always_restarts: bool,
 }
 
 /// Some machines, their operator and their clients.
@@ -114,6 +126,8 @@ pub(crate) struct OperatorWorld {
     wanted: Vec<usize>,
     runs: Vec<Run>,
     ledger: Ledger,
+    meetings: Meetings,
+    protected: Protected,
     /// The newest snapshot that a client has saved.
     snapshot: Option<bytes::Bytes>,
     /// The newest incarnation. As in production, it follows the wall clock.
@@ -139,6 +153,8 @@ impl OperatorWorld {
                 rejoins_wiped: aside.per_mille(600),
                 requires_all_members: aside.per_mille(450),
                 begins_with_previous_version: aside.per_mille(300),
+                grows_from_one: aside.per_mille(200),
+                always_restarts: aside.per_mille(600),
             },
             now: 0,
             clock: Clock::new(1_000),
@@ -150,6 +166,8 @@ impl OperatorWorld {
             wanted: (0..swarm.voters).collect(),
             runs: Vec::new(),
             ledger: Ledger::default(),
+            meetings: Meetings::default(),
+            protected: Protected::All,
             snapshot: None,
             incarnation: 0,
             is_finalizing: false,
@@ -200,6 +218,7 @@ impl OperatorWorld {
             Event::Tick => {
                 self.queue.push(self.now + TICK, Event::Tick);
                 self.calls.close_abandoned(&mut self.wires);
+                self.follow_meetings();
                 self.trace.note_network(self.now, &self.wires.network, MACHINES);
             }
             Event::Turn(at, incarnation) => self.on_turn(at, incarnation, time)?,
@@ -257,16 +276,26 @@ impl OperatorWorld {
 
     fn on_report(&mut self, report: Report) -> Verdict {
         match report {
-            Report::Decided(at, incarnation, decision) => {
-                self.on_decision(at, incarnation, decision)
+            Report::Decided(at, incarnation, _)
+            | Report::Forces(at, incarnation, _)
+            | Report::FoundHistory(at, incarnation, _)
+                if !self.machines[at].is_deciding(incarnation) =>
+            {
+                Ok(())
             }
+            Report::Decided(at, _, decision) => self.on_decision(at, decision),
+            Report::Forces(at, _, is_forced) => self.boot(at, None, is_forced),
+            Report::FoundHistory(at, _, is_found) => self.leave_history(at, is_found),
             Report::Exited(run, result) => self.on_exit(run, result),
             Report::Logged(place, line) => {
                 let who = if place == CONSOLE { "quorractl".into() } else { format!("m{place}") };
                 self.trace.record(self.now, &format!("{who} logs: {line}").as_str());
                 Ok(())
             }
-            Report::Client(response) => self.on_response(response),
+            Report::Client(at, sent, response) => {
+                self.check_one_store(at, sent)?;
+                self.on_response(response)
+            }
         }
     }
 

@@ -1,7 +1,11 @@
 //! What the operator does while faults strike. The next action often begins before the last has ended.
 
+use bytes::Bytes;
+use quorra_net::arbitration::RecordStore;
+
 use super::commands::{Command, Naming};
 use super::machine::Listing;
+use super::one_store::Protected;
 use super::{CLONE, Event, MACHINES, MILLISECOND, OperatorWorld, SECOND, procedures};
 use crate::chance::nanos;
 use crate::check::Verdict;
@@ -19,6 +23,8 @@ enum Action {
     ScaleUp,
     ScaleDown,
     Force,
+    LeaveForceFlag,
+    ResetFirst,
     Restore,
     ChangeVersion,
 }
@@ -32,8 +38,14 @@ const ROUTINE: [Action; 6] = [
     Action::ScaleUp,
     Action::ScaleDown,
 ];
-const DRASTIC: [Action; 5] =
-    [Action::WipeMajority, Action::WipeMajority, Action::CopyDisk, Action::Force, Action::Restore];
+const DRASTIC: [Action; 6] = [
+    Action::WipeMajority,
+    Action::WipeMajority,
+    Action::CopyDisk,
+    Action::Force,
+    Action::LeaveForceFlag,
+    Action::Restore,
+];
 
 impl OperatorWorld {
     pub(super) async fn operate(&mut self) -> Verdict {
@@ -45,6 +57,9 @@ impl OperatorWorld {
         actions.truncate(2 + self.chance.index(4));
         if self.deployment.begins_with_previous_version {
             actions.extend([Action::ChangeVersion; 3]);
+        }
+        if self.deployment.grows_from_one {
+            actions.extend([Action::ResetFirst; 2]);
         }
         self.deploy().await?;
         let end = self.now + nanos(self.swarm.trouble);
@@ -70,6 +85,8 @@ impl OperatorWorld {
             Action::ScaleUp => self.scale_up().await,
             Action::ScaleDown => self.scale_down().await,
             Action::Force => self.force_one(victim).await,
+            Action::LeaveForceFlag => self.leave_force_flag(victim).await,
+            Action::ResetFirst => self.reset_first().await,
             Action::Restore => self.restore().await,
             Action::ChangeVersion => self.change_version().await,
         }
@@ -82,6 +99,11 @@ impl OperatorWorld {
 
     /// Starts the initial members. A minority of them may stay down.
     async fn deploy(&mut self) -> Verdict {
+        if self.deployment.grows_from_one {
+            self.machines[0].listing = Listing::Alone;
+            self.enable(0, 0);
+            return self.grow_from(0).await;
+        }
         let count = self.wanted.len();
         let may_wait = !self.deployment.requires_all_members && self.chance.per_mille(400);
         let unstarted = if may_wait { self.chance.index(count / 2 + 1) } else { 0 };
@@ -196,6 +218,8 @@ impl OperatorWorld {
         self.provision(CLONE, self.machines[original].name.clone(), listing)?;
         self.machines[CLONE].disk = self.machines[original].disk.platter();
         self.machines[CLONE].id = Some(id);
+        let record = self.machines[original].record.read();
+        self.machines[CLONE].record.store(&record);
         self.ledger.copied(original, CLONE);
         self.pause(3 * SECOND).await?;
         self.enable(CLONE, 0);
@@ -250,15 +274,13 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Forces a new cluster while the others are stopped, and later starts them with their old data.
-    async fn force_one(&mut self, at: usize) -> Verdict {
-        if self.ledger.writes_held(at) == 0 {
-            return Ok(());
-        }
-        (0..MACHINES).for_each(|at| self.disable(at));
-        self.force(at)?;
-        self.pause(4 * SECOND).await?;
-        self.wanted.clone().into_iter().for_each(|at| self.enable(at, 2 * SECOND));
+    /// Fills an empty directory, in a restore that began at this time.
+    pub(super) fn restore_onto(&mut self, at: usize, file: Bytes, began: u64) -> Verdict {
+        self.note(Kind::Member(at), format!("m{at} is restored from a snapshot"));
+        let first = procedures::initial_member(&self.flags(at));
+        let (_, state) = restore::onto(&mut self.machines[at].disk, file, &first)?;
+        (self.machines[at].id, self.protected) = (Some(first.member), Protected::None);
+        self.ledger.restored(at, began, &state);
         Ok(())
     }
 
@@ -276,12 +298,8 @@ impl OperatorWorld {
         machines[..missed].iter().for_each(|at| self.enable(*at, 4 * SECOND));
         for at in machines.into_iter().skip(missed) {
             self.wipe(at)?;
-            self.note(Kind::Member(at), format!("m{at} is restored from a snapshot"));
             self.machines[at].listing = Listing::Wanted;
-            let first = procedures::initial_member(&self.flags(at));
-            let (_, state) = restore::onto(&mut self.machines[at].disk, file.clone(), &first)?;
-            self.machines[at].id = Some(first.member);
-            self.ledger.restored(at, began, &state);
+            self.restore_onto(at, file.clone(), began)?;
             self.enable(at, SECOND);
             let longest = self.chance.pick(&[100 * MILLISECOND, 5 * SECOND]);
             self.pause(longest).await?;

@@ -99,17 +99,27 @@ pub(super) fn initial_member(flags: &Flags) -> Bootstrap {
 pub(super) fn answer_while_deciding(flags: &Flags) -> Option<String> {
     let Bootstrap { cluster, member, .. } = initial_member(flags);
     let listens = flags.rejoins_wiped || flags.requires_all_members;
-    (listens && !flags.is_existing).then(|| procedures::empty_answer(cluster, member))
+    (listens && !flags.is_existing && flags.join.is_none())
+        .then(|| procedures::empty_answer(cluster, member))
 }
 
 pub(super) async fn first_start(link: &Link, flags: &Flags) -> Result<Bootstrap, String> {
     let newcomer = newcomer(flags);
-    let first = procedures::first_start(link, &newcomer, |running| newcomer.identify(running));
-    first.await.map_err(|error| error.to_string())
+    let first = match flags.join.clone() {
+        Some((id, url)) => procedures::join_history(link, &newcomer, id, &[url]).await,
+        None => {
+            procedures::first_start(link, &newcomer, |running| newcomer.identify(running)).await
+        }
+    };
+    first.map_err(|error| error.to_string())
 }
 
 pub(super) async fn promote(link: &Link, flags: &Flags, cluster: ClusterId, id: MemberId) {
-    procedures::promote(link, &newcomer(flags), cluster, id).await;
+    let newcomer = match flags.join.clone() {
+        Some((history, url)) => newcomer(flags).rejoining(link, history, &[url]).await,
+        None => newcomer(flags),
+    };
+    procedures::promote(link, &newcomer, cluster, id).await;
 }
 
 /// Runs a command of `quorractl`.

@@ -126,6 +126,7 @@ impl OperatorWorld {
             .record(self.now, &Step::Shows { seat: at, term, leads, commit, applied, hash: 0 });
         let level = replica.state().level();
         self.ledger.observe(self.now, at, replica.state(), &mut machine.seen)?;
+        self.check_right_side(at)?;
         self.check_level(at, level)
     }
 
@@ -160,6 +161,7 @@ impl OperatorWorld {
                 self.trace.record(self.now, &Step::Notice { seat: at, notice });
             }
             Action::Log(_, line) => {
+                self.read_log(at, &line);
                 self.trace.record(self.now, &Traffic::Logged { seat: at, line: &line });
             }
             Action::Event(event) => {
@@ -206,7 +208,9 @@ impl OperatorWorld {
             StopReason::Disk(..) => false,
             _ => self.ledger.has_split,
         };
-        self.machines[at].is_enabled &= reason != StopReason::Removed;
+        if reason == StopReason::Removed {
+            self.machines[at].is_enabled &= self.deployment.always_restarts && self.is_troubled;
+        }
         self.kill(at, Crash::Process);
         Rule::Recovers.require(has_cause, || format!("m{at} exits without a cause: {reason:?}"))
     }
