@@ -35,7 +35,7 @@ impl Host {
         self.update_standing(now);
         match settings.join {
             Some(history) if settings.record.awaits_confirmation => {
-                self.links.confirm_history(now.monotonic, history)
+                self.links.confirm_history(now.monotonic, history);
             }
             Some(_) if self.replica.standing().is_restored() && !self.links.has_history() => {
                 let line = "--join-history is ignored, because it was already set at the first start after \

@@ -435,7 +435,7 @@ impl Links {
                     self.greet(now, connection, frame.content, mark)?;
                 }
                 (Role::Outgoing(..), Kind::Control) => {
-                    self.read_announcement(connection, &frame)?
+                    self.read_announcement(connection, &frame)?;
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
                     self.welcomed(now, id, lane, connection, &Signed::get(&frame)?)?;

@@ -116,7 +116,7 @@ impl OperatorWorld {
         let replica = |at: usize| self.machines[at].replica().filter(|it| it.has_joined());
         let is_in_reach = self.wires.network.is_whole(one, other);
         if !(is_in_reach
-            && replica(one).and(replica(other)).is_some()
+            && replica(one).zip(replica(other)).is_some()
             && self.ledger.are_split(one, other))
         {
             return Promise::Nothing;

@@ -69,7 +69,7 @@ impl Shape {
                 let answer = answers.and_then(|all| all.get(position));
                 match operation {
                     Some(nested) => {
-                        nested.list_skipped(answer, outermost_ran || answers.is_some(), skipped)
+                        nested.list_skipped(answer, outermost_ran || answers.is_some(), skipped);
                     }
                     None => skipped.push(outermost_ran && answers.is_none()),
                 }
