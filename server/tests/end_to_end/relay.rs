@@ -76,7 +76,7 @@ pub(crate) fn intercepting_each(
             scope.spawn(|| {
                 pass(&server, &client, &|it| {
                     *responds.lock().expect("no thread panics") || !has_headers(it)
-                })
+                });
             });
             pass(&client, &server, &|bytes| {
                 let is_marked = memchr::memmem::find(bytes, marker.as_bytes()).is_some();
