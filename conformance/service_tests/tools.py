@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from harness import TARGET
+from harness import ROOT, TARGET
 
 HOME = TARGET.resolve() / "consumers"
 ETCD_VERSION = "v3.7.4"
@@ -54,6 +54,10 @@ def _go_build(name: str, source: str) -> Path:
 
 def resolver() -> Path:
     return _go_build("resolver", str(Path(__file__).with_name("resolver.go")))
+
+
+def counters() -> Path:
+    return _go_build("counters", str(ROOT / "conformance/clients/counters.go"))
 
 
 def etcdutl() -> Path:
