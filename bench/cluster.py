@@ -92,12 +92,12 @@ class Cluster:
             process.kill()
             process.wait()
 
-    def request(self, method: str, port: int = FIRST_PORT, **fields: object) -> Any:
+    def request(self, method: str, port: int = FIRST_PORT, timeout: float = PATIENCE_SECONDS, **fields: object) -> Any:
         """Calls the JSON gateway."""
         connection = (
-            http.client.HTTPSConnection("127.0.0.1", port, timeout=PATIENCE_SECONDS, context=self.tls)
+            http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout, context=self.tls)
             if self.tls
-            else http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_SECONDS)
+            else http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
         )
         with contextlib.closing(connection):
             connection.request("POST", f"/v3/{method}", json.dumps(fields))

@@ -7,9 +7,10 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
+import leader_failure
 from cluster import FIRST_PORT, PATIENCE_SECONDS, BenchmarkError, Cluster, running
 
 Figures = dict[str, float]
@@ -31,6 +32,8 @@ class Bench:
     rows: tuple[str, ...] = ()
     # Whether a restart takes longer late in the cycle of snapshots.
     has_cycle: bool = False
+    # Collects the puts of the failover loads, for their plot.
+    traces: leader_failure.Traces = field(default_factory=dict)
 
     def wants(self, label: str) -> bool:
         return not self.rows or label in self.rows
@@ -198,6 +201,15 @@ def members(bench: Bench) -> Rows:
         yield str(count), bench.on_new_cluster("put", members=count, connections=15)
 
 
+def failover(bench: Bench) -> Rows:
+    for label, fault in leader_failure.FAULTS.items():
+        if bench.wants(label):
+            with running(bench.server, members=3) as cluster:
+                puts = leader_failure.measure(cluster, fault, bench.scale)
+            bench.traces.setdefault(label, []).append(puts)
+            yield label, leader_failure.figures(puts)
+
+
 def beside_floods(bench: Bench, limit: int | None) -> Rows:
     """The quiet client connects by a Unix socket, so that it does not share the flood's identity."""
     count = bench.scaled(50_000)
@@ -240,5 +252,6 @@ OWN_SECTIONS = {"machine": "no server", "limited": "Quorra", "audit": "Quorra"}
 SECTIONS: dict[str, Callable[[Bench], Rows]] = {
     section.__name__: section
     for section in (
-        machine, requests, kubernetes, large, keys, values, connections, watchers, members, floods, limited, audit)
+        machine, requests, kubernetes, large, keys, values, connections, watchers, members, failover, floods, limited,
+        audit)
 }

@@ -18,7 +18,8 @@ COLORS = {"etcd": "#d55e00", "Quorra": "#0072b2"}
 HEADINGS = {
     "rate": "Requests/s", "cpu": "CPU per request, µs", "p99": "p99 latency, ms", "worst": "Worst latency, ms",
     "memory": "Memory, MB", "disk": "Disk, MB", "fill": "Loading, s", "restart": "Restart, s",
-    "worst_restart": "Worst restart, s",
+    "worst_restart": "Worst restart, s", "gap": "Longest gap between writes, ms", "failed": "Failed requests",
+    "slowest": "Slowest write, ms",
 }
 
 
@@ -39,6 +40,7 @@ LAYOUTS = {
     "connections": Layout("Connections", ("rate", "cpu", "p99", "memory"), has_plot=True),
     "watchers": Layout("Watchers", has_plot=True),
     "members": Layout("Members", has_plot=True),
+    "failover": Layout("Failure", ("gap", "failed", "slowest")),
     "floods": Layout("Flood", ("p99", "worst")),
     "limited": Layout("Limited flood", ("p99", "worst")),
     "audit": Layout("Request, audit level"),
