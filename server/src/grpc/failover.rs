@@ -1,26 +1,28 @@
 //! A client that fails over between the members of a cluster, for `quorractl` and `--rejoin-wiped`.
 //!
 //! As in etcd's own client: an endpoint that cannot be reached is passed over, and all are tried
-//! again until the command's time is over. What only reads goes on to the next endpoint whenever
-//! one is unavailable; what writes only if nothing was sent, so that nothing is done twice.
+//! again until the command's time is over. [`policy`] decides which requests go to another endpoint.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorra_net::grpc::{Code, Status};
-use quorra_net::proto::{AuthenticateRequest, AuthenticateResponse};
+use quorra_net::proto::{
+    AuthenticateRequest, AuthenticateResponse, MemberListRequest, MemberListResponse,
+};
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 
+use super::policy::{self, Attempt, Cause, Kind, PAUSE};
 use super::{Call, Connection, Dialer, Endpoint};
 use crate::client::{ClientError, reason};
 
-/// How often a call is repeated that no endpoint is able to serve, and after which pause.
+/// How often a call is repeated that no endpoint is able to serve.
 const ATTEMPTS_MAX: usize = 100;
-const PAUSE: Duration = Duration::from_millis(25);
 /// How often one call logs in again. Users may change between a login and the call.
 const LOGINS_MAX: usize = 3;
 const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
@@ -85,15 +87,6 @@ impl fmt::Display for CallError {
     }
 }
 
-/// Whether a call may be repeated that a server may have seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// It changes nothing.
-    Read,
-    /// It would be done twice.
-    Write,
-}
-
 /// The endpoints, and how they are asked. Clones share their connections.
 #[derive(Clone)]
 pub struct Failover {
@@ -126,6 +119,8 @@ struct Contact {
     connections: Mutex<Vec<Option<Connection>>>,
     /// The endpoint to ask first.
     pinned: AtomicUsize,
+    /// The endpoint that last served a probe or a write, and when.
+    confirmed: Mutex<Option<(usize, Instant)>>,
     /// See [`Failover::stop_reconnecting`].
     is_final: AtomicBool,
     /// Why the last endpoint gave no answer.
@@ -142,6 +137,14 @@ enum Silence {
     Unreached(ClientError),
     /// It was asked, and says so or went away.
     Refused(Status),
+}
+
+/// The failed attempts of one call.
+#[derive(Default)]
+struct Failures {
+    refusals: usize,
+    /// The TLS errors, by endpoint. They say more than a member that is down.
+    distrust: BTreeMap<usize, String>,
 }
 
 impl Failover {
@@ -199,7 +202,7 @@ impl Failover {
         match answer.await {
             Ok(answer) => *lock(&self.state.token) = Some(answer.token),
             // As in etcdctl: where nobody must log in, nobody has to.
-            Err(error) if error.says("etcdserver: authentication is not enabled") => {
+            Err(CallError::Refused(status)) if Cause::of(&status) == Cause::AuthDisabled => {
                 *lock(&self.state.token) = None;
             }
             Err(error) => return Err(error),
@@ -266,7 +269,7 @@ impl Failover {
         method: &str,
         request: &impl Message,
     ) -> Result<A, CallError> {
-        self.answer(0, method, request).await.map_err(|silence| match silence {
+        self.answer(0, method, request, &[]).await.map_err(|silence| match silence {
             Silence::Refused(status) => CallError::Refused(status),
             Silence::Unreached(error) if reason::is_distrust(&error) => {
                 CallError::Distrust(reason::describe(&error))
@@ -288,55 +291,130 @@ impl Failover {
             let text = format!("trying to send message larger than max ({length} vs. {longest})");
             return Err(CallError::Refused(Status::new(Code::ResourceExhausted, text)));
         }
-        let mut attempts = 0;
+        match kind {
+            Kind::Read => self.read(method, request, &[], policy::READ_DELAY).await,
+            Kind::Write => self.write(method, request).await,
+        }
+    }
+
+    async fn read<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        metadata: &[(&'static str, String)],
+        delay: Duration,
+    ) -> Result<A, CallError> {
+        let failures = &Mutex::new(Failures::default());
+        let attempt = |at: usize| async move {
+            let error = match self.answer(at, method, request, metadata).await {
+                Ok(response) => return Attempt::Done(Ok(response)),
+                Err(silence) => self.record(at, silence, Kind::Read, &mut lock(failures)).err(),
+            };
+            error.map_or(Attempt::Retry, |error| Attempt::Done(Err(error)))
+        };
+        // A short time limit must still leave time for the other endpoints.
+        let delay = delay.min(self.settings.command_timeout / 5).max(PAUSE);
+        let first = policy::race(self.order(), delay, attempt).await;
+        let (at, result) = first.ok_or_else(|| self.deadline())?;
+        self.state.pinned.store(at, Ordering::Relaxed);
+        result
+    }
+
+    async fn write<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A, CallError> {
+        let mut failures = Failures::default();
         loop {
-            let mut distrust = Vec::new();
-            for at in self.order() {
-                match self.answer(at, method, request).await {
-                    Ok(answer) => {
-                        self.state.pinned.store(at, Ordering::Relaxed);
-                        return Ok(answer);
-                    }
-                    Err(Silence::Refused(status))
-                        if status.code == Code::Unavailable
-                            && kind == Kind::Read
-                            && attempts < ATTEMPTS_MAX =>
-                    {
-                        attempts += 1;
-                        self.note(at, &status.message);
-                    }
-                    Err(Silence::Refused(status)) => return Err(CallError::Refused(status)),
-                    Err(Silence::Unreached(error)) => {
-                        self.note_unreached(at, &error, &mut distrust);
-                    }
+            self.select().await;
+            let at = self.pinned();
+            match self.answer(at, method, request, &[]).await {
+                Ok(response) => {
+                    self.confirm(at);
+                    return Ok(response);
+                }
+                Err(silence) => self.record(at, silence, Kind::Write, &mut failures)?,
+            }
+            self.pass_over(at);
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// If there are several endpoints, pins one that reaches a quorum. Returns whether it has.
+    pub async fn select(&self) -> bool {
+        if self.endpoints.len() < 2 {
+            return false;
+        }
+        let confirmed = lock(&self.state.confirmed).filter(|(at, _)| *at == self.pinned());
+        if confirmed.is_some_and(|(_, when)| when.elapsed() < policy::CONFIRMATION_TIME) {
+            return true;
+        }
+        let method = "etcdserverpb.Cluster/MemberList";
+        let request = MemberListRequest { linearizable: true };
+        let metadata = [("hasleader", "true".to_owned())];
+        let probe =
+            self.read::<MemberListResponse>(method, &request, &metadata, policy::PROBE_DELAY);
+        let limit = policy::SELECTION_TIME.min(self.settings.command_timeout / 5 * 3);
+        match self.within(limit, probe).await {
+            Ok(_) => {
+                self.confirm(self.pinned());
+                true
+            }
+            // The member has a leader, but wants a new token, for example.
+            Err(CallError::Refused(status)) => !Kind::Read.may_fail_over(&status),
+            Err(_) => false,
+        }
+    }
+
+    fn confirm(&self, at: usize) {
+        *lock(&self.state.confirmed) = Some((at, Instant::now()));
+    }
+
+    /// Records a failed attempt. Returns an error if the call must end with it.
+    fn record(
+        &self,
+        at: usize,
+        silence: Silence,
+        kind: Kind,
+        failures: &mut Failures,
+    ) -> Result<(), CallError> {
+        match silence {
+            Silence::Refused(status) => {
+                let cause = Cause::of(&status);
+                // A leader is awaited for as long as an endpoint that is down.
+                failures.refusals += usize::from(cause != Cause::NoLeader);
+                let is_futile = failures.refusals > ATTEMPTS_MAX
+                    || cause == Cause::Learner && self.endpoints.len() == 1;
+                if is_futile || !kind.may_fail_over(&status) {
+                    return Err(CallError::Refused(status));
+                }
+                self.note(at, &status.message);
+            }
+            Silence::Unreached(error) if reason::is_distrust(&error) => {
+                let text = reason::describe(&error);
+                self.note(at, &text);
+                failures.distrust.insert(at, text);
+                // If TLS fails with most endpoints, the client's settings are wrong.
+                if failures.distrust.len() > self.endpoints.len() / 2
+                    && let Some((_, first)) = failures.distrust.pop_first()
+                {
+                    return Err(CallError::Distrust(first));
                 }
             }
-            self.end_round(distrust).await?;
+            Silence::Unreached(error) => {
+                failures.distrust.remove(&at);
+                if failures.distrust.is_empty() {
+                    self.note(at, &reason::describe(&error));
+                }
+            }
         }
-    }
-
-    /// `distrust` collects the TLS errors of one round. They say more than a member that is down.
-    fn note_unreached(&self, at: usize, error: &ClientError, distrust: &mut Vec<String>) {
-        let text = reason::describe(error);
-        if distrust.is_empty() {
-            self.note(at, &text);
-        }
-        distrust.extend(reason::is_distrust(error).then_some(text));
-    }
-
-    /// Pauses after no endpoint has served a call. If TLS fails with most, the client's settings are wrong.
-    async fn end_round(&self, mut distrust: Vec<String>) -> Result<(), CallError> {
-        if distrust.len() > self.endpoints.len() / 2 {
-            return Err(CallError::Distrust(distrust.swap_remove(0)));
-        }
-        sleep(PAUSE).await;
         Ok(())
     }
 
     /// The places of the endpoints, the one first that answered last.
-    fn order(&self) -> impl Iterator<Item = usize> {
-        let (first, count) = (self.pinned(), self.endpoints.len());
-        (first..first + count).map(move |at| at % count)
+    fn order(&self) -> VecDeque<usize> {
+        policy::order(self.pinned(), self.endpoints.len())
     }
 
     fn note(&self, at: usize, reason: &str) {
@@ -348,8 +426,9 @@ impl Failover {
         at: usize,
         method: &str,
         request: &impl Message,
+        metadata: &[(&'static str, String)],
     ) -> Result<A, Silence> {
-        let mut call = self.begin(at, method, &[]).await?;
+        let mut call = self.begin(at, method, metadata).await?;
         // An error here is told again, and better, by the answer.
         let _over = call.send(request, true);
         call.only().await.map_err(Silence::Refused)
@@ -398,6 +477,7 @@ impl Failover {
         method: &str,
         metadata: &[(&'static str, String)],
     ) -> Result<Call, CallError> {
+        self.select().await;
         let (at, call) = self.pinned_stream(method, metadata).await?;
         self.pass_over(at);
         Ok(call)
@@ -414,14 +494,15 @@ impl Failover {
         let _has_moved = self.state.pinned.compare_exchange(at, next, order, order);
     }
 
-    /// Like [`Self::stream`], but its endpoint is still asked first. Also returns that one's place.
+    /// Like [`Self::stream`], but without a probe, and its endpoint is still asked first.
+    /// Also returns that one's place.
     pub async fn pinned_stream(
         &self,
         method: &str,
         metadata: &[(&'static str, String)],
     ) -> Result<(usize, Call), CallError> {
         loop {
-            let mut distrust = Vec::new();
+            let mut failures = Failures::default();
             for at in self.order() {
                 match self.begin(at, method, metadata).await {
                     Ok(call) => {
@@ -432,12 +513,10 @@ impl Failover {
                         return Err(CallError::Refused(status));
                     }
                     Err(Silence::Refused(status)) => self.note(at, &status.message),
-                    Err(Silence::Unreached(error)) => {
-                        self.note_unreached(at, &error, &mut distrust);
-                    }
+                    Err(unreached) => self.record(at, unreached, Kind::Read, &mut failures)?,
                 }
             }
-            self.end_round(distrust).await?;
+            sleep(PAUSE).await;
         }
     }
 }

@@ -9,8 +9,10 @@ mod call;
 mod connection;
 mod endpoint;
 mod failover;
+pub mod policy;
 
 pub use call::Call;
 pub use connection::{Connection, Dialer};
 pub use endpoint::Endpoint;
-pub use failover::{CallError, Failover, Kind, Settings, wait};
+pub use failover::{CallError, Failover, Settings, wait};
+pub use policy::Kind;

@@ -18,6 +18,7 @@ mod debug_bundle;
 mod dev;
 mod discovery;
 mod dns;
+mod endpoint_failover;
 mod etcdctl;
 mod front_door;
 mod health;

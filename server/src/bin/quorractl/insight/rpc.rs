@@ -94,6 +94,11 @@ impl Rpc {
             }
             "kv/range" => call!("etcdserverpb.KV/Range", proto::RangeRequest, proto::RangeResponse),
             "kv/txn" => call!("etcdserverpb.KV/Txn", proto::TxnRequest, proto::TxnResponse),
+            "cluster/member/list" => call!(
+                "etcdserverpb.Cluster/MemberList",
+                proto::MemberListRequest,
+                proto::MemberListResponse
+            ),
             "auth/authenticate" => call!(
                 "etcdserverpb.Auth/Authenticate",
                 proto::AuthenticateRequest,
@@ -111,7 +116,7 @@ impl Rpc {
         time: Duration,
     ) -> Result<Value, Miss> {
         let request: Q = json::read(body.as_bytes())
-            .map_err(|reason| Miss::Refused(Code::InvalidArgument, reason))?;
+            .map_err(|reason| Miss::Refused(Status::new(Code::InvalidArgument, reason)))?;
         let connection = match self.connections.remove(&endpoint.text) {
             Some(kept) => kept,
             None => Connection::open(&endpoint.url, &self.dialer)
@@ -134,11 +139,11 @@ impl Rpc {
 
 fn miss(Status { code, message }: Status) -> Miss {
     match code {
-        _ if message.starts_with("etcdserver: ") => Miss::Refused(code, message.into()),
+        _ if message.starts_with("etcdserver: ") => Miss::Refused(Status { code, message }),
         Code::Unimplemented => Miss::Unserved,
         // A listener for HTTP alone.
         Code::Unknown if message.ends_with("404 Not Found") => Miss::Unserved,
         Code::Unavailable | Code::Canceled => Miss::Broken(message.into()),
-        _ => Miss::Refused(code, message.into()),
+        _ => Miss::Refused(Status { code, message }),
     }
 }

@@ -1,4 +1,4 @@
-//! Where the answers come from: the first endpoint that answers. It is asked over gRPC, and by its
+//! Where the answers come from: the endpoint that [`policy`] selects. It is asked over gRPC, and by its
 //! gateway where that does not get through: behind a proxy, or on a member of an earlier build.
 
 use std::io::Write;
@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorra::client::{Client, ClientError, Limits, Request};
-use quorra::grpc::CallError;
+use quorra::grpc::policy::{self, Attempt, Cause};
+use quorra::grpc::{CallError, Kind, wait};
 use quorra_net::grpc::{Code, Status};
 use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::rpc::Rpc;
 use super::{ERROR, UNREACHABLE};
@@ -21,12 +24,11 @@ use crate::{connect, password};
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 pub(super) const CONNECT_TIME: Duration = Duration::from_secs(2);
 const ANSWER_TIME: Duration = Duration::from_secs(5);
-/// The only call that changes something.
-const WRITE: &str = "kv/txn";
+/// The calls that change something.
+const WRITES: [&str; 3] = ["kv/txn", "quorra/limit/set", "quorra/limit/delete"];
+const PROBE: &str = "cluster/member/list";
 const LOGIN_INTERVAL: Duration = Duration::from_secs(30);
 const LOGIN: &str = "auth/authenticate";
-/// What a login ends with that has found no majority.
-const LEADERLESS: [&str; 3] = ["request timed out", "no leader", "leader changed"];
 /// What is said of a call for which a password is not enough.
 pub(super) const NO_TOKEN: &str = "this request needs an auth token, which only a cluster with a leader can issue: run quorractl doctor";
 
@@ -38,6 +40,10 @@ pub(super) struct Source {
     endpoints: Vec<Endpoint>,
     /// Who answered last.
     at: usize,
+    /// The next read is preceded by a probe, because a member that is cut off would serve stale data.
+    needs_probe: bool,
+    /// When the endpoint `at` last served a probe or a write.
+    confirmed: Option<Instant>,
     /// The name and password with which an ended token is replaced.
     user: Option<(String, String)>,
     last_login: Instant,
@@ -56,7 +62,22 @@ pub(super) enum Miss {
     /// It does not know the call.
     Unserved,
     /// In its own words.
-    Refused(Code, String),
+    Refused(Status),
+}
+
+impl Miss {
+    fn may_fail_over(&self, kind: Kind) -> bool {
+        match self {
+            Self::Unreached(_) => true,
+            Self::Silent(_) | Self::Broken(_) => kind == Kind::Read,
+            Self::Unserved => false,
+            Self::Refused(status) => kind.may_fail_over(status),
+        }
+    }
+}
+
+fn kind_of(path: &str) -> Kind {
+    if WRITES.contains(&path) { Kind::Write } else { Kind::Read }
 }
 
 /// A failed call, for a caller that decides by its cause.
@@ -87,6 +108,8 @@ impl Source {
             rpc,
             endpoints,
             at: 0,
+            needs_probe: true,
+            confirmed: None,
             user: None,
             last_login: Instant::now(),
             lacks_token: false,
@@ -128,23 +151,64 @@ impl Source {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         (self.lacks_token, self.last_login) = (false, Instant::now());
         let login = json!({ "name": name, "password": password });
-        match self.call(LOGIN, &login) {
-            Ok(answer) => {
-                self.authorize(answer["token"].as_str().unwrap_or_default().to_owned());
-                Ok(())
+        match self.race(LOGIN, &login, policy::READ_DELAY, CONNECT_TIME + ANSWER_TIME) {
+            Some(Ok(response)) => {
+                self.authorize(text(&response["token"]).to_owned());
+                return Ok(());
             }
-            Err(failure) => {
-                let says = |words| failure.message.contains(words);
-                // Without a leader a member checks the password itself, and tells how the cluster is.
-                self.lacks_token = failure.code == UNREACHABLE || LEADERLESS.into_iter().any(says);
-                // Or he may be one of v2's users, who guard their keys in `top`.
-                if !self.lacks_token && !says("authentication is not enabled") {
-                    return Err(failure);
-                }
-                self.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
-                Ok(())
-            }
+            // It may be a v2 user, which `top` needs for v2 keys.
+            Some(Err(Miss::Refused(status))) if Cause::of(&status) == Cause::AuthDisabled => {}
+            Some(Err(miss)) => return Err(self.failure(miss).failure),
+            // Without a leader a member checks the password itself, and tells how the cluster is.
+            None => self.lacks_token = true,
         }
+        self.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
+        Ok(())
+    }
+
+    /// Moves to the endpoint that serves this read first. `None` if none does within `limit`.
+    fn race(
+        &mut self,
+        path: &'static str,
+        body: &Value,
+        delay: Duration,
+        limit: Duration,
+    ) -> Option<Result<Value, Miss>> {
+        let attempt = |at: usize| {
+            let (mut source, body) = (self.apart(), body.to_string());
+            // The gateway's client blocks.
+            let response = spawn_blocking(move || source.ask(at, path, &body, ANSWER_TIME));
+            async move {
+                match response.await.expect("a request does not panic") {
+                    Err(Miss::Refused(status)) if Cause::of(&status) == Cause::LeaderChanged => {
+                        Attempt::Retry
+                    }
+                    Err(miss) if miss.may_fail_over(Kind::Read) => Attempt::GiveUp,
+                    result => Attempt::Done(result),
+                }
+            }
+        };
+        let race = policy::race(policy::order(self.at, self.endpoints.len()), delay, attempt);
+        let (at, result) = wait(async { timeout(limit, race).await }).ok()??;
+        (self.at, self.confirmed) = (at, None);
+        Some(result)
+    }
+
+    /// Moves to an endpoint that reaches a quorum, if there is one and a probe is due.
+    fn select(&mut self, kind: Kind) {
+        let is_confirmed =
+            self.confirmed.is_some_and(|it| it.elapsed() < policy::CONFIRMATION_TIME);
+        let is_due = std::mem::take(&mut self.needs_probe) || kind == Kind::Write && !is_confirmed;
+        if is_due && self.endpoints.len() > 1 && !self.lacks_token {
+            let request = json!({ "linearizable": true });
+            let result = self.race(PROBE, &request, policy::PROBE_DELAY, policy::SELECTION_TIME);
+            self.confirmed = matches!(result, Some(Ok(_))).then(Instant::now);
+        }
+    }
+
+    /// Moves to the next endpoint.
+    pub(super) fn pass_over(&mut self) {
+        (self.at, self.confirmed) = ((self.at + 1) % self.endpoints.len(), None);
     }
 
     fn authorize(&mut self, authorization: String) {
@@ -164,6 +228,8 @@ impl Source {
             rpc,
             endpoints,
             at: 0,
+            needs_probe: false,
+            confirmed: None,
             user: self.user.clone(),
             ..*self
         }
@@ -201,53 +267,53 @@ impl Source {
         time: Duration,
     ) -> Result<Value, CallFailure> {
         let (mut reasons, body) = (String::new(), body.to_string());
-        let first = self.at;
-        for turn in 0..self.endpoints.len() {
-            let at = (first + turn) % self.endpoints.len();
-            let mut outcome = self.ask(at, path, &body, time);
-            let is_rejected =
-                matches!(&outcome, Err(Miss::Refused(_, it)) if CallError::calls_for_login(it));
-            if is_rejected && path != LOGIN && self.is_login_due() {
+        let (kind, mut refusal) = (kind_of(path), None);
+        for _ in 0..self.endpoints.len() {
+            self.select(kind);
+            let mut outcome = self.ask(self.at, path, &body, time);
+            let is_rejected = matches!(&outcome, Err(Miss::Refused(it)) if CallError::calls_for_login(&it.message));
+            if is_rejected && self.is_login_due() {
                 self.authenticate().map_err(|failure| CallFailure { code: None, failure })?;
-                outcome = self.ask(at, path, &body, time);
+                outcome = self.ask(self.at, path, &body, time);
             }
-            let endpoint = &self.endpoints[at];
-            let code = if let Err(Miss::Refused(code, _)) = outcome { Some(code) } else { None };
-            let text = match outcome {
-                Ok(told) => {
-                    self.at = at;
-                    return Ok(told);
+            match outcome {
+                Ok(response) => {
+                    if kind == Kind::Write {
+                        self.confirmed = Some(Instant::now());
+                    }
+                    return Ok(response);
                 }
-                Err(Miss::Unserved) => {
-                    format!("{endpoint} is not a Quorra member, or its JSON gateway is disabled")
-                }
-                Err(Miss::Refused(_, reason)) if reason.ends_with("user name is empty") => {
-                    format!("{reason}: add --user NAME")
-                }
-                Err(Miss::Refused(_, reason))
-                    if self.lacks_token && reason.ends_with("invalid auth token") =>
-                {
-                    NO_TOKEN.to_owned()
-                }
-                Err(Miss::Refused(_, reason)) => reason,
-                // Whoever writes twice may not know what he has done.
-                Err(Miss::Silent(reason) | Miss::Broken(reason)) if path == WRITE => {
-                    format!(
-                        "{endpoint} did not respond ({reason}), so the write may have been applied"
-                    )
-                }
+                Err(miss) if !miss.may_fail_over(kind) => return Err(self.failure(miss)),
                 Err(Miss::Unreached(reason) | Miss::Silent(reason) | Miss::Broken(reason)) => {
-                    reasons += &format!("{endpoint}: {reason}\n");
-                    continue;
+                    reasons += &format!("{}: {reason}\n", self.endpoints[self.at]);
                 }
-            };
-            self.at = at;
-            return Err(CallFailure {
-                code,
-                failure: Failure::new(ERROR, format!("Error: {text}")),
-            });
+                Err(miss) => refusal = Some(self.failure(miss)),
+            }
+            self.pass_over();
         }
-        Err(CallFailure { code: None, failure: nobody_answers(&reasons) })
+        Err(refusal
+            .unwrap_or_else(|| CallFailure { code: None, failure: nobody_answers(&reasons) }))
+    }
+
+    /// The error of a call that ends at the current endpoint.
+    fn failure(&self, miss: Miss) -> CallFailure {
+        let endpoint = &self.endpoints[self.at];
+        let code = if let Miss::Refused(status) = &miss { Some(status.code) } else { None };
+        let text = match miss {
+            Miss::Unserved => {
+                format!("{endpoint} is not a Quorra member, or its JSON gateway is disabled")
+            }
+            Miss::Refused(status) => match Cause::of(&status) {
+                Cause::NoUser => format!("{}: add --user NAME", status.message),
+                Cause::InvalidToken if self.lacks_token => NO_TOKEN.to_owned(),
+                _ => status.message.into_owned(),
+            },
+            Miss::Unreached(reason) => format!("{endpoint}: {reason}"),
+            Miss::Silent(reason) | Miss::Broken(reason) => {
+                format!("{endpoint} did not respond ({reason}), so the write may have been applied")
+            }
+        };
+        CallFailure { code, failure: Failure::new(ERROR, format!("Error: {text}")) }
     }
 
     fn ask(&mut self, at: usize, path: &str, body: &str, time: Duration) -> Result<Value, Miss> {
@@ -257,7 +323,7 @@ impl Source {
         };
         match rpc.call(endpoint, path, body, time) {
             Err(Miss::Unserved) => self.ask_gateway(at, path, body, time),
-            Err(Miss::Broken(_)) if path != WRITE => {
+            Err(Miss::Broken(_)) if kind_of(path) == Kind::Read => {
                 let again = rpc.call(endpoint, path, body, time);
                 if !matches!(again, Err(Miss::Broken(_))) {
                     return again;
@@ -288,13 +354,15 @@ impl Source {
         let code = match Status::read(told["code"].to_string().as_bytes(), b"") {
             // A proxy refuses a large request with this status, and a member with this code.
             _ if answer.status == 413 => Code::InvalidArgument,
+            // A proxy cannot reach its member.
+            _ if matches!(answer.status, 502..=504) && told["code"].is_null() => Code::Unavailable,
             status => status.err().map_or(Code::Unknown, |status| status.code),
         };
         match (answer.status, told["message"].as_str().or_else(|| told["error"].as_str())) {
             (200, _) if told.is_object() => Ok(told),
             (404, _) if path.contains("/quorra/") => Err(Miss::Unserved),
-            (_, Some(reason)) => Err(Miss::Refused(code, reason.to_owned())),
-            (_, None) => Err(Miss::Refused(code, answer.text().trim().to_owned())),
+            (_, Some(reason)) => Err(Miss::Refused(Status::new(code, reason.to_owned()))),
+            (_, None) => Err(Miss::Refused(Status::new(code, answer.text().trim().to_owned()))),
         }
     }
 }

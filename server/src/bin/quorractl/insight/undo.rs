@@ -257,6 +257,7 @@ fn look(source: &mut Source, call: &str, asked: &Value, present: i64) -> Result<
             let text = "Error: this member has too much replication lag: use another endpoint";
             return Err(Failure::new(ERROR, text));
         }
+        source.pass_over();
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -10,7 +10,7 @@ use prost::Message;
 use quorra::tls::{ClientTls, ClientTlsOptions};
 use quorra_net::proto::{
     DeleteRangeRequest, Event, PutRequest, RangeRequest, RequestOp, RequestOpKind, TxnRequest,
-    TxnResponse, WatchCreateRequest,
+    TxnResponse, WatchCreateRequest, WatchResponse,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -126,18 +126,21 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
             mirror.copy_all(&source, request, out)? + 1
         }
     };
-    mirror.follow(&source, (key, range_end), &mut next, out).map_err(|mut failure| {
-        failure.message += &match failure.message.contains("has been compacted") {
-            true => {
-                "Delete the mirrored keys at the destination, and run again without --rev.\n".into()
-            }
-            false => format!(
-                "To continue, add --rev {next}. A run without it keeps the keys that were deleted \
-                 since.\n"
-            ),
-        };
-        failure
-    })
+    let (mut failure, is_compacted) = match mirror.follow(&source, (key, range_end), &mut next, out)
+    {
+        Ok(canceled) => (failed(ERROR, reason(&canceled)), canceled.compact_revision != 0),
+        Err(failure) => (failure, false),
+    };
+    failure.message += &match is_compacted {
+        true => {
+            "Delete the mirrored keys at the destination, and run again without --rev.\n".into()
+        }
+        false => format!(
+            "To continue, add --rev {next}. A run without it keeps the keys that were deleted \
+             since.\n"
+        ),
+    };
+    Err(failure)
 }
 
 fn open_destination(
@@ -203,14 +206,15 @@ impl Mirror<'_> {
         Ok(revision.unwrap_or_default())
     }
 
-    /// Copies every change from revision `next` on, and advances that. It ends only with an error.
+    /// Copies every change from revision `next` on, and advances that. Returns the response that
+    /// cancels the watch.
     fn follow(
         &mut self,
         source: &Client,
         (key, range_end): (Bytes, Bytes),
         next: &mut i64,
         out: &mut dyn Write,
-    ) -> Outcome {
+    ) -> Result<WatchResponse, Failure> {
         let (mut watches, start_revision) = (Watches::new(source), *next);
         let watch = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         watches.add(watch);
@@ -224,7 +228,7 @@ impl Mirror<'_> {
             if let Some(told) = told {
                 let (_, told) = told?;
                 if told.canceled {
-                    return Err(failed(ERROR, reason(&told)));
+                    return Ok(told);
                 }
                 let last = told.events.last().and_then(|it| Some(it.kv.as_ref()?.mod_revision));
                 self.copy(told.events)?;

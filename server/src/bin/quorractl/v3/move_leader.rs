@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use clap::Command;
+use quorra::grpc::policy::{self, Attempt};
 use quorra_net::proto::{
     Declared, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
 };
 
-use super::client::{Client, Kind};
+use super::client::{CallError, Client, Kind, wait};
 use super::print::{Out, Printable, Style, header};
 use super::{BAD_ARGUMENTS, failed, only};
 use crate::failure::Outcome;
@@ -27,21 +28,37 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     let target = target.map_err(|reason| failed(BAD_ARGUMENTS, reason))?;
     let style = Style::of(flags)?;
     let client = Client::open(flags, out)?;
-    for endpoint in &*client.endpoints {
-        let client = client.at(endpoint);
-        let status: StatusResponse =
-            client.call("etcdserverpb.Maintenance/Status", &StatusRequest {}, Kind::Read)?;
-        let leader = status.leader;
-        if header(status.header.as_ref()).member_id == leader {
-            let request = MoveLeaderRequest { target_id: target };
-            let method = "etcdserverpb.Maintenance/MoveLeader";
-            let answer = client.call(method, &request, Kind::Write)?;
-            return style.print(&Moved { leader, target, answer }, out);
-        }
+    if let Some((at, leader)) = wait(find_leader(&client))? {
+        let request = MoveLeaderRequest { target_id: target };
+        let method = "etcdserverpb.Maintenance/MoveLeader";
+        let answer = client.at(&client.endpoints[at]).call(method, &request, Kind::Write)?;
+        return style.print(&Moved { leader, target, answer }, out);
     }
     let endpoints: Vec<_> = client.endpoints.iter().map(ToString::to_string).collect();
     let text = format!("no leader endpoint given at [{}]", endpoints.join(" "));
     Err(failed(BAD_ARGUMENTS, text))
+}
+
+/// The index of the leader's endpoint, and its member ID.
+async fn find_leader(client: &Client) -> Result<Option<(usize, u64)>, CallError> {
+    // A member that is cut off may still take itself for the leader.
+    client.select().await;
+    let leader = status(client).await?.leader;
+    let attempt = |at: usize| async move {
+        match status(&client.at(&client.endpoints[at])).await {
+            Ok(status) if header(status.header.as_ref()).member_id == leader => {
+                Attempt::Done(leader)
+            }
+            _ => Attempt::GiveUp,
+        }
+    };
+    let order = policy::order(client.pinned(), client.endpoints.len());
+    Ok(policy::race(order, policy::PROBE_DELAY, attempt).await)
+}
+
+async fn status(client: &Client) -> Result<StatusResponse, CallError> {
+    let status = client.ask("etcdserverpb.Maintenance/Status", &StatusRequest {}, Kind::Read);
+    client.within(client.command_timeout(), status).await
 }
 
 struct Moved {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorra::grpc::Call;
+use quorra::grpc::policy::Cause;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::proto::{
     Event, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind, WatchResponse,
@@ -116,6 +117,7 @@ impl Watches {
                 self.needs_login = false;
             }
             if self.call.is_none() {
+                self.client.select().await;
                 let leader = self.needs_leader.then(|| ("hasleader", "true".to_string()));
                 let begun =
                     self.client.pinned_stream("etcdserverpb.Watch/Watch", leader.as_slice());
@@ -148,10 +150,17 @@ impl Watches {
                         "the watch broke",
                     )));
                 }
-                Err(status) if !self.may_retry(&status) => return Err(CallError::Refused(status)),
+                Err(status) if is_final(&status) => return Err(CallError::Refused(status)),
                 // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
-                Ok(None) | Err(_) => {
+                ended => {
                     self.client.pass_over(self.at);
+                    // One member without a leader does not mean that the cluster has none.
+                    if let Err(status) = ended
+                        && !self.may_retry(&status)
+                        && !self.client.select().await
+                    {
+                        return Err(CallError::Refused(status));
+                    }
                     let user = self.client.settings().user.as_ref();
                     self.needs_login = user.is_some_and(|(_, password)| !password.is_empty());
                 }
@@ -204,7 +213,7 @@ fn is_final(status: &Status) -> bool {
 
 /// Whether it says that nobody leads.
 fn is_leaderless(status: &Status) -> bool {
-    status.message == "etcdserver: no leader"
+    Cause::of(status) == Cause::NoLeader
 }
 
 /// Why a watch was canceled, as etcd's client says it.
