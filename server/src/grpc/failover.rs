@@ -327,7 +327,7 @@ impl Failover {
     ) -> Result<A, CallError> {
         let mut failures = Failures::default();
         loop {
-            self.select().await;
+            self.probe().await?;
             let at = self.pinned();
             match self.answer(at, method, request, &[]).await {
                 Ok(response) => {
@@ -343,12 +343,17 @@ impl Failover {
 
     /// If there are several endpoints, pins one that reaches a quorum. Returns whether it has.
     pub async fn select(&self) -> bool {
+        self.probe().await.unwrap_or(false)
+    }
+
+    /// Like [`Self::select`], but returns the error if TLS fails with most endpoints.
+    async fn probe(&self) -> Result<bool, CallError> {
         if self.endpoints.len() < 2 {
-            return false;
+            return Ok(false);
         }
         let confirmed = lock(&self.state.confirmed).filter(|(at, _)| *at == self.pinned());
         if confirmed.is_some_and(|(_, when)| when.elapsed() < policy::CONFIRMATION_TIME) {
-            return true;
+            return Ok(true);
         }
         let method = "etcdserverpb.Cluster/MemberList";
         let request = MemberListRequest { linearizable: true };
@@ -359,11 +364,12 @@ impl Failover {
         match self.within(limit, probe).await {
             Ok(_) => {
                 self.confirm(self.pinned());
-                true
+                Ok(true)
             }
             // The member has a leader, but wants a new token, for example.
-            Err(CallError::Refused(status)) => !Kind::Read.may_fail_over(&status),
-            Err(_) => false,
+            Err(CallError::Refused(status)) => Ok(!Kind::Read.may_fail_over(&status)),
+            Err(CallError::Deadline(_)) => Ok(false),
+            Err(distrust) => Err(distrust),
         }
     }
 
