@@ -276,22 +276,26 @@ impl Arbiter {
             verdict.is_related |= fresh.is_related;
         }
         let before = self.sightings.remove(&theirs.id);
+        // A call says nothing about where the caller runs, so it changes no earlier result.
+        let was_suspended = before.as_ref().is_some_and(|it| it.suspends);
+        let lacks_quorum = is_trusted && fresh == Decision::Suspend
+            || was_suspended && ours.quorum.is_none() && theirs.quorum.is_some();
         let suspends = match verdict {
             Some(verdict) if is_trusted => {
                 self.record.add(&theirs, verdict);
-                false
+                // The other history rejects an old verdict while its winner has no quorum.
+                verdict.winner == ours.id
+                    && !decision::binds(verdict, &theirs, ours)
+                    && theirs.service == Service::Serving
+                    && lacks_quorum
             }
             Some(verdict) => {
-                let may_be_mistake =
-                    ours.is_young() || ours.is_new() && verdict.reason == Reason::Outlasted;
+                let may_be_mistake = ours.is_young()
+                    || ours.is_new()
+                        && matches!(verdict.reason, Reason::Outlasted | Reason::Overruled(_));
                 held.is_none() && verdict.winner == theirs.id && may_be_mistake && is_alone(replica)
             }
-            // A call says nothing about where the caller runs, so it changes no earlier result.
-            None => {
-                let still_lacks_quorum = ours.quorum.is_none() && theirs.quorum.is_some();
-                is_trusted && fresh == Decision::Suspend
-                    || still_lacks_quorum && before.as_ref().is_some_and(|it| it.suspends)
-            }
+            None => lacks_quorum,
         };
         let last = now.monotonic;
         if suspends {
@@ -375,7 +379,8 @@ fn describe(replica: &Replica) -> Option<Profile> {
     }
     profile.parent = state.history().and_then(|it| it.parent).map(|it| it.id);
     profile.voters = membership.members.values().filter(|it| !it.is_learner).count();
-    profile.has_data = replica.is_loading_snapshot() || !state.is_unused();
+    profile.has_data =
+        replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
     Some(profile.sanitized())
 }
 

@@ -171,7 +171,8 @@ fn displaces_young(one: &Profile, young: &Profile) -> bool {
 fn outlasts(one: &Profile, other: &Profile, now: WallTime) -> bool {
     let (Some(quorum), began) = (one.quorum, other.past.began) else { return false };
     let saw_it_begin = began.is_some_and(|began| quorum.since < began && began < quorum.heard);
-    let saw_it_return = quorum.since < now - RECENT && has_just_started(other, now);
+    let saw_it_return =
+        quorum.since < now - RECENT && Some(quorum.heard) > began && has_just_started(other, now);
     let takes_writes = one.last_write.is_some_and(|last| {
         let is_latest = other.last_write.is_some_and(|theirs| theirs <= last);
         Some(last) > began && (last >= now - RECENT || is_latest)

@@ -57,15 +57,25 @@ impl Replica {
         self.state().level() < Level::Three && self.levels.supported() >= Level::Three
     }
 
+    /// Whether the log ends with writes of clients that are not applied. After a restart without a
+    /// quorum, a member cannot know whether they were committed.
+    #[must_use]
+    pub fn has_unapplied_writes(&self) -> bool {
+        self.unapplied().any(|body| body.is_client_write())
+    }
+
+    fn unapplied(&self) -> impl Iterator<Item = Body> {
+        let indexes = self.machine.applied().index.0 + 1..=self.raft.last().index.0;
+        let entries = indexes.filter_map(|index| self.raft.entry(Index(index)));
+        let commands = entries.filter(|entry| entry.kind != EntryKind::Empty);
+        commands.filter_map(|entry| Some(Command::decode(entry.payload.clone()).ok()?.body))
+    }
+
     /// The first cluster key among the entries that are not applied yet.
     fn proposed_key(&self) -> Option<Root> {
-        let unapplied = self.machine.applied().index.0 + 1..=self.raft.last().index.0;
-        let entries = unapplied.filter_map(|index| self.raft.entry(Index(index)));
-        entries.filter(|entry| entry.kind != EntryKind::Empty).find_map(|entry| {
-            match Command::decode(entry.payload.clone()).ok()?.body {
-                Body::ClusterKey(key) => Some(Root::of(&key)),
-                _ => None,
-            }
+        self.unapplied().find_map(|body| match body {
+            Body::ClusterKey(key) => Some(Root::of(&key)),
+            _ => None,
         })
     }
 }

@@ -369,7 +369,7 @@ fn a_newcomer_that_restarts_is_taken_in_at_once_and_its_earlier_start_no_more() 
     world.run(Duration::from_secs(2));
     let seen = world.take_seen();
     assert!(
-        seen.iter().any(|line| line.contains("a newer process with the same member ID")),
+        seen.iter().any(|line| line.contains("another process with the same member ID")),
         "{seen:?}"
     );
 }
