@@ -14,6 +14,7 @@ use quorra_net::arbitration::{Record, RecordStore};
 
 use super::error::{DataDirError, shell_word};
 use super::layout::{Layout, OWNER};
+use super::lock::{Access, Lock};
 use super::paths::{ETCD_GUARD, segment};
 use super::{DataDir, REMOVED, durable, install};
 
@@ -72,10 +73,14 @@ impl DataDir {
 
 /// Completes an interrupted [`DataDir::leave_history`]. The caller holds the lock.
 pub(super) fn resume_leaving(root: &Path) -> Result<(), DataDirError> {
-    match root.join(LEAVING).join("member").exists() {
-        true => finish_leaving(root).map(drop),
-        false => Ok(()),
+    let member = root.join(LEAVING).join("member");
+    if !member.exists() {
+        return Ok(());
     }
+    // The lock file has moved with the member, and a process on another host may still hold it.
+    let lock = Lock::new(&member, Access::Exclusive)?;
+    lock.add_file_in(&member)?;
+    finish_leaving(root).map(drop)
 }
 
 /// Brings in the WAL from any `--wal-dir`, so that the old member is complete and the new one can use that.
