@@ -98,7 +98,8 @@ pub(super) fn export(root: &Path, files: &Files) -> Result<(), FileError> {
             }
         }
     }
-    written.and(fs::remove_file(&marker).map_err(at(&marker)))
+    let unmarked = fs::remove_file(&marker).map_err(at(&marker));
+    written.and(unmarked)
 }
 
 /// Writes a new, private file.
