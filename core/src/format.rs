@@ -12,6 +12,7 @@
 //! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
 //! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory; the commands and the checkpoint chunk of a live import |
 //! | 3 | 0.3.0 | members report their readiness to finalize an upgrade, and their part in the backup; what [`PROTECTIONS`] lists |
+//! | 4 | 0.4.0 | the checkpoint chunk that identifies the log; forwarded commands name their term; members report their progress, and hand over the times of leases |
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!
@@ -22,7 +23,7 @@
 //! 3. If an upgraded cluster lacks a safeguard until then, add a row to [`PROTECTIONS`].
 //! 4. Run `conformance/upgrade`.
 //!
-//! Version 0.4.0 adds no level: its announcements in the peer protocol go only to peers that send them.
+//! The messages of level 4 change nothing that is stored, so two members use them as soon as both can.
 //!
 //! The layout of the data directory is local to a member and needs no level. But until the upgrade is
 //! finalized, the previous version must be able to read it, and the backups too.
@@ -62,6 +63,7 @@ pub const PROTECTIONS: &[(Level, &str)] = &[
     (Level::Three, "a history records its parent and the point where it left it"),
     (Level::Three, "members of version 0.2.0, which do not compare histories, are refused"),
     (Level::Three, "the cluster remembers its backup target and key when all members restart"),
+    (Level::Four, "a member notices every snapshot that lacks writes which it has applied"),
 ];
 
 /// A format level that this version supports.
@@ -76,14 +78,16 @@ pub enum Level {
     Two = 2,
     /// Since 0.3.0.
     Three = 3,
+    /// Since 0.4.0.
+    Four = 4,
 }
 
 impl Level {
     /// The highest level that this version supports.
-    pub const CURRENT: Self = Self::Three;
+    pub const CURRENT: Self = Self::Four;
     /// The highest level that an upgraded cluster reaches before the upgrade is finalized.
     pub const AUTOMATIC: Self = Self::Two;
-    const ALL: [Self; 3] = [Self::One, Self::Two, Self::Three];
+    const ALL: [Self; 4] = [Self::One, Self::Two, Self::Three, Self::Four];
 
     /// The level's number. It is also the version of the peer protocol at that level.
     #[must_use]
@@ -104,6 +108,7 @@ impl Level {
             Self::One => "0.1.0",
             Self::Two => "0.2.0",
             Self::Three => "0.3.0",
+            Self::Four => "0.4.0",
         }
     }
 

@@ -1,6 +1,6 @@
 //! Which version each member runs, and the operator who upgrades them, rolls them back and finalizes.
 //!
-//! An old version is this code limited to format level 1 or 2. Three rules are checked: no member of
+//! An old version is this code limited to format level 1, 2 or 3. Three rules are checked: no member of
 //! the cluster applies a level, and none is sent a message, that its version does not support; and an
 //! upgrade is not finalized unless a request or a deadline asks for it.
 
@@ -46,7 +46,11 @@ impl Versions {
 
     /// Old and new versions at random if `mixed`, else only the current one.
     pub(crate) fn draw(seats: usize, mixed: bool, mut chance: Chance) -> Self {
-        let oldest = if mixed { chance.pick(&[Level::One, Level::Two]) } else { Level::CURRENT };
+        let oldest = if mixed {
+            chance.pick(&[Level::One, Level::Two, Level::Three])
+        } else {
+            Level::CURRENT
+        };
         let draw = |_| match chance.per_mille(700) {
             true => oldest,
             false => chance.pick(&[Level::Two, Level::CURRENT]).max(oldest),
@@ -86,7 +90,7 @@ impl Versions {
         let (new, old): (Vec<usize>, Vec<usize>) = seats.iter().copied().partition(is_current);
         if self.is_held() && !new.is_empty() && self.chance.per_mille(300) {
             let seat = self.chance.pick(&new);
-            (self.installed[seat], self.has_rolled_back) = (Level::AUTOMATIC, true);
+            (self.installed[seat], self.has_rolled_back) = (self.in_use, true);
             return Operation::RollBack(seat);
         }
         if old.is_empty() || self.chance.per_mille(50) {
@@ -100,7 +104,9 @@ impl Versions {
 
     /// Whether the cluster must stay at its level. A new one skips that level.
     fn is_held(&self) -> bool {
-        self.in_use == Level::AUTOMATIC && !self.is_requested && self.finalize_after.is_none()
+        (Level::AUTOMATIC..Level::CURRENT).contains(&self.in_use)
+            && !self.is_requested
+            && self.finalize_after.is_none()
     }
 
     fn are_all_current(&self) -> bool {
@@ -118,7 +124,7 @@ impl Versions {
     /// Checks what a member has applied. One that was removed no longer counts for the level.
     pub(crate) fn observe(&mut self, seat: usize, replica: &Replica) -> Verdict {
         let (level, supported) = (replica.state().level(), replica.levels().supported());
-        Rule::FormatLevel.require(level <= Level::AUTOMATIC || !self.is_held(), || {
+        Rule::FormatLevel.require(level <= self.in_use || !self.is_held(), || {
             format!("m{seat} has applied format level {level}, and nobody asked to finalize")
         })?;
         self.in_use = self.in_use.max(level);
@@ -136,8 +142,9 @@ impl Versions {
     /// Checks a message before it is sent. The sender may not know of a rollback yet, but from level 2
     /// on a member skips a report that it does not know.
     pub(crate) fn check_message(&self, from: usize, to: usize, message: &Message) -> Verdict {
-        let is_skipped =
-            self.has_rolled_back && matches!(message, Message::Readiness(_) | Message::Backup(_));
+        let is_skipped = self.has_rolled_back
+            && (matches!(message, Message::Readiness(_) | Message::Backup(_))
+                || message.level() == Level::Four);
         let needed = if is_skipped { Level::Two } else { message.level() };
         Rule::FormatLevel.require(needed <= self.supported[to], || {
             format!("m{from} sends m{to} a message of a format level that it does not support")

@@ -26,6 +26,7 @@ pub use self::loading::{Loader, Remains, Summary, Verifier, summary};
 use super::client_limits::ClientLimits;
 use super::live_import::{Progress, SourceWatch};
 use super::state::{Particulars, State};
+use super::term_marks::TermMarks;
 use super::v3;
 use crate::codec::Write;
 use crate::format::{CHECKPOINT_VERSION as VERSION, Level};
@@ -65,6 +66,8 @@ mod kind {
     pub(super) const LINEAGE: u8 = 24;
     /// Where the cluster is backed up, after the lineage. Only from level 3 on.
     pub(super) const BACKUP: u8 = 25;
+    /// Identifies the log, before the leases. Only from level 4 on.
+    pub(super) const TERM_MARKS: u8 = 27;
     /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
     /// The progress of a live import, after the authors.
@@ -86,6 +89,7 @@ pub struct Writer {
     lineage: Option<Lineage>,
     backup: Option<crate::backup::Record>,
     source_watch: Option<Rc<SourceWatch>>,
+    term_marks: TermMarks,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
     hashes: (u64, Option<u64>),
@@ -149,18 +153,38 @@ impl Writer {
         particulars.write(&mut chunk);
         let chunk_bytes = CHECKPOINT_CHUNK_BYTES;
         let stage = if v3.has_leases() { Stage::Leases } else { Stage::V3 };
-        let (auth, authors) = (Rc::clone(&particulars.auth), Rc::clone(&particulars.authors));
-        Self {
-            stage,
-            level: particulars.level,
-            is_v2_closed: particulars.is_v2_closed,
+        // The fields that are ignored here are in the header.
+        let Particulars {
+            level,
+            is_v2_closed,
             auth,
             authors,
-            client_limits: particulars.client_limits.clone(),
-            live_import: particulars.live_import.clone(),
-            lineage: particulars.lineage,
-            backup: particulars.backup.as_deref().cloned(),
-            source_watch: particulars.source_watch.clone(),
+            client_limits,
+            live_import,
+            lineage,
+            backup,
+            source_watch,
+            term_marks,
+            membership: _,
+            cluster_version: _,
+            stamp: _,
+            cluster_key: _,
+            published_in: _,
+            alarms: _,
+            downgrade: _,
+        } = particulars.clone();
+        Self {
+            stage,
+            level,
+            is_v2_closed,
+            auth,
+            authors,
+            client_limits,
+            live_import,
+            lineage,
+            backup: backup.map(|record| *record),
+            source_watch,
+            term_marks,
             v3,
             hashes,
             chunk,
@@ -231,6 +255,11 @@ impl Writer {
         if let Some(record) = self.backup.take() {
             open_chunk(&mut self.chunk, kind::BACKUP);
             record.write(&mut self.chunk);
+            out.extend_from_slice(&self.close_chunk());
+        }
+        if is_header && !self.term_marks.is_empty() {
+            open_chunk(&mut self.chunk, kind::TERM_MARKS);
+            self.term_marks.write(&mut self.chunk);
             out.extend_from_slice(&self.close_chunk());
         }
         match self.stage {

@@ -19,6 +19,7 @@ pub mod import;
 pub mod live_import;
 pub mod membership;
 mod state;
+mod term_marks;
 pub mod v2;
 pub mod v3;
 

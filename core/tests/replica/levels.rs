@@ -98,7 +98,7 @@ fn upgraded(waits: [Option<u64>; 3]) -> Cluster {
     }
     cluster.start_all();
     pass_seconds(&mut cluster, 3);
-    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::CURRENT));
     assert_eq!(levels(&cluster), [Level::Two; 3]);
     cluster
 }
@@ -112,10 +112,10 @@ fn a_new_cluster_rises_when_its_last_founder_starts() {
     for _ in 0..40 {
         assert!(cluster.call(MemberId(1), put("key", &[0; 10_000])).outcome.is_ok());
     }
-    (1..=2).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    (1..=2).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::CURRENT));
     assert_eq!(levels(&cluster), [Level::One; 2]);
     cluster.start(MemberId(3));
-    cluster.wait(|cluster| levels(cluster) == [Level::Three; 3]);
+    cluster.wait(|cluster| levels(cluster) == [Level::CURRENT; 3]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_cluster_with_an_older_founder_is_not_new() {
         cluster.nodes.get_mut(&OLD).expect("there are three").level = old;
         cluster.start_all();
         pass_seconds(&mut cluster, 3);
-        replace_version(&mut cluster, OLD, Level::Three);
+        replace_version(&mut cluster, OLD, Level::CURRENT);
         assert_eq!(levels(&cluster), [Level::Two; 3], "{old}");
     }
 }
@@ -133,29 +133,29 @@ fn a_cluster_with_an_older_founder_is_not_new() {
 #[test]
 fn any_member_finalizes_once_all_are_upgraded_and_reachable() {
     let mut cluster = upgraded([None; 3]);
-    let refusal = Failure::FormatLevel { needed: Level::Three, lagging: Some(OLD) };
+    let refusal = Failure::FormatLevel { needed: Level::CURRENT, lagging: Some(OLD) };
     cluster.kill(OLD);
     assert_eq!(cluster.call(MemberId(1), Request::FinalizeUpgrade).outcome.err(), Some(refusal));
     cluster.start(OLD);
     replace_version(&mut cluster, OLD, Level::Two);
     assert_eq!(cluster.call(MemberId(1), Request::FinalizeUpgrade).outcome.err(), Some(refusal));
-    replace_version(&mut cluster, OLD, Level::Three);
+    replace_version(&mut cluster, OLD, Level::CURRENT);
     assert_eq!(levels(&cluster), [Level::Two; 3], "a refused request has no later effect");
     // The member that started last is a follower.
     for id in [OLD, OLD, MemberId(1)] {
         assert!(cluster.call(id, Request::FinalizeUpgrade).outcome.is_ok());
     }
-    cluster.wait(|cluster| levels(cluster) == [Level::Three; 3]);
+    cluster.wait(|cluster| levels(cluster) == [Level::CURRENT; 3]);
 }
 
 #[test]
 fn the_longest_wait_counts_and_survives_restarts() {
     let mut cluster = upgraded([Some(5), Some(40), Some(5)]);
     pass_seconds(&mut cluster, 20);
-    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::Three));
+    (1..=3).for_each(|id| replace_version(&mut cluster, MemberId(id), Level::CURRENT));
     assert_eq!(levels(&cluster), [Level::Two; 3]);
     pass_seconds(&mut cluster, 12);
-    assert_eq!(levels(&cluster), [Level::Three; 3]);
+    assert_eq!(levels(&cluster), [Level::CURRENT; 3]);
 }
 
 #[test]
@@ -163,11 +163,11 @@ fn the_wait_begins_again_after_a_rollback() {
     let mut cluster = upgraded([Some(30); 3]);
     pass_seconds(&mut cluster, 20);
     replace_version(&mut cluster, OLD, Level::Two);
-    replace_version(&mut cluster, OLD, Level::Three);
+    replace_version(&mut cluster, OLD, Level::CURRENT);
     pass_seconds(&mut cluster, 25);
     assert_eq!(levels(&cluster), [Level::Two; 3]);
     pass_seconds(&mut cluster, 5);
-    assert_eq!(levels(&cluster), [Level::Three; 3]);
+    assert_eq!(levels(&cluster), [Level::CURRENT; 3]);
 }
 
 #[test]
@@ -187,21 +187,21 @@ fn each_forced_start_begins_a_history_before_the_upgrade_is_finalized() {
     (1..=2).for_each(|id| cluster.kill(MemberId(id)));
     for _ in 0..2 {
         cluster.alone = true;
-        replace_version(&mut cluster, OLD, Level::Three);
+        replace_version(&mut cluster, OLD, Level::CURRENT);
         let forced = standing(&cluster);
         assert!(earlier.iter().all(|it| it.conflict(&forced) == Some(Conflict::Forked)));
         earlier.push(forced);
     }
     cluster.alone = false;
     replace_version(&mut cluster, OLD, Level::Two);
-    replace_version(&mut cluster, OLD, Level::Three);
+    replace_version(&mut cluster, OLD, Level::CURRENT);
     assert_eq!(standing(&cluster).stage, earlier[2].stage, "a rollback keeps the ID");
     assert_eq!(levels(&cluster), [Level::Two]);
 }
 
 #[test]
 fn a_late_initial_member_of_an_older_cluster_does_not_claim_a_new_history() {
-    for (others, is_new) in [(Level::Two, false), (Level::Three, true)] {
+    for (others, is_new) in [(Level::Two, false), (Level::CURRENT, true)] {
         let mut cluster = Cluster::new(3);
         cluster.nodes.values_mut().take(2).for_each(|node| node.level = others);
         (1..=2).for_each(|id| cluster.start(MemberId(id)));

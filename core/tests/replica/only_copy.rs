@@ -72,7 +72,6 @@ fn catch_up(cluster: &mut Cluster) -> Vec<Option<u64>> {
 
 #[test]
 fn a_conflict_is_remembered_until_a_snapshot_comes() {
-    // The snapshot itself shows nothing of this loss.
     let (mut cluster, hash) = lose(set("/kept", "v", None), None);
     assert_exits(&mut cluster);
     assert_exits(&mut cluster);
@@ -91,7 +90,12 @@ fn a_conflict_is_remembered_until_a_snapshot_comes() {
 #[test]
 fn a_snapshot_that_comes_first_is_compared_with_the_state() {
     let publish = Request::Publish { name: "m3".into(), client_urls: Vec::new() };
-    for lost in [put("kept", b"1"), publish] {
+    for lost in [
+        put("kept", b"1"),
+        publish,
+        set("/kept", "v", None),
+        Request::LeaseGrant { lease: None, ttl: 600 },
+    ] {
         let (mut cluster, hash) = lose(lost, None);
         outgrow_log(&mut cluster);
         assert_eq!(catch_up(&mut cluster), [hash]);

@@ -206,7 +206,7 @@ fn an_upgrade_from_104d61e_is_finalized_at_its_deadline() {
     member.kill();
     member.start_with(&["--upgrade-finalize-after=1s".to_owned()]);
     member.wait_until_healthy();
-    wait_for("level 3", || (upgrade(member, "status")["level"] == 3).then_some(()));
+    wait_for("level 4", || (upgrade(member, "status")["level"] == 4).then_some(()));
 }
 
 /// Starts on a directory that etcd used again after the takeover, and follows the nth command of the

@@ -1,7 +1,7 @@
 //! What a member remembers about the time since an older version last used its data directory.
 //!
 //! It is stored at the end of each slot of the `mark` file. Older versions ignore those bytes, and
-//! overwrite them with zeros when they run. So a member that is rolled back forgets its tenure.
+//! overwrite them when they run. So a member that is rolled back forgets its tenure.
 //!
 //! ```text
 //! tenure   format level (1)  provenance (1)  native (1)  running time in seconds (8)  CRC (4)
@@ -34,7 +34,7 @@ pub(crate) enum Provenance {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tenure {
     pub(crate) provenance: Provenance,
-    /// No older version has ever run on this data directory.
+    /// No version before 0.3.0 has ever run on this data directory.
     pub(crate) is_native: bool,
     /// Counted by the monotonic clock, so neither downtime nor a wrong wall clock adds to it.
     pub(crate) running_time: Duration,
@@ -51,7 +51,7 @@ impl Tenure {
         out
     }
 
-    /// None if the bytes are absent or damaged, or were written for another level.
+    /// None if the bytes are absent or damaged. Those of another level begin a new tenure.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let mut reader = Reader::new(bytes.clone());
         let (level, provenance) = (reader.u8().ok()?, reader.u8().ok()?);
@@ -61,6 +61,7 @@ impl Tenure {
         let all = [Provenance::Unknown, Provenance::New, Provenance::Upgraded];
         let provenance = all.into_iter().find(|it| *it as u8 == provenance)?;
         let tenure = Self { provenance, is_native, running_time };
-        (is_intact && level == Level::CURRENT.number()).then_some(tenure)
+        let upgraded = Self { is_native, ..Self::default() };
+        is_intact.then_some(if level == Level::CURRENT.number() { tenure } else { upgraded })
     }
 }

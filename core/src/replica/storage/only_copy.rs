@@ -9,8 +9,8 @@
 //! | the same, while its WAL holds commands that it cannot apply | exits, because a copy of the state would lack them |
 //!
 //! The record is the member's commit index, and counts until that index advances. Until then, earlier
-//! versions refuse the data directory (`mark`). A snapshot does not say
-//! which entries led to it, so [`compare`] finds only the losses that have left a trace.
+//! versions refuse the data directory (`mark`). Below format level 4 a snapshot does not say
+//! which entries led to it, so [`compare`] then finds only the losses that have left a trace.
 
 use super::Storage;
 use crate::identity::MemberId;
@@ -25,6 +25,7 @@ enum Loss {
     /// It lacks some of them.
     Certain,
     /// It lacks this member's last start. A delayed proposal of an earlier start has the same effect.
+    /// Or it is too many terms ahead to be compared.
     Likely,
 }
 
@@ -33,11 +34,19 @@ fn compare(
     (own, applied): (&State, Position),
     (snapshot, at): (&Remains, Position),
 ) -> Option<Loss> {
-    // A live import may replace the store with an older one.
-    if at.index <= applied.index || own.is_importing() || snapshot.outline().is_importing() {
+    let theirs = snapshot.outline();
+    if at.index <= applied.index {
         return None;
     }
-    let theirs = snapshot.outline();
+    match theirs.term_marks().continues(own.term_marks()) {
+        Some(false) => return Some(Loss::Certain),
+        None => return Some(Loss::Likely),
+        Some(true) => {}
+    }
+    // A live import may replace the store with an older one.
+    if own.is_importing() || theirs.is_importing() {
+        return None;
+    }
     let is_rewritten = snapshot.sample().is_some_and(|(revision, time)| {
         let mut dated = own.v3().authorships(revision).filter(|it| it.time.0 > 0).peekable();
         dated.peek().is_some() && dated.all(|it| it.time != time)

@@ -14,6 +14,7 @@ use crate::raft::{Index, Position, Term};
 use crate::store::client_limits::ClientLimits;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::state::{Particulars, State};
+use crate::store::term_marks::TermMarks;
 use crate::store::{v2, v3};
 use crate::time::WallTime;
 
@@ -241,6 +242,7 @@ impl Loader {
             (kind::CLIENT_LIMITS, Some(_), None) => self.load_client_limits(&mut reader),
             (kind::LINEAGE, Some(_), None) => self.load_lineage(&mut reader),
             (kind::BACKUP, Some(_), None) => self.load_backup(&mut reader),
+            (kind::TERM_MARKS, Some(_), None) => self.load_term_marks(&mut reader),
             (kind::LEASES, Some(v3), None) => v3.load_leases(&mut reader),
             (kind::V3, Some(v3), None) => v3.load_from(&mut reader, &self.buffers),
             (kind::V3_REST, Some(v3), None) => v3.load_rest_from(&mut reader, &self.buffers),
@@ -295,6 +297,14 @@ impl Loader {
         let lineage = Lineage::read(reader)?;
         if let Some(head) = &mut self.head {
             head.particulars.lineage = Some(lineage);
+        }
+        reader.end()
+    }
+
+    fn load_term_marks(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let marks = TermMarks::read(reader)?;
+        if let Some(head) = &mut self.head {
+            head.particulars.term_marks = marks;
         }
         reader.end()
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{Applied, Maintenance, Outcome, Session, State, refused, token};
 use crate::codec::DecodeError;
+use crate::format::Level;
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, Index};
 use crate::store::command::{self, Body, Command};
@@ -70,6 +71,9 @@ impl State {
         let operation = command.body.operation();
         let administered = command.body.is_administrative().then(|| Box::new(command.body.clone()));
         let outcome = self.carry_out(command.body, entry.index, &command.user);
+        if self.level() >= Level::Four {
+            self.particulars.term_marks.record(entry);
+        }
         let administered = administered.filter(|_| outcome.took_effect());
         let directories = directories + self.v2.take_visited();
         let is_configuration = entry.kind == EntryKind::Configuration;

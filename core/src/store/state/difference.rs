@@ -37,6 +37,7 @@ impl State {
             is_v2_closed,
             live_import,
             source_watch,
+            term_marks,
         } = particulars;
         let theirs = &other.particulars;
         first_difference([
@@ -56,6 +57,7 @@ impl State {
             ("v2 switch", *is_v2_closed == theirs.is_v2_closed),
             ("live import", *live_import == theirs.live_import),
             ("watch on the source", *source_watch == theirs.source_watch),
+            ("term marks", *term_marks == theirs.term_marks),
         ])
         .or_else(|| v2.difference(&other.v2))
         .or_else(|| v3.difference(&other.v3))

@@ -1,6 +1,7 @@
 //! What is replicated beside the stores: small, and written whole into a checkpoint's header.
 //!
-//! A new part of it is named here alone: its field, its share of the hash, its bytes, and its view.
+//! The hash, the checkpoint writer, a restore and the comparison each destructure it without `..`, so a
+//! new field does not compile until all four say what becomes of it.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -20,6 +21,7 @@ use crate::store::client_limits::ClientLimits;
 use crate::store::downgrade::Downgrade;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::membership::Membership;
+use crate::store::term_marks::TermMarks;
 use crate::store::v3::Authors;
 use crate::store::v3::auth::Auth;
 use crate::store::{command, hash};
@@ -55,6 +57,8 @@ pub(in crate::store) struct Particulars {
     pub(in crate::store) live_import: Option<Progress>,
     /// Only with `live_import`. A restored cluster has none, so it never fences anything.
     pub(in crate::store) source_watch: Option<Rc<SourceWatch>>,
+    /// Stored in a checkpoint chunk of its own, from level 4 on. No part of the hash.
+    pub(in crate::store) term_marks: TermMarks,
 }
 
 impl State {
@@ -145,6 +149,10 @@ impl State {
         &self.particulars.authors
     }
 
+    pub(crate) fn term_marks(&self) -> &TermMarks {
+        &self.particulars.term_marks
+    }
+
     /// The stamp of the newest command.
     #[must_use]
     pub fn stamp(&self) -> WallTime {
@@ -155,18 +163,36 @@ impl State {
 impl Particulars {
     /// Their share of the state's hash.
     pub(super) fn hash(&self) -> u64 {
-        let version = self.cluster_version.as_deref().unwrap_or_default();
+        let Self {
+            membership,
+            cluster_version,
+            alarms,
+            client_limits,
+            auth,
+            downgrade,
+            level,
+            live_import,
+            source_watch,
+            stamp: _,
+            cluster_key: _,
+            lineage: _,
+            backup: _,
+            published_in: _,
+            authors: _,
+            is_v2_closed: _,
+            term_marks: _,
+        } = self;
         let parts = [
-            hash::of_block(version.as_bytes()),
-            self.membership.hash(),
-            self.alarms.hash(),
-            self.client_limits.hash(),
-            self.auth.hash(),
-            self.downgrade.hash(),
-            self.live_import.as_ref().map_or(0, Progress::hash)
-                ^ self.source_watch.as_deref().map_or(0, SourceWatch::hash),
+            hash::of_block(cluster_version.as_deref().unwrap_or_default().as_bytes()),
+            membership.hash(),
+            alarms.hash(),
+            client_limits.hash(),
+            auth.hash(),
+            downgrade.hash(),
+            live_import.as_ref().map_or(0, Progress::hash)
+                ^ source_watch.as_deref().map_or(0, SourceWatch::hash),
             // Zero at level 1, where members of 0.1.0 compare this hash with theirs.
-            u64::from(self.level.number() - 1),
+            u64::from(level.number() - 1),
         ];
         parts.into_iter().fold(0, u64::wrapping_add)
     }
@@ -243,6 +269,7 @@ impl Particulars {
             is_v2_closed: false,
             live_import: None,
             source_watch: None,
+            term_marks: TermMarks::default(),
         })
     }
 }

@@ -32,11 +32,26 @@ impl State {
     /// their alarms and a downgrade.
     pub fn renew_cluster(&mut self, membership: Membership) {
         self.leave_history(Index(0), self.revision());
-        let client_limits = core::mem::take(&mut self.particulars.client_limits);
-        let lineage = self.particulars.lineage;
-        let backup = self.backup_record().and_then(Record::inherited).map(Into::into);
-        let Particulars { stamp, auth, authors, level, is_v2_closed, live_import, .. } =
-            core::mem::take(&mut self.particulars);
+        let Particulars {
+            client_limits,
+            lineage,
+            backup,
+            stamp,
+            auth,
+            authors,
+            level,
+            is_v2_closed,
+            live_import,
+            membership: _,
+            cluster_version: _,
+            cluster_key: _,
+            published_in: _,
+            alarms: _,
+            downgrade: _,
+            source_watch: _,
+            term_marks: _,
+        } = core::mem::take(&mut self.particulars);
+        let backup = backup.as_deref().and_then(Record::inherited).map(Into::into);
         let kept = Particulars {
             client_limits,
             membership,

@@ -107,7 +107,7 @@ impl Links {
         let supported = self.versions.supported;
         let is_unknown = self.may_be_missed(id) && self.standing_of(connection).is_none();
         (is_unknown && supported >= Level::Three)
-            .then(|| Rejection::Version(supported.number().into()))
+            .then(|| Rejection::Version(self.versions.in_use.max(Level::Three).number().into()))
     }
 
     /// A peer has refused a connection because it holds this.

@@ -1,0 +1,70 @@
+//! Identifies the log that has led to a state, from format level 4 on.
+//!
+//! A quorum that restarts from older copies of its directories reuses terms and indexes for other
+//! commands. A snapshot has no entries that could show this, so the state keeps one mark for each term.
+
+use alloc::collections::VecDeque;
+
+use crate::codec::{DecodeError, Reader, Write};
+use crate::raft::{Entry, Index, Term};
+
+/// Only terms with commands count.
+const MARKS_MAX: usize = 1_024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Mark {
+    term: Term,
+    /// Of the term's first command. It covers the time and the proposing process.
+    checksum: u32,
+    /// The term's last command.
+    last: Index,
+}
+
+/// The marks of the newest terms, in the order of the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TermMarks(VecDeque<Mark>);
+
+impl TermMarks {
+    /// Records a command that is applied.
+    pub(super) fn record(&mut self, entry: &Entry) {
+        if let Some(mark) = self.0.back_mut().filter(|mark| mark.term == entry.term) {
+            mark.last = entry.index;
+            return;
+        }
+        if self.0.len() >= MARKS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(Mark { term: entry.term, checksum: entry.checksum, last: entry.index });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether this log has every command that `earlier` has recorded. None if that is too long ago.
+    pub(crate) fn continues(&self, earlier: &Self) -> Option<bool> {
+        let Some(end) = earlier.0.back() else { return Some(true) };
+        let is_forgotten = self.0.len() >= MARKS_MAX && self.0[0].term > end.term;
+        let covers =
+            |it: &Mark| (it.term, it.checksum) == (end.term, end.checksum) && it.last >= end.last;
+        (!is_forgotten).then(|| self.0.iter().any(covers))
+    }
+
+    pub(super) fn write(&self, out: &mut impl Write) {
+        out.put_count(self.0.len());
+        for Mark { term, checksum, last } in &self.0 {
+            out.put_u64(term.0);
+            out.put_u32(*checksum);
+            out.put_u64(last.0);
+        }
+    }
+
+    pub(super) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let mut marks = VecDeque::new();
+        for _ in 0..reader.count()? {
+            let (term, checksum, last) = (Term(reader.u64()?), reader.u32()?, Index(reader.u64()?));
+            marks.push_back(Mark { term, checksum, last });
+        }
+        Ok(Self(marks))
+    }
+}
