@@ -4,3 +4,4 @@ pub(super) mod inbound;
 pub(super) mod loading;
 pub(super) mod outbound;
 pub(super) mod transfer;
+mod window;

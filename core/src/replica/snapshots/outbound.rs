@@ -1,7 +1,7 @@
 //! Snapshots on their way to followers that the log no longer reaches.
 //!
-//! A follower is sent the newest published checkpoint file, read back from disk in parts, a few in
-//! flight at a time. What the follower tells it has, without a gap, moves the window: forward, or
+//! A follower is sent the newest published checkpoint file, read back from disk in parts, a
+//! [`Window`] of them at a time. What the follower tells it has, without a gap, moves the window: forward, or
 //! back when it had to begin again. Silence makes the leader send the same parts again, each time
 //! after waiting twice as long, so that a slow link is not filled with repeats; much silence makes
 //! it give up, and Raft probes anew.
@@ -15,14 +15,13 @@ use alloc::collections::BTreeMap;
 use bytes::Bytes;
 use crc32c::crc32c;
 
+use super::window::Window;
 use crate::disk::{DiskRead, File};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::{Effect, Effects, ReadId};
 use crate::time::{Duration, Instant};
 
-/// Parts that are read or sent, but not yet received.
-const WINDOW_PARTS: u64 = 4;
 /// After this much silence, at the least, the unconfirmed parts are sent again.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// After this much silence the transfer is given up.
@@ -59,6 +58,9 @@ struct Transfer {
     patience: Duration,
     /// Whether it was sent again since it last moved.
     repeated: bool,
+    /// How far it had been sent before that. Up to here, a repeated response may be due to a repeated part.
+    repeated_up_to: Option<u64>,
+    window: Window,
 }
 
 impl Transfer {
@@ -72,24 +74,28 @@ impl Transfer {
             moved_at: now,
             patience: PATIENCE_MIN,
             repeated: false,
+            repeated_up_to: None,
+            window: Window::new(),
         }
     }
 
     /// The follower has this much. As much as before means that it heard something else than the
     /// next part, which may be lost: that is sent again at once, if it was not already.
-    fn on_received(&mut self, now: Instant, received: u64) {
+    fn on_received(&mut self, now: Instant, received: u64, part_bytes: u64) {
         self.heard_at = now;
         if received > self.source.bytes {
             return;
         }
         self.told = received;
         if received <= self.received {
-            if received == self.received && received < self.source.bytes && !self.repeated {
+            let is_explained = self.repeated || Some(received) <= self.repeated_up_to;
+            if received == self.received && received < self.source.bytes && !is_explained {
                 self.send_again(now);
             }
             return;
         }
         self.repeated = false;
+        self.window.acknowledged(now, received, part_bytes);
         self.received = received;
         self.asked = self.asked.max(received);
         self.patience = (now.since(self.moved_at) * 2).max(PATIENCE_MIN);
@@ -100,6 +106,7 @@ impl Transfer {
     /// is asked by a part from the start, which it needs to answer.
     fn send_again(&mut self, now: Instant) {
         self.received = if self.told == self.source.bytes { 0 } else { self.told };
+        (self.repeated_up_to, self.window) = (Some(self.asked), Window::new());
         self.asked = self.received;
         self.moved_at = now;
         self.repeated = true;
@@ -124,7 +131,7 @@ struct Following {
 
 /// # Invariants
 /// - One transfer for each follower.
-/// - For each transfer: received <= asked <= received + the window.
+/// - For each transfer: received <= asked <= received + the largest window.
 pub(crate) struct Outbound {
     part_bytes: u64,
     transfers: BTreeMap<MemberId, Transfer>,
@@ -158,6 +165,7 @@ impl Outbound {
         if let Some(transfer) = self.transfers.get_mut(&from) {
             transfer.send_again(now);
             (transfer.patience, transfer.repeated) = (PATIENCE_MIN, false);
+            transfer.repeated_up_to = None;
         }
     }
 
@@ -207,7 +215,7 @@ impl Outbound {
     /// Asks the disk for what the windows have room for.
     pub(crate) fn read_ahead(&mut self, next_read: &mut u64, effects: &mut Effects) {
         for (to, transfer) in &mut self.transfers {
-            let window = WINDOW_PARTS * self.part_bytes;
+            let window = transfer.window.parts * self.part_bytes;
             let end = transfer.source.bytes.min(transfer.received + window);
             while transfer.asked < end {
                 let length = (end - transfer.asked).min(self.part_bytes);
@@ -259,7 +267,7 @@ impl Outbound {
     ) {
         let transfer = self.transfers.get_mut(&from);
         if let Some(transfer) = transfer.filter(|transfer| transfer.source.id() == snapshot) {
-            transfer.on_received(now, received);
+            transfer.on_received(now, received, self.part_bytes);
         }
     }
 
