@@ -37,6 +37,7 @@ impl<'a> Operations<'a> {
 
     pub(crate) fn enable(&self, replica: &mut Replica) -> Result<(), String> {
         replica.finalize_upgrade_after(self.config.upgrade_finalize_after);
+        replica.set_placement(self.config.placement);
         if let Some(backup) = &self.config.backup {
             replica.enable_backups_with(backup.policy.clone(), backup.safeguards());
         }

@@ -25,6 +25,8 @@ pub(super) struct Candidate {
     /// The votes in the present term, if this member has asked for them.
     votes: Option<BTreeMap<MemberId, bool>>,
     deadline: Instant,
+    /// It lets another pre-candidate go first.
+    has_withdrawn: bool,
 }
 
 impl Candidate {
@@ -39,7 +41,8 @@ impl Candidate {
         let deadline = state.election_deadline(now);
         let is_pre = campaign == Campaign::Pre;
         let votes = (!is_pre).then(BTreeMap::new);
-        let mut candidate = Self { campaign, pre_votes: BTreeMap::new(), votes, deadline };
+        let mut candidate =
+            Self { campaign, pre_votes: BTreeMap::new(), votes, deadline, has_withdrawn: false };
         let last = state.log.last();
         let vote = if is_pre {
             candidate.pre_votes.insert(state.id(), true);
@@ -74,6 +77,16 @@ impl Candidate {
         self.deadline = self.deadline.max(deadline);
     }
 
+    /// The next tick begins another campaign.
+    pub(super) fn hurry(&mut self) {
+        self.deadline = Instant(0);
+    }
+
+    /// This pre-vote leads to no election.
+    pub(super) fn withdraw(&mut self) {
+        self.has_withdrawn = true;
+    }
+
     pub(super) fn is_pre(&self) -> bool {
         self.campaign == Campaign::Pre
     }
@@ -95,7 +108,8 @@ impl Candidate {
         match *message {
             Message::Vote { term, pre: true, granted: true } if term <= state.term() => Next::Stay,
             Message::Vote { pre: true, granted, .. } if self.is_pre() => {
-                self.pre_votes.entry(from).or_insert(granted);
+                // An earlier refusal may belong to the previous pre-vote of this term.
+                *self.pre_votes.entry(from).or_default() |= granted;
                 self.outcome(state)
             }
             Message::Vote { pre: false, granted, .. } => {
@@ -144,7 +158,7 @@ impl Candidate {
         }
         let votes = self.votes.as_ref().filter(|_| !self.is_pre()).unwrap_or(&self.pre_votes);
         match tally(&state.configuration.voters, votes) {
-            Tally::Won if self.is_pre() => Next::Campaign(Campaign::Real),
+            Tally::Won if self.is_pre() && !self.has_withdrawn => Next::Campaign(Campaign::Real),
             Tally::Open | Tally::Won => Next::Stay,
             Tally::Lost => Next::Follow,
         }

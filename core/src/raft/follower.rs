@@ -29,6 +29,10 @@ pub(super) struct Follower {
     forwarded: Forwarded,
     /// The leader has refused a read and sent nothing since. It may have resigned, so reads wait.
     is_refused: bool,
+    /// The leader's process is known to have ended.
+    is_leader_gone: bool,
+    /// It has let another candidate go first.
+    has_deferred: bool,
 }
 
 impl Follower {
@@ -42,6 +46,8 @@ impl Follower {
             receiving: None,
             forwarded: Forwarded::default(),
             is_refused: false,
+            is_leader_gone: false,
+            has_deferred: false,
         }
     }
 
@@ -61,7 +67,9 @@ impl Follower {
     /// Whether a leader was heard within the base timeout: then nobody gets a vote (thesis,
     /// 4.2.3), lest a member that only fails to hear the leader depose it.
     pub(super) fn hears_leader(&self, state: &Common, now: Instant) -> bool {
-        self.leader.is_some() && now.since(self.heard_at) < state.options.election_timeout
+        self.leader.is_some()
+            && !self.is_leader_gone
+            && now.since(self.heard_at) < state.options.election_timeout
     }
 
     /// A valid message of this term's leader came. False if another one leads this term.
@@ -70,8 +78,9 @@ impl Follower {
             return false;
         }
         self.heard_at = now;
-        self.is_refused = false;
-        self.deadline = state.election_deadline(now);
+        (self.is_refused, self.is_leader_gone, self.has_deferred) = (false, false, false);
+        self.deadline = state.follower_deadline(now, from);
+        state.followed_in = state.term();
         if state.mark.is_some() {
             // Its vote of this term may be lost as well: it went to nobody who could still win.
             state.hard_state.vote.get_or_insert(from);
@@ -87,6 +96,18 @@ impl Follower {
     /// The election timeout ends no sooner than this.
     pub(super) fn postpone(&mut self, deadline: Instant) {
         self.deadline = self.deadline.max(deadline);
+    }
+
+    /// The same, but only once: a candidate that cannot win must not hold the others back.
+    pub(super) fn defer(&mut self, deadline: Instant) {
+        if !mem::replace(&mut self.has_deferred, true) {
+            self.postpone(deadline);
+        }
+    }
+
+    /// Votes for others from now on, and campaigns at this time, unless the leader is heard again.
+    pub(super) fn give_up_leader(&mut self, deadline: Instant) {
+        (self.is_leader_gone, self.deadline) = (true, self.deadline.min(deadline));
     }
 
     /// Nothing is to be waited for: the next tick campaigns.

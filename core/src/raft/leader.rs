@@ -285,9 +285,24 @@ impl Leader {
         contexts: Vec<ReadContext>,
         out: &mut Output,
     ) {
+        if self.is_quorum_with(state, from) {
+            return answer_reads(state, Some(from), contexts, Some(state.commit_index), out);
+        }
         if let Err(Ask { contexts, .. }) = self.reads.ask(Ask { from: Some(from), contexts }) {
             answer_reads(state, Some(from), contexts, None, out);
         }
+    }
+
+    /// Whether a follower's request confirms this leader by itself. Both were in this term after the
+    /// read began, so if they are a quorum, no later leader had been elected by then.
+    fn is_quorum_with(&self, state: &Common, follower: MemberId) -> bool {
+        let configuration = &state.configuration;
+        quorum::majority(configuration.voters.len()) <= 2
+            && configuration.is_voter(state.id())
+            && configuration.is_voter(follower)
+            && state.intact_peers.contains(&follower)
+            && state.commit_index >= self.first_index
+            && state.log.first_change().is_none()
     }
 
     /// See [`Raft::snapshot_sent`](super::Raft::snapshot_sent).

@@ -192,6 +192,9 @@ impl Raft {
         {
             follower.voted(&mut self.state, now);
         }
+        if request.pre {
+            self.on_pre_vote(now, from, request);
+        }
     }
 
     /// Time has passed.
@@ -240,7 +243,13 @@ impl Raft {
 
     /// Becomes a follower. Whoever waits for a leader goes on waiting, or is about to campaign:
     /// only a granted vote or a valid message of a leader starts the election timeout anew.
-    fn follow(&mut self, now: Instant, term: Term, leader: Option<MemberId>, out: &mut Output) {
+    pub(super) fn follow(
+        &mut self,
+        now: Instant,
+        term: Term,
+        leader: Option<MemberId>,
+        out: &mut Output,
+    ) {
         assert!(term >= self.state.term(), "terms never go back");
         let old_term = self.state.term();
         let waiting = match &self.role {
@@ -481,9 +490,18 @@ impl Raft {
         self.state.fenced_at = None;
     }
 
+    /// Whether a peer reports that it has lost nothing. Only then does its own read count toward a quorum.
+    pub(crate) fn set_intact(&mut self, peer: MemberId, is_intact: bool) {
+        match is_intact {
+            true => self.state.intact_peers.insert(peer),
+            false => self.state.intact_peers.remove(&peer),
+        };
+    }
+
     /// A connection came up or went down.
     pub fn reachable(&mut self, now: Instant, peer: MemberId, up: bool, out: &mut Output) {
         self.state.now = now;
+        self.set_intact(peer, false);
         match &mut self.role {
             Role::Leader(leader) => leader.on_reachable(peer, up),
             Role::Follower(follower) if !up => follower.on_unreachable(peer, out),

@@ -55,7 +55,8 @@
 //!
 //! # Elections
 //!
-//! Timeouts are drawn between one and two times the base. With pre-vote a member first asks whether
+//! Timeouts are drawn between one and two times the base, except for the first election after a leader
+//! is lost (`succession`). With pre-vote a member first asks whether
 //! it would win, which changes nothing anywhere; so a member that was cut off does not disturb the
 //! others when it returns. A member that heard its leader within the base timeout refuses everyone,
 //! unless that leader ordered the election (`leader::handover`). A leader that hears no majority
@@ -97,6 +98,7 @@
 //! | `ballot`, `quorum`, `configuration` | votes and counting |
 //! | `progress`, `latency`, `replication` | what followers have, and how they get the rest |
 //! | `read_index` | linearizable reads without the log |
+//! | `succession` | who campaigns first when a leader is lost |
 //! | `leader::handover` | giving leadership away |
 //!
 //! Left out: what entries mean, how snapshots are made and their chunks put together, connections,
@@ -122,6 +124,7 @@ mod read_index;
 mod replication;
 mod role;
 mod state;
+mod succession;
 mod view;
 mod writes;
 

@@ -3,7 +3,8 @@
 //! A read may be answered from a state that holds everything committed before the read was asked
 //! for. The leader knows the committed index, but it may have been deposed without knowing. So it
 //! notes the index, and then asks a majority, by a heartbeat *round that starts after the read was
-//! asked for*, whether it still leads. All reads of one turn share one round.
+//! asked for*, whether it still leads. All reads of one turn share one round. A follower that forms a
+//! quorum with the leader needs no round.
 //!
 //! A new leader does not know what its predecessors committed until an entry of its own term is
 //! committed; reads wait for that. When leadership ends, they fail.

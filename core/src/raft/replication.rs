@@ -58,6 +58,17 @@ pub(super) fn replicate(
             }
         }
     }
+    // A heartbeat could overtake the entries in flight. An empty append follows them.
+    let sent = progress.next_index.previous();
+    let committed = state.commit_index.min(sent);
+    if committed > progress.match_index.max(progress.told_commit)
+        && !progress.is_probing()
+        && !progress.is_installing()
+        && state.log.term(sent).is_some()
+    {
+        progress.told_commit = committed;
+        inquire(state, to, progress, out);
+    }
     let news = state.commit_index.min(progress.match_index);
     if progress.told_commit < news && !progress.is_installing() {
         heartbeat(state, to, progress, round, out);
@@ -121,7 +132,7 @@ fn position(entry: &Entry) -> Position {
     Position { term: entry.term, index: entry.index }
 }
 
-/// Asks a follower that has not acknowledged anything for a while where it is.
+/// Sends an empty append, which carries the commit index and asks the follower where it is.
 pub(super) fn inquire(state: &Common, to: MemberId, progress: &mut Progress, out: &mut Output) {
     let prev_index = progress.next_index.previous();
     match state.log.term(prev_index) {

@@ -1,5 +1,6 @@
 //! What a member keeps in every role (Raft paper, figure 2: "state on all servers").
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::claims::{Claims, Needs};
@@ -54,6 +55,10 @@ pub(super) struct Common {
     pub(super) campaigns_after: Option<Term>,
     /// This member was removed from the cluster.
     pub(super) is_removed: bool,
+    /// The last term in which this member has heard a leader.
+    pub(super) followed_in: Term,
+    /// The peers that have reported, on their present connection, that they have lost nothing.
+    pub(super) intact_peers: BTreeSet<MemberId>,
     /// The newest time that was told.
     pub(super) now: Instant,
     /// Reads asked for since the last flush.
@@ -86,6 +91,8 @@ impl Common {
             leapt_at: None,
             campaigns_after: None,
             is_removed: false,
+            followed_in: Term(0),
+            intact_peers: BTreeSet::new(),
             now,
             reads: Vec::new(),
         }

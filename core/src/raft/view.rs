@@ -46,6 +46,35 @@ impl Raft {
         is_complete && configuration.contains(id) && others >= majority(configuration.voters.len())
     }
 
+    /// Whether this member holds everything that it ever acknowledged, as far as it knows.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.state.mark.is_none()
+    }
+
+    pub(crate) fn may_campaign(&self) -> bool {
+        self.state.may_campaign()
+    }
+
+    /// Whether the last WAL write, or the present one, has taken a good part of an election timeout.
+    pub(crate) fn is_disk_slow(&self, now: Instant) -> bool {
+        let waits = self.state.writes.stalled_for(now) >= self.state.options.election_timeout / 4;
+        waits || !self.state.slow_sync_time().is_zero()
+    }
+
+    /// Whether no entry waits to be synced or applied.
+    pub(crate) fn is_log_idle(&self) -> bool {
+        self.state.writes.durable_index() == self.last().index
+            && self.state.applied_index == self.state.commit_index
+    }
+
+    /// Leader: the voter to which it is handing over.
+    pub(crate) fn transfer_target(&self) -> Option<MemberId> {
+        match &self.role {
+            Role::Leader(leader) => leader.transfer_target(),
+            Role::Follower(_) | Role::Candidate(_) => None,
+        }
+    }
+
     /// What is known to be committed.
     #[must_use]
     pub fn commit_index(&self) -> Index {

@@ -172,6 +172,30 @@ pub enum Message {
     Backup(Box<backup::Report>),
     /// The sender waits for an import to begin. A peer that supports only level 2 skips it.
     ImportPending,
+    /// Like [`Self::Forward`], but the receiver may append the command only in this term.
+    ForwardInTerm(raft::Term, Bytes),
+    /// Like [`Self::Refuse`], for a [`Self::ForwardInTerm`].
+    RefuseInTerm {
+        /// The term that the command was forwarded in.
+        term: raft::Term,
+        /// The counter of the command's identity.
+        counter: u64,
+        /// The start of the member that forwarded it.
+        incarnation: Incarnation,
+        /// Why.
+        failure: super::Failure,
+    },
+    /// The sender's progress and links.
+    Condition(Box<super::Condition>),
+    /// The leader is about to hand over to the receiver.
+    Transfer {
+        /// The leader's term.
+        term: raft::Term,
+        /// Why.
+        reason: super::LeaderReason,
+    },
+    /// The sender has handed over to the receiver, and its leases had these times left.
+    LeaseTimes(super::LeaseTimes),
 }
 
 impl Message {
@@ -181,6 +205,11 @@ impl Message {
         match self {
             Self::Refuse { failure, .. } => failure.level(),
             Self::Readiness(_) | Self::Backup(_) | Self::ImportPending => Level::Three,
+            Self::ForwardInTerm(..)
+            | Self::RefuseInTerm { .. }
+            | Self::Condition(_)
+            | Self::Transfer { .. }
+            | Self::LeaseTimes(_) => Level::Four,
             Self::Raft(_)
             | Self::Forward(_)
             | Self::Report(_)

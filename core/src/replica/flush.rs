@@ -12,12 +12,7 @@ impl Replica {
         if self.stopped {
             return;
         }
-        if self.proposals.have_waiting(self.now.monotonic, self.raft.leader()) {
-            let (proposals, mut way) = self.way(effects);
-            for (request, failure) in proposals.retry(&mut way) {
-                self.reply(request, Err(failure), effects);
-            }
-        }
+        self.propose_parked(effects);
         self.send_lease_questions(effects);
         if self.reads.has_gathered()
             && self.raft.leader().is_some()
@@ -30,6 +25,9 @@ impl Replica {
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);
+        if self.proposals.writes.reclaim(self.machine.applied().term) {
+            self.propose_parked(effects);
+        }
         self.advance_upgrade(effects);
         self.keep_leases(effects);
         let leads_in = self.leads_in();
@@ -57,6 +55,15 @@ impl Replica {
         self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
         if let Some(index) = self.storage.overruled() {
             self.stop(StopReason::Overruled(index), effects);
+        }
+    }
+
+    fn propose_parked(&mut self, effects: &mut Effects) {
+        if self.proposals.have_waiting(self.now.monotonic, &self.raft) {
+            let (proposals, mut way) = self.way(effects);
+            for (request, failure) in proposals.retry(&mut way) {
+                self.reply(request, Err(failure), effects);
+            }
         }
     }
 

@@ -14,7 +14,7 @@
 //! ```text
 //! Request -> admission     refused here if it is too large, or too much waits already
 //!         -> proposals     gets an identity; its client waits under it
-//!         -> raft          the leader appends (a follower forwards it, once)
+//!         -> raft          the leader appends (a follower forwards it)
 //! Flush   -> storage       one batch a turn on the log lane; appends leave at the same time
 //! Durable -> raft          claims are released; a quorum commits
 //! Flush   -> state         applied in order; the outcome is the same on every member
@@ -34,6 +34,7 @@
 mod backups;
 mod clients;
 mod door;
+mod failover;
 mod flush;
 mod importer;
 mod life;
@@ -48,6 +49,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 pub use backups::BackupStatus;
+pub use clients::lease_handover::LeaseTimes;
 pub use clients::leases::LeasesKept;
 pub use clients::request::{
     Asker, Credential, Failure, Header, LeaseTime, Need, Read, Reply, Request, Response, Status,
@@ -56,6 +58,7 @@ pub use door::{
     Bearer, Effect, Effects, Input, Job, JobId, JobResult, Message, Password, ReadId, RequestId,
     StopReason,
 };
+pub use failover::{Condition, LeaderReason, Obstacle, PlacementPolicy};
 pub use importer::{ImportInspection, ImportNext, ImportReport};
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
@@ -78,6 +81,7 @@ use clients::reads::{EarlyReads, Purpose, Reads};
 use clients::sessions::Sessions;
 use clients::watches::Watches;
 use clients::writes::Writes;
+use failover::Failover;
 use importer::{Importer, SourceReads};
 use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
@@ -132,6 +136,7 @@ pub struct Replica {
     repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
+    failover: Failover,
     backups: Option<Box<Backups>>,
     backup_reports: PeerReports,
     importer: Option<Importer>,
@@ -202,6 +207,7 @@ impl Replica {
             repair,
             clock,
             reports: Reports::default(),
+            failover: Failover::default(),
             backups: None,
             backup_reports: PeerReports::default(),
             importer: None,
@@ -250,7 +256,7 @@ impl Replica {
             Input::Memory { is_short } => self.memory_is_short = is_short,
             Input::PeerMemory { peer, is_short } => self.peers.report_memory(peer, is_short),
             Input::Flush => self.on_flush(effects),
-            Input::Stop => self.on_stop(),
+            Input::Stop => self.on_stop(effects),
         }
         self.drain_raft(effects);
     }
@@ -289,6 +295,7 @@ impl Replica {
             self.storage.deadline(),
             self.compactor.deadline(),
             self.report_due(),
+            self.review_due(),
             self.levels.deadline(self.machine.state()),
             self.repair.as_ref().and_then(Repair::deadline),
             self.backup_deadline(),
@@ -355,6 +362,7 @@ impl Replica {
             }
         }
         self.advance_reports(effects);
+        self.advance_failover(effects);
         self.advance_upgrade(effects);
         self.advance_removal(effects);
         self.advance_stop(effects);
@@ -425,22 +433,20 @@ impl Replica {
                 }
                 self.raft.step(self.now.monotonic, from, message, &mut self.out);
             }
-            Message::Forward(payload) => {
-                let until = clients::proposals::deadline(self.now, &self.options);
-                let (proposals, mut way) = self.way(effects);
-                proposals.on_forward(from, payload, until, &mut way);
+            Message::Forward(payload) => self.on_forward(from, None, payload, effects),
+            Message::ForwardInTerm(term, payload) => {
+                self.on_forward(from, Some(term), payload, effects)
             }
             Message::Report(report) => self.on_report(from, report, effects),
             Message::Refuse { counter, incarnation, failure } => {
-                if incarnation == self.proposals.writes.incarnation() {
-                    let again_at = self.now.monotonic + self.options.raft.heartbeat_interval;
-                    let refused = (counter, failure);
-                    let told = self.proposals.on_refusal(from, refused, again_at);
-                    if let Some((request, failure)) = told {
-                        self.reply(request, Err(failure), effects);
-                    }
-                }
+                self.on_refusal(from, None, (incarnation, counter), failure, effects);
             }
+            Message::RefuseInTerm { term, counter, incarnation, failure } => {
+                self.on_refusal(from, Some(term), (incarnation, counter), failure, effects);
+            }
+            Message::Condition(condition) => self.on_condition(from, *condition),
+            Message::Transfer { term, reason } => self.on_transfer(from, term, reason),
+            Message::LeaseTimes(times) => self.leases.handover.receive(from, times),
             Message::Readiness(readiness) => self.levels.report_readiness(from, readiness),
             Message::Backup(report) => self.on_backup_report(from, *report),
             Message::ImportPending => self.peers.import_announced_at = Some(self.now.monotonic),
@@ -493,6 +499,7 @@ impl Replica {
         if rules != self.machine.state().v3_auth().revision() {
             self.sessions.change(self.now.monotonic, Session::AllEnded);
         }
+        self.proposals.writes.on_snapshot();
         self.reports.begin_anew();
         self.clock.on_stamp(self.now.monotonic, installed.at, installed.placeholder.stamp());
         let ended = self.watches.end_all();

@@ -35,6 +35,9 @@ pub(crate) struct Node {
     starts: u64,
 }
 
+/// Chooses messages by sender, receiver and content.
+type Filter = Box<dyn Fn(MemberId, MemberId, &Message) -> bool>;
+
 /// All members, and what is under way between them.
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<MemberId, Node>,
@@ -58,6 +61,9 @@ pub(crate) struct Cluster {
     pub(crate) lease_checkpoint_interval: Option<Duration>,
     /// What operators were told.
     pub(crate) notices: Vec<raft::Notice>,
+    /// These messages arrive only after [`Self::release`].
+    pub(crate) holds: Filter,
+    held: Vec<(MemberId, MemberId, Message)>,
     members: Vec<Member>,
     mail: VecDeque<(MemberId, MemberId, Message)>,
     next_request: u64,
@@ -98,6 +104,8 @@ impl Cluster {
             fails_loading: false,
             lease_checkpoint_interval: None,
             notices: Vec::new(),
+            holds: Box::new(|_, _, _| false),
+            held: Vec::new(),
             members,
             mail: VecDeque::new(),
             next_request: 0,
@@ -308,6 +316,12 @@ impl Cluster {
         told.into_iter().for_each(|(removed, by)| self.input(removed, Input::Removed(by)));
     }
 
+    /// Delivers the messages that were held back.
+    pub(crate) fn release(&mut self) {
+        self.mail.extend(self.held.drain(..));
+        self.deliver();
+    }
+
     fn deliver(&mut self) {
         while let Some((from, to, message)) = self.mail.pop_front() {
             self.input(to, Input::Peer(from, message));
@@ -353,6 +367,9 @@ impl Cluster {
                 inputs.push_back(Input::Read(read, Ok(node.read(place))));
             }
             Effect::Send(_, Message::Raft(raft::Message::Chunk { .. })) if self.loses_snapshots => {
+            }
+            Effect::Send(to, message) if (self.holds)(id, to, &message) => {
+                self.held.push((id, to, message))
             }
             Effect::Send(to, message) => self.mail.push_back((id, to, message)),
             Effect::Reply(request, reply) => self.replies.entry(request).or_default().push(reply),

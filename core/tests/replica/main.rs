@@ -5,6 +5,7 @@ mod agreement;
 mod cluster;
 mod covered_wal;
 mod disk;
+mod failover;
 mod installation;
 mod joining;
 mod leases;

@@ -302,6 +302,11 @@ impl Call {
         with_origin(self.origin.as_ref(), self.exchange.on_stop(view))
     }
 
+    /// See [`Exchange::on_stall`].
+    pub(crate) fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        with_origin(self.origin.as_ref(), self.exchange.on_stall(view))
+    }
+
     /// See [`Exchange::deadline`].
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {

@@ -1,7 +1,7 @@
 //! Whether the member is well: `/health` for people and balancers, `/livez` and `/readyz` for whoever
 //! restarts it or sends it requests.
 
-use quorra_core::replica::{Read, Reply, Request as Question};
+use quorra_core::replica::{Obstacle, Read, Reply, Request as Question};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::{Duration, Instant};
 
@@ -33,6 +33,9 @@ fn serving_fault(view: View<'_>) -> Option<&'static str> {
     if let Some(reason) = super::refusal(view) {
         return Some(reason);
     }
+    if view.replica.obstacles().any(|it| matches!(it, Obstacle::NoCommits(_))) {
+        return Some("the leader cannot commit its entries");
+    }
     let (me, now) = (view.replica.id(), view.now);
     let leader = view.replica.raft().leader().filter(|leader| *leader != me)?;
     let Some(peer) = view.statistics.peers.get(&leader).filter(|peer| peer.is_up) else {
@@ -46,6 +49,11 @@ fn serving_fault(view: View<'_>) -> Option<&'static str> {
     let led_for = now.wall.0.saturating_sub(view.statistics.leader_since.0);
     let is_overdue = i128::from(led_for) > HEALTH_TIMEOUT.as_nanos().cast_signed();
     (!is_published && is_overdue).then_some("no proposal of this member has been committed")
+}
+
+/// Why a linearizable read would be refused, if so.
+fn refusal(view: View<'_>) -> Option<&'static str> {
+    super::refusal(view).or_else(|| view.replica.is_stalled().then_some(super::STALLED))
 }
 
 /// Whether `/health` tells a `reason` (see the table in `front`).
@@ -77,7 +85,7 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(reasons, view));
     }
-    if let Some(reason) = super::refusal(view) {
+    if let Some(reason) = refusal(view) {
         return respond(unhealthy(&format!("RANGE ERROR:{reason}"), reasons, view));
     }
     if view.replica.raft().leader().is_none() {
@@ -221,7 +229,7 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         .any(|field| field == b"verbose" || field.starts_with(b"verbose="));
     let place = usize::from(path.starts_with(PROBES[READINESS].0));
     let probe = Probe { place, checks, is_verbose };
-    let refusal = super::refusal(view);
+    let refusal = refusal(view);
     match probe.checks.contains(&Check::LinearizableRead) && refusal.is_none() {
         true => (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(probe))),
         false => respond(probe.answer(refusal.map(String::from), view)),

@@ -265,6 +265,11 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
+    /// This member has stalled. A call that waits for changes ends, so that its client moves on.
+    fn on_stall(&mut self, _view: View<'_>) -> Outcome {
+        Outcome::Wait
+    }
+
     /// When [`Self::on_deadline`] is wanted; asked after the exchange began, and after each.
     fn deadline(&self) -> Option<Instant> {
         None
@@ -276,6 +281,10 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 }
+
+/// Why a stalled member sends its clients away.
+pub(crate) const STALLED: &str =
+    "this member is stalled: it cannot store the cluster's writes. Use another member";
 
 /// Why a member that has never caught up refuses a request.
 fn not_joined(view: View<'_>) -> &'static str {

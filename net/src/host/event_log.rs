@@ -4,7 +4,7 @@
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Notice;
-use quorra_core::replica::Replica;
+use quorra_core::replica::{LeaderReason, Replica};
 use quorra_core::store::alarm::{self, Kind};
 use quorra_core::store::command::Body;
 use quorra_core::store::live_import::Phase;
@@ -23,6 +23,7 @@ pub(super) struct EventLog {
     has_warned_of_v2: bool,
     import: Option<Phase>,
     installation: InstallationLog,
+    is_stalled: bool,
 }
 
 impl EventLog {
@@ -43,6 +44,11 @@ impl EventLog {
                 }
                 _ => {}
             }
+        }
+        match (std::mem::replace(&mut self.is_stalled, replica.is_stalled()), self.is_stalled) {
+            (false, true) => events.push(LogEvent::new(Level::Warn, crate::api::STALLED)),
+            (true, false) => events.push(info("this member is no longer stalled")),
+            _ => {}
         }
         let phase = replica.state().live_import().map(|import| import.phase);
         if let Some(phase) = phase.filter(|_| std::mem::replace(&mut self.import, phase) != phase) {
@@ -79,6 +85,10 @@ pub(super) fn of_notice(notice: Notice, replica: &Replica) -> Option<LogEvent> {
     let (event, member) = match notice {
         Notice::Leader { term, leader: Some(leader) } => {
             let event = info("elected leader").with("term", term.0);
+            let event = match replica.leader_reason() {
+                LeaderReason::Elected => event,
+                reason => event.with("reason", reason.describe()),
+            };
             (event.with("leader", leader.to_string()), leader)
         }
         Notice::Misbehaved { peer, reason } => {

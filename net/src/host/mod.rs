@@ -426,6 +426,9 @@ impl Host {
             }
             if let Some(peer) = self.links.peer_of(id) {
                 self.statistics.peers.entry(peer).or_default().received_bytes += bytes.len() as u64;
+                if self.links.is_within_entries(id) {
+                    self.replica.note_partial_message(peer);
+                }
             }
             return;
         };
@@ -479,7 +482,11 @@ impl Host {
         if self.arbiter.is_due(now.monotonic) {
             self.arbitrate(now);
         }
+        let was_stalled = self.replica.is_stalled();
         self.step(now, replica::Input::Tick);
+        if !was_stalled && self.replica.is_stalled() {
+            self.end_watches(now);
+        }
         self.links.tick(now.monotonic);
         if self.statistics.top.is_counting() {
             traffic::count_watchers(
@@ -556,6 +563,8 @@ impl Host {
                 self.on_effect(now, effect);
             } else if let Some(order) = self.links.next_order() {
                 self.on_order(now, order);
+            } else if let Some(peer) = self.links.next_exited() {
+                self.replica.note_peer_exit(now.monotonic, peer);
             } else {
                 return;
             }

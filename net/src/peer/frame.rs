@@ -65,9 +65,11 @@ pub enum Kind {
     Vitals,
     /// Any kind that a later version has added. Members skip it once the handshake is over.
     Unknown,
+    /// A term, and a client's command.
+    ForwardInTerm,
 }
 
-const KINDS: [(Kind, u8, usize); 11] = [
+const KINDS: [(Kind, u8, usize); 12] = [
     (Kind::Hello, 1, GREETING_BYTES_MAX),
     (Kind::Welcome, 2, GREETING_BYTES_MAX),
     (Kind::Refused, 3, GREETING_BYTES_MAX),
@@ -79,6 +81,7 @@ const KINDS: [(Kind, u8, usize); 11] = [
     (Kind::Proof, 9, KEY_BYTES),
     (Kind::Introduction, 10, KEY_BYTES),
     (Kind::Vitals, 11, VITALS_BYTES_MAX),
+    (Kind::ForwardInTerm, 12, size_of::<u64>() + FORWARD_BYTES_MAX),
 ];
 
 impl Kind {

@@ -130,6 +130,25 @@ fn messages() -> Vec<(String, Message)> {
         ("Published", Message::Published(incarnation)),
         ("LeaseQuestion", Message::LeaseQuestion { number: 5, lease, renews: true }),
         ("LeaseAnswer", Message::LeaseAnswer { number: 5, time }),
+        ("ForwardInTerm", Message::ForwardInTerm(Term(3), Bytes::from_static(b"command"))),
+        (
+            "RefuseInTerm",
+            Message::RefuseInTerm {
+                term: Term(3),
+                counter: 6,
+                incarnation,
+                failure: Failure::LeaderChanged,
+            },
+        ),
+        ("Condition", Message::Condition(Box::default())),
+        (
+            "Transfer",
+            Message::Transfer {
+                term: Term(3),
+                reason: quorra_core::replica::LeaderReason::Distance,
+            },
+        ),
+        ("LeaseTimes", Message::LeaseTimes(quorra_core::replica::LeaseTimes::default())),
     ];
     let raft = raft_messages().into_iter().map(|(name, message)| (name, Message::Raft(message)));
     let refusals = failures().into_iter().map(|failure| {

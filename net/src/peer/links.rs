@@ -14,6 +14,7 @@ mod attempt;
 mod backlog;
 mod belonging;
 mod channel;
+mod exits;
 mod greeting;
 mod histories;
 mod newcomer;
@@ -41,6 +42,7 @@ use self::attempt::{Attempt, Outgoing, RETRY_MAX};
 use self::backlog::Span;
 use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
+use self::exits::ExitProbe;
 pub use self::order::Order;
 use self::versions::Versions;
 use super::frame::{self, Kind};
@@ -69,6 +71,7 @@ pub struct Links {
     connections: BTreeMap<ConnectionId, Connection>,
     orders: VecDeque<Order>,
     tops: VecDeque<(MemberId, TopMessage)>,
+    exited: Vec<MemberId>,
     disk_hangs: BTreeMap<MemberId, DiskHang>,
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
@@ -107,6 +110,7 @@ struct Peer {
     /// What it holds, while it refuses this member for having another history.
     foreign: Option<Standing>,
     up: bool,
+    exit_probe: ExitProbe,
 }
 
 impl Links {
@@ -124,6 +128,7 @@ impl Links {
             connections: BTreeMap::new(),
             orders: VecDeque::new(),
             tops: VecDeque::new(),
+            exited: Vec::new(),
             disk_hangs: BTreeMap::new(),
             writable: Vec::new(),
             keys: Keys::default(),
@@ -256,6 +261,7 @@ impl Links {
                 peer.foreign = None;
             }
             self.lost(now, connection, gone.role, "the connection was closed");
+            self.probe_exit(now, &gone);
         }
     }
 
@@ -455,10 +461,14 @@ impl Links {
             return;
         }
         let wanted = match &message {
-            Message::Raft(raft::Message::Chunk { .. }) => Lane::Bulk,
+            Message::Raft(raft::Message::Chunk { .. }) | Message::LeaseTimes(_) => Lane::Bulk,
             _ if Bug::SharedLane.is_planted() => Lane::Control,
             Message::Raft(raft::Message::Append { .. }) => Lane::Entries,
-            Message::Forward(command) if command.len() > FORWARD_CONTROL_BYTES_MAX => Lane::Entries,
+            Message::Forward(command) | Message::ForwardInTerm(_, command)
+                if command.len() > FORWARD_CONTROL_BYTES_MAX =>
+            {
+                Lane::Entries
+            }
             _ => Lane::Control,
         };
         let Some(&Outgoing { state: Attempt::Open(connection), .. }) =

@@ -27,6 +27,19 @@ pub fn encode(message: Message, out: &mut BytesMut) {
                 failure.write(out);
             });
         }
+        Message::ForwardInTerm(term, command) => frame::put(out, Kind::ForwardInTerm, |out| {
+            out.put_u64(term.0);
+            out.put_bytes(&command);
+        }),
+        Message::RefuseInTerm { term, counter, incarnation, failure } => {
+            frame::put(out, Kind::Control, |out| {
+                control::put(out, &(code::REFUSE_IN_TERM, term, counter, incarnation));
+                failure.write(out);
+            });
+        }
+        Message::Condition(condition) => put_control(out, code::CONDITION, condition),
+        Message::Transfer { term, reason } => put_control(out, code::TRANSFER, (term, reason)),
+        Message::LeaseTimes(times) => put_control(out, code::LEASE_TIMES, times),
         Message::Report(report) => put_control(out, code::REPORT, report),
         Message::Readiness(readiness) => put_control(out, code::READINESS, readiness),
         Message::Backup(report) => put_control(out, code::BACKUP, report),
@@ -92,6 +105,11 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
     match frame.kind {
         Kind::Ping | Kind::Unknown => Ok(None),
         Kind::Forward => Ok(Some(Message::Forward(frame.content))),
+        Kind::ForwardInTerm => {
+            let mut reader = Reader::new(frame.content);
+            let term = Term(reader.u64()?);
+            Ok(Some(Message::ForwardInTerm(term, reader.bytes(reader.remaining())?)))
+        }
         Kind::Append => read_append(Reader::new(frame.content)).map(Some),
         Kind::Chunk => read_chunk(Reader::new(frame.content)).map(Some),
         Kind::Control => read_control(&mut Fields(&frame.content)),
@@ -132,6 +150,13 @@ fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError>
             let (counter, incarnation) = fields.take()?;
             Message::Refuse { counter, incarnation, failure: Failure::read(fields)? }
         }
+        code::REFUSE_IN_TERM => {
+            let (term, counter, incarnation) = fields.take()?;
+            Message::RefuseInTerm { term, counter, incarnation, failure: Failure::read(fields)? }
+        }
+        code::CONDITION => Message::Condition(fields.take()?),
+        code::TRANSFER => Message::Transfer { term: fields.take()?, reason: fields.take()? },
+        code::LEASE_TIMES => Message::LeaseTimes(fields.take()?),
         code::REPORT => Message::Report(fields.take()?),
         code::BACKUP => Message::Backup(fields.take()?),
         code::READINESS => Message::Readiness(fields.take()?),

@@ -148,6 +148,8 @@ pub struct Config {
     pub bootstrap_requires_all_members: bool,
     /// `--upgrade-finalize-after`; none is never.
     pub upgrade_finalize_after: Option<Duration>,
+    /// `--leader-placement` and `--leader-priority`.
+    pub placement: quorra_core::replica::PlacementPolicy,
     /// `--backup-to` and its family.
     pub backup: Option<crate::backup::Settings>,
     /// `--import-from` and its family.
@@ -295,6 +297,7 @@ impl Config {
             histories: super::Histories::read(&values).map_err(|error| error.to_string())?,
             bootstrap_requires_all_members: values.boolean("bootstrap-requires-all-members"),
             upgrade_finalize_after: operations::finalize_after(&values)?,
+            placement: operations::placement(&values)?,
             backup: operations::backup(&values, warnings)?,
             import: operations::import(&values, warnings)?,
             force_new_cluster: values.boolean("force-new-cluster"),

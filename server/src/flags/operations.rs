@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorra_core::backup::{Policy, Retention};
 use quorra_core::limits::BACKUP_PIECE_BYTES;
+use quorra_core::replica::PlacementPolicy;
 
 use super::syntax;
 use super::values::Values;
@@ -42,6 +43,14 @@ pub(super) fn finalize_after(values: &Values<'_>) -> Result<Option<Duration>, St
              year, such as 72h or 30d"
         )),
     }
+}
+
+pub(super) fn placement(values: &Values<'_>) -> Result<PlacementPolicy, String> {
+    let number = values.number("leader-priority");
+    let priority = u32::try_from(number).map_err(|_| {
+        format!("--leader-priority={number} is invalid: expected a number from 0 to {}", u32::MAX)
+    })?;
+    Ok(PlacementPolicy::new(values.boolean("leader-placement"), priority))
 }
 
 pub(super) fn backup(

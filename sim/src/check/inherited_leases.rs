@@ -3,6 +3,7 @@
 //! It starts their time when it has applied an entry of its own term. Each then has an election timeout
 //! and what its last checkpoint says, or else its TTL. While nobody asks that member to renew a lease,
 //! this gives its expiry and its further checkpoints exactly.
+//! The leases whose times the previous leader has sent are judged by their holders' promises (`leases`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +24,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct InheritedLeases {
     /// The leases that it was ever asked to renew.
     renewed: BTreeSet<LeaseId>,
+    /// The leases whose times it was sent, with the term in which those count.
+    handed_over: BTreeSet<(Term, LeaseId)>,
     /// The end of its log after the last turn.
     last: Index,
     term: Option<Leadership>,
@@ -52,6 +55,10 @@ impl InheritedLeases {
             Input::Peer(_, Message::LeaseQuestion { lease, renews: true, .. })
             | Input::Request(_, Request::LeaseTime { lease, renews: true }) => {
                 self.renewed.insert(*lease);
+            }
+            Input::Peer(_, Message::LeaseTimes(times)) => {
+                self.handed_over
+                    .extend(times.leases.iter().map(|(id, _)| (times.term.next(), *id)));
             }
             _ => {}
         }
@@ -86,6 +93,7 @@ impl InheritedLeases {
                 (it.granted_at, Lease { id, ttl: Duration::from_secs(it.ttl), end })
             }));
         }
+        leadership.leases.retain(|_, it| !self.handed_over.contains(&(raft.term(), it.id)));
         if store.leases_len() == 0 {
             return Ok(());
         }

@@ -82,6 +82,8 @@ pub enum Rule {
     Counted,
     Throttle,
     StableLeader,
+    Failover,
+    LeaderRests,
 }
 
 impl Rule {
@@ -109,6 +111,10 @@ impl Rule {
                 "An encrypted backup never continues in plaintext or with a wrong key."
             }
             Self::LastUpload => "A cluster that is stopped cleanly uploads the rest of its log.",
+            Self::Failover => {
+                "A write at a member with a healthy quorum does not time out because the leader changes."
+            }
+            Self::LeaderRests => "On a steady network, the leadership comes to rest.",
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
             Self::LogMatching => "An index and a term identify one log entry, and all before it.",

@@ -1,5 +1,6 @@
 //! Connections between members, and the messages on them.
 
+use quorra_core::format::Level;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, EntryKind};
 use quorra_core::replica::{Input, Message, Replica};
@@ -85,6 +86,11 @@ impl CoreWorld {
         incarnation: u64,
         mut message: Message,
     ) {
+        // An earlier version skips the messages that it does not know.
+        let supported = self.members[to].replica().map(|it| it.levels().supported());
+        if message.level() == Level::Four && supported < Some(Level::Four) {
+            return;
+        }
         if let Some(divergence) = self.divergence {
             divergence.distort(to, &mut message);
         }

@@ -117,6 +117,7 @@ impl CoreWorld {
             self.answer_promptly()?;
         }
         self.wait_for_leader()?;
+        self.fail_over()?;
         self.grow()?;
         self.depose()?;
         self.repair()?;
@@ -128,7 +129,10 @@ impl CoreWorld {
         self.apply_slowly()?;
         self.flood()?;
         // Without pre-vote, the follower's higher term deposes the leader when the link returns.
-        if self.swarm.is_fast() && self.swarm.knobs.pre_vote { self.keep_leader() } else { Ok(()) }
+        if self.swarm.is_fast() && self.swarm.knobs.pre_vote {
+            self.keep_leader()?;
+        }
+        self.place_leader()
     }
 
     /// The membership as the member knows it that is furthest ahead.

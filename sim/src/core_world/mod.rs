@@ -21,6 +21,7 @@ mod connections;
 mod divergence;
 mod effects;
 mod event;
+mod failover;
 mod figure_8;
 mod finale;
 mod flood;

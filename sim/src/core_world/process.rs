@@ -77,6 +77,11 @@ impl CoreWorld {
                 let gone = Input::Disconnected(id);
                 let incarnation = self.members[other].incarnation;
                 self.tell(other, incarnation, |inbox| &mut inbox.peers, gone);
+                // A host that still runs refuses new connections.
+                let peer = &mut self.members[other];
+                if let Some(process) = peer.process.as_mut().filter(|_| how == Crash::Process) {
+                    process.replica.note_peer_exit(peer.clock.read(self.now).monotonic, id);
+                }
             }
         }
         self.lose_requests(seat);

@@ -4,7 +4,7 @@
 //! Each begins and ends with a cluster at rest. Nothing is forced on a member: links are cut,
 //! processes end, clients ask, and the checkers judge as ever.
 
-use quorra_core::replica::{Effect, Effects, Input, Read, Replica, Request};
+use quorra_core::replica::{Effect, Effects, Input, PlacementPolicy, Read, Replica, Request};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{DeleteRange, Interval, Range, Write};
 
@@ -84,6 +84,9 @@ impl CoreWorld {
         let Some((leader, follower)) = self.cast("one follower does not hear the leader") else {
             return Ok(());
         };
+        // With automatic placement, the leader itself would hand over.
+        let fixed = PlacementPolicy::new(false, 0);
+        self.members[leader].process.iter_mut().for_each(|it| it.replica.set_placement(fixed));
         self.pass_timeouts(1)?;
         let term = |world: &Self| world.members[leader].replica().map(|it| it.raft().term());
         let before = term(self);

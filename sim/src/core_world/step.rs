@@ -22,6 +22,15 @@ impl Summary {
             Message::Forward(payload) => {
                 told("Forward", raft::Term(0), [payload.len() as u64, 0, 0])
             }
+            Message::ForwardInTerm(term, payload) => {
+                told("Forward", *term, [payload.len() as u64, 0, 0])
+            }
+            Message::RefuseInTerm { term, counter, .. } => told("Refuse", *term, [*counter, 0, 0]),
+            Message::Condition(_) => told("Condition", raft::Term(0), [0; 3]),
+            Message::Transfer { term, reason } => told(reason.describe(), *term, [0; 3]),
+            Message::LeaseTimes(times) => {
+                told("LeaseTimes", times.term, [times.leases.len() as u64, 0, 0])
+            }
             Message::Refuse { counter, .. } => told("Refuse", raft::Term(0), [*counter, 0, 0]),
             Message::Report(report) => {
                 let time = report.time.map_or(0, |time| time.0.unsigned_abs());

@@ -61,6 +61,10 @@ impl Leader {
         Ok(())
     }
 
+    pub(in crate::raft) fn transfer_target(&self) -> Option<MemberId> {
+        self.handover.map(|handover| handover.target)
+    }
+
     /// The voter that was heard of late and holds most; one that is still connected, if any is.
     fn best(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let voters = self.progress.iter().filter(|&(&member, _)| {

@@ -5,7 +5,8 @@
 //! and an election timeout beside it, from the moment when it has applied an entry of its own term:
 //! what its predecessors revoked is gone by then, and what they may still want to revoke cannot
 //! reach the log any more. Of a lease that has a checkpoint, it gives what that says instead of the
-//! full time (module `lease_checkpoints`).
+//! full time (module `lease_checkpoints`). After a transfer, the previous leader says how much is left
+//! (module `lease_handover`).
 //!
 //! **Never early.** Nobody can keep a lease alive while the leader stands still. So time for leases
 //! stands still with it: however long nobody looked at this clock, it goes on by [`PAUSE_MAX`] at
@@ -16,7 +17,7 @@ use alloc::collections::BTreeMap;
 use crate::limits::LEASES_REVOKED_AT_ONCE;
 use crate::paged_map::PagedMap;
 use crate::plant::Bug;
-use crate::raft::Term;
+use crate::raft::{Index, Term};
 use crate::store::v3::{self, Lease, LeaseId, LeaseList};
 use crate::time::{Duration, Instant};
 
@@ -26,6 +27,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 /// When one that was proposed is, because an alarm has kept it from taking effect (etcd).
 const RETRY_IN_VAIN: Duration = Duration::from_secs(7);
+
+/// For so long a new leader accepts its predecessor's times.
+const INHERITS_FOR: Duration = Duration::from_secs(10);
 
 /// The leases of a leader, from the moment when it may keep them.
 ///
@@ -54,6 +58,10 @@ pub(crate) struct LeaseClock {
     retry_at: Instant,
     /// The last result of [`Self::next_expired`], if it had been returned before.
     repeated: Option<LeaseId>,
+    /// It knows of all grants and revocations up to this entry.
+    pub(super) applied: Index,
+    /// While the previous leader's times may arrive: the leases for which they are outdated.
+    renewed: Option<PagedMap<LeaseId, ()>>,
 }
 
 impl LeaseClock {
@@ -72,7 +80,35 @@ impl LeaseClock {
             is_complete: false,
             retry_at: Instant(0),
             repeated: None,
+            applied: Index(0),
+            renewed: None,
         }
+    }
+
+    /// Whether it accepts times from the previous leader.
+    pub(super) fn inheriting(self, inherits: bool) -> Self {
+        Self { renewed: inherits.then(PagedMap::default), ..self }
+    }
+
+    /// Shortens a lease to the time that the previous leader had for it, unless it was renewed here.
+    pub(super) fn inherit(&mut self, id: LeaseId, lease: &Lease, left: Duration) {
+        let is_current = self.renewed.as_ref().is_some_and(|renewed| renewed.get(id).is_none());
+        if is_current && left < self.end(id, lease).since(self.time) {
+            self.set(id, self.time + left);
+        }
+    }
+
+    /// The leases after `last`, with the time that each has left.
+    pub(super) fn times(&self, last: Option<LeaseId>) -> impl Iterator<Item = (LeaseId, Duration)> {
+        self.ends.behind(last).map(|(id, end)| (id, end.since(self.time)))
+    }
+
+    /// Sets an end that a client may be promised.
+    fn promise(&mut self, id: LeaseId, end: Instant) {
+        if let Some(renewed) = &mut self.renewed {
+            renewed.insert(id, ());
+        }
+        self.set(id, end);
     }
 
     /// In which term it counts.
@@ -83,6 +119,7 @@ impl LeaseClock {
     /// Time has passed.
     pub(crate) fn pass(&mut self, now: Instant) {
         (self.time, self.seen) = (self.time_at(now), now);
+        self.renewed.take_if(|_| self.time >= Instant(0) + INHERITS_FOR);
     }
 
     fn time_at(&self, now: Instant) -> Instant {
@@ -93,7 +130,7 @@ impl LeaseClock {
     pub(crate) fn extend(&mut self, id: LeaseId, lease: &Lease, arrived: Instant) {
         let time = self.time_at(arrived);
         if self.end(id, lease) > time {
-            self.set(id, time + Duration::from_secs(lease.ttl));
+            self.promise(id, time + Duration::from_secs(lease.ttl));
         }
     }
 
@@ -132,7 +169,7 @@ impl LeaseClock {
 
     /// A lease was granted.
     pub(crate) fn granted(&mut self, id: LeaseId, ttl: u64) {
-        self.set(id, self.time + Duration::from_secs(ttl));
+        self.promise(id, self.time + Duration::from_secs(ttl));
     }
 
     /// Gives a lease at least these seconds, unless its time is up.
@@ -249,7 +286,6 @@ impl LeaseClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Index;
     use alloc::vec::Vec;
 
     const LEASE: LeaseId = LeaseId(7);

@@ -16,6 +16,7 @@ use sha1::{Digest, Sha1};
 
 use super::lease_checkpoints::LeaseCheckpoints;
 use super::lease_clock::LeaseClock;
+use super::lease_handover::LeaseHandover;
 use super::reads::{AskedBy, Pending, Purpose};
 use super::revocations::Revocations;
 use crate::identity::{Incarnation, MemberId};
@@ -37,6 +38,7 @@ pub(crate) struct Leases {
     questions: Questions,
     revocations: Revocations,
     pub(crate) kept: LeasesKept,
+    pub(crate) handover: LeaseHandover,
 }
 
 /// What a member has done for leases while it led.
@@ -52,8 +54,8 @@ impl Leases {
     pub(crate) fn new(options: &Options, member: MemberId) -> Self {
         let names = Names { seed: options.seed, member, start: options.incarnation, count: 0 };
         let questions = Questions::new(options.incarnation);
-        let (checkpoints, revocations, kept) = Default::default();
-        Self { names, clock: None, checkpoints, questions, revocations, kept }
+        let (checkpoints, revocations, kept, handover) = Default::default();
+        Self { names, clock: None, checkpoints, questions, revocations, kept, handover }
     }
 
     /// If it is a renewal, restarts its lease's time. That promises nothing until a round confirms it.
@@ -71,8 +73,16 @@ impl Leases {
         self.clock.iter_mut().for_each(|clock| clock.prolong(id, seconds));
     }
 
+    /// Whether this member knows times that it has not passed on to a successor.
+    pub(crate) fn are_kept_here(&self) -> bool {
+        self.clock.is_some() || self.handover.is_sending()
+    }
+
     /// When there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
+        if self.handover.is_sending() || self.handover.has_received() && self.clock.is_some() {
+            return Some(Instant(0));
+        }
         let clock = self.clock.as_ref().and_then(LeaseClock::deadline);
         let checkpoints = self.checkpoints.deadline().filter(|_| self.clock.is_some());
         Instant::earliest(&[clock, checkpoints, self.questions.deadline()])
@@ -288,11 +298,16 @@ impl Replica {
         if !leads && Bug::StaleRevocation.is_planted() {
             return self.revoke_although_deposed(effects);
         }
+        // While the source of an import is watched, it may have promised more than the last leader knew.
+        let inherits = self.leases.handover.is_expected_in(term) && !self.state().watches_source();
         // The leases of an import belong to its source until it is finished.
         if !self.has_duties() || self.state().is_importing() {
-            self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted());
-            return;
+            if let Some(clock) = self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted()) {
+                self.leases.handover.on_clock_stopped(now, term, clock);
+            }
+            return self.leases.handover.send(effects);
         }
+        self.leases.handover.send(effects);
         if self.leases.clock.as_ref().and_then(LeaseClock::deadline).is_some_and(|at| at <= now) {
             self.reads.iter().for_each(|read| self.leases.extend(read, self.machine.state().v3()));
         }
@@ -303,7 +318,7 @@ impl Replica {
             None => {
                 let interval = self.options.lease_checkpoint_interval;
                 self.leases.checkpoints = LeaseCheckpoints::new(now, interval);
-                LeaseClock::new(now, term, self.options.raft.election_timeout)
+                LeaseClock::new(now, term, self.options.raft.election_timeout).inheriting(inherits)
             }
         };
         clock.pass(now);
@@ -314,6 +329,8 @@ impl Replica {
                 None => clock.forget(id),
             }
         }
+        clock.applied = self.machine.applied().index;
+        self.leases.handover.deliver(&mut clock, store);
         clock.begin(store, self.options.slice_keys);
         while let Some(lease) = clock.next_expired() {
             if !clock.is_repeated(lease) && self.holds_imported_lease(lease) {

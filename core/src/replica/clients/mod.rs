@@ -12,6 +12,7 @@ pub(super) mod credentials;
 pub(super) mod jobs;
 pub(super) mod lease_checkpoints;
 pub(super) mod lease_clock;
+pub(super) mod lease_handover;
 pub(super) mod leases;
 pub(super) mod proposals;
 pub(super) mod reads;

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::admission;
 use super::admission::{Reach, Shortage};
-use super::writes::Writes;
+use super::writes::{Submission, Writes};
 use crate::format::Level;
 use crate::identity::{Incarnation, MemberId};
 use crate::limits;
-use crate::raft::{EntryKind, Raft, Refused, RoleName};
+use crate::raft::{EntryKind, Raft, Refused, RoleName, Term};
 use crate::replica::life::peers::Peers;
 use crate::replica::{Effect, Effects, Failure, Message, Options, RequestId};
 use crate::store::command::{self, Body, Command};
@@ -45,6 +45,8 @@ pub(crate) struct Way<'a> {
     pub(crate) awaits_import: bool,
     /// What is proposed has waited since it was admitted.
     pub(crate) has_waited: bool,
+    /// The leader understands [`Message::ForwardInTerm`].
+    pub(crate) names_term: bool,
     pub(crate) effects: &'a mut Effects,
 }
 
@@ -70,15 +72,17 @@ pub(crate) type Told = Option<(RequestId, Failure)>;
 /// Followers' changes of the membership that wait until the one before them is applied here.
 const CHANGES_MAX: usize = 64;
 
-/// A follower's change of the membership that waits.
-struct Forwarded {
-    from: MemberId,
-    payload: Bytes,
+/// A follower's command.
+pub(crate) struct Forwarded {
+    pub(crate) from: MemberId,
+    /// The only term in which it may be appended.
+    pub(crate) term: Option<Term>,
+    pub(crate) payload: Bytes,
     /// Nobody waits for it any longer.
-    until: Instant,
+    pub(crate) until: Instant,
 }
 
-/// The commands of this member's clients. Each goes into the log at most once.
+/// The commands of this member's clients. Each is committed at most once.
 pub(crate) struct Proposals {
     pub(crate) writes: Writes,
     changes: VecDeque<Forwarded>,
@@ -93,9 +97,11 @@ impl Proposals {
     }
 
     /// Whether something waits to be proposed again, and this leader may take it.
-    pub(crate) fn have_waiting(&self, now: Instant, leader: Option<MemberId>) -> bool {
+    pub(crate) fn have_waiting(&self, now: Instant, raft: &Raft) -> bool {
+        let leader = raft.leader();
         let is_unable = |(unable, until)| leader == Some(unable) && now < until;
-        let has_waiting = self.writes.has_parked() || !self.changes.is_empty();
+        let has_waiting = self.writes.has_parked() && !self.writes.is_undecided(raft.term())
+            || !self.changes.is_empty();
         has_waiting && leader.is_some() && !self.unable.is_some_and(is_unable)
     }
 
@@ -165,13 +171,30 @@ impl Proposals {
         {
             return self.refuse(counter, Failure::Importing);
         }
+        // A membership change may wait at the leader across terms, so it is bound to none.
+        let term = (kind == EntryKind::Command).then(|| way.raft.term());
+        if self.writes.is_undecided(way.raft.term()) && self.writes.has_client(counter) {
+            // It must not overtake the writes that are about to be proposed again.
+            self.writes.park(counter, kind, payload);
+            return None;
+        }
         match way.raft.propose(kind, payload.clone()) {
-            Ok(_) => None,
+            Ok(_) => {
+                if term.is_some() {
+                    self.writes.submit(counter, Submission { kind, payload, term });
+                }
+                None
+            }
             Err(Refused::NotLeader) => {
                 match way.raft.leader().filter(|leader| way.peers.is_connected(*leader)) {
                     Some(leader) => {
-                        self.writes.pass_on(counter, kind, payload.clone());
-                        way.effects.push(Effect::Send(leader, Message::Forward(payload)));
+                        let term = term.filter(|_| way.names_term);
+                        let message = match term {
+                            Some(term) => Message::ForwardInTerm(term, payload.clone()),
+                            None => Message::Forward(payload.clone()),
+                        };
+                        self.writes.submit(counter, Submission { kind, payload, term });
+                        way.effects.push(Effect::Send(leader, message));
                     }
                     None => self.writes.park(counter, kind, payload),
                 }
@@ -215,9 +238,9 @@ impl Proposals {
             self.propose(counter, kind, stamped.expect("this member encoded it"), way)
         });
         let told = again.collect();
-        for Forwarded { from, payload, until } in core::mem::take(&mut self.changes) {
-            if until > way.now.monotonic {
-                self.on_forward(from, payload, until, way);
+        for forwarded in core::mem::take(&mut self.changes) {
+            if forwarded.until > way.now.monotonic {
+                self.on_forward(forwarded, way);
             }
         }
         told
@@ -225,16 +248,10 @@ impl Proposals {
 
     /// A follower's command. A follower may have applied a change of the membership before its leader,
     /// and its client then asks for the next one: that waits here.
-    pub(crate) fn on_forward(
-        &mut self,
-        from: MemberId,
-        payload: Bytes,
-        until: Instant,
-        way: &mut Way<'_>,
-    ) {
+    pub(crate) fn on_forward(&mut self, forwarded: Forwarded, way: &mut Way<'_>) {
         let can_wait = self.changes.len() < CHANGES_MAX;
-        if has_to_wait(from, &payload, can_wait, way) {
-            self.changes.push_back(Forwarded { from, payload, until });
+        if has_to_wait(&forwarded, can_wait, way) {
+            self.changes.push_back(forwarded);
         }
     }
 }
@@ -242,7 +259,8 @@ impl Proposals {
 /// Proposes a follower's command, unless it has to wait. It is understood here before it can reach the
 /// log: an entry that no member understands would stop them all. It finds the room that this member's
 /// own clients find. Whoever is no member (yet) writes nothing.
-fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_>) -> bool {
+fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool {
+    let Forwarded { from, term, ref payload, .. } = *forwarded;
     let Ok(Command { identity, body, .. }) = Command::decode(payload.clone()) else { return false };
     let Ok(stamped) = command::stamped(payload.clone(), way.time) else { return false };
     if identity.member != from {
@@ -250,20 +268,23 @@ fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_
     }
     let kind = command::entry_kind(&body);
     let is_change = kind == EntryKind::Configuration;
+    let is_late = term.is_some_and(|term| term != way.raft.term());
     // A follower may have applied a raise of the level before its leader. It sends the command again.
-    let failure = if !way.membership.members.contains_key(&from) || body.level() > way.level {
-        Some(Failure::LeaderChanged)
-    } else if let Some(refusal) = is_change.then(|| way.refuse_change(payload)).flatten() {
-        Some(Failure::Membership(refusal))
-    } else {
-        // An older peer cannot read the exact cause.
-        let readable = |failure: Failure| match failure.level() <= way.level {
-            true => failure,
-            false => Failure::TooManyRequests,
+    let failure =
+        if is_late || !way.membership.members.contains_key(&from) || body.level() > way.level {
+            Some(Failure::LeaderChanged)
+        } else if let Some(refusal) = is_change.then(|| way.refuse_change(payload)).flatten() {
+            Some(Failure::Membership(refusal))
+        } else {
+            // An older peer cannot read the exact cause.
+            let readable = |failure: Failure| match failure.level() <= way.level {
+                true => failure,
+                false => Failure::TooManyRequests,
+            };
+            let importing =
+                (way.awaits_import && body.is_client_write()).then_some(Failure::Importing);
+            importing.or_else(|| way.shortage.refuse(&body)).map(readable)
         };
-        let importing = (way.awaits_import && body.is_client_write()).then_some(Failure::Importing);
-        importing.or_else(|| way.shortage.refuse(&body)).map(readable)
-    };
     drop(body);
     let failure = match failure {
         Some(failure) => failure,
@@ -274,7 +295,11 @@ fn has_to_wait(from: MemberId, payload: &Bytes, can_wait: bool, way: &mut Way<'_
         },
     };
     let (counter, incarnation) = (identity.counter, identity.incarnation);
-    way.effects.push(Effect::Send(from, Message::Refuse { counter, incarnation, failure }));
+    let refusal = match term {
+        Some(term) => Message::RefuseInTerm { term, counter, incarnation, failure },
+        None => Message::Refuse { counter, incarnation, failure },
+    };
+    way.effects.push(Effect::Send(from, refusal));
     false
 }
 

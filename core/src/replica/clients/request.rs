@@ -130,6 +130,19 @@ impl Request {
         }
     }
 
+    /// Whether a member that applies no more entries cannot serve it. The leader renews leases.
+    pub(crate) fn needs_new_entries(&self) -> bool {
+        match self.asked() {
+            Self::Read(read) => read.is_linearizable() || matches!(read, Read::V2Watch(_)),
+            Self::Write(_)
+            | Self::LeaseGrant { .. }
+            | Self::V2Auth { .. }
+            | Self::V3Auth { .. }
+            | Self::V3LogIn { .. } => true,
+            _ => false,
+        }
+    }
+
     /// On whose behalf it is asked of v2, if that was found out.
     #[must_use]
     pub fn claim(&self) -> Option<&v2::auth::Claim> {

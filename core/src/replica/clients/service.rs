@@ -4,14 +4,14 @@ use bytes::Bytes;
 
 use super::admission::Shortage;
 use super::credentials::Unhashed;
-use super::proposals::{self, Proposals, Way};
+use super::proposals::{self, Forwarded, Proposals, Way};
 use super::reads::{AskedBy, Pending, Principal, Purpose};
 use super::{admission, watches};
-use crate::identity::MemberId;
-use crate::raft::RoleName;
+use crate::identity::{Incarnation, MemberId};
+use crate::raft::{RoleName, Term};
 use crate::replica::{
-    Credential, Effect, Effects, Failure, Job, JobId, JobResult, Read, Replica, Request, RequestId,
-    Response,
+    Credential, Effect, Effects, Failure, Job, JobId, JobResult, LeaderReason, Read, Replica,
+    Request, RequestId, Response,
 };
 use crate::store::alarm::{self, Alarm};
 use crate::store::command::{Body, Guard};
@@ -29,6 +29,9 @@ impl Replica {
         self.count_v2(&request);
         if let Some(failure) = admission::refuse_any(&self.admission_view(waiting), &request) {
             return self.reply(id, Err(failure), effects);
+        }
+        if self.is_stalled() && request.needs_new_entries() {
+            return self.reply(id, Err(Failure::NoLeader), effects);
         }
         self.admit(id, request, None, effects);
     }
@@ -105,8 +108,7 @@ impl Replica {
 
     /// Answers when the target leads.
     fn transfer(&mut self, id: RequestId, target: MemberId, effects: &mut Effects) {
-        let now = self.now.monotonic;
-        match self.raft.transfer(now, Some(target), &mut self.out) {
+        match self.hand_over_to(Some(target), LeaderReason::Operator, effects) {
             Err(_) => self.reply(id, Err(Failure::BadTransferee), effects),
             Ok(()) if target == self.member => self.reply(id, Ok(Response::Done), effects),
             Ok(()) => {
@@ -178,6 +180,7 @@ impl Replica {
     pub(crate) fn way<'a>(&'a mut self, effects: &'a mut Effects) -> (&'a mut Proposals, Way<'a>) {
         let (time, short_of_memory) = (self.keep_time(), self.short_of_memory().next());
         let awaits_import = self.awaits_import();
+        let names_term = self.raft.leader().is_some_and(|it| self.shares_level_four(it));
         let Self { now, member, options, raft, peers, proposals, machine, storage, .. } = self;
         let shortage = Shortage {
             log_is_full: storage.is_full(),
@@ -199,6 +202,7 @@ impl Replica {
             shortage,
             awaits_import,
             has_waited,
+            names_term,
             effects,
         };
         (proposals, way)
@@ -232,6 +236,40 @@ impl Replica {
         let is_judged = !matches!(body.guard(), Guard::Open);
         let user = if is_judged { Caller::Member.encode() } else { Bytes::new() };
         self.write(None, user, body, effects);
+    }
+
+    /// A follower has forwarded a command, perhaps for one term only.
+    pub(crate) fn on_forward(
+        &mut self,
+        from: MemberId,
+        term: Option<Term>,
+        payload: Bytes,
+        effects: &mut Effects,
+    ) {
+        let until = proposals::deadline(self.now, &self.options);
+        let (proposals, mut way) = self.way(effects);
+        proposals.on_forward(Forwarded { from, term, payload, until }, &mut way);
+    }
+
+    /// A command that this member forwarded was refused.
+    pub(crate) fn on_refusal(
+        &mut self,
+        from: MemberId,
+        term: Option<Term>,
+        (incarnation, counter): (Incarnation, u64),
+        failure: Failure,
+        effects: &mut Effects,
+    ) {
+        let writes = &mut self.proposals.writes;
+        if incarnation != writes.incarnation() || !writes.was_submitted_in(counter, term) {
+            return;
+        }
+        let again_at = self.now.monotonic + self.options.raft.heartbeat_interval;
+        if let Some((request, failure)) =
+            self.proposals.on_refusal(from, (counter, failure), again_at)
+        {
+            self.reply(request, Err(failure), effects);
+        }
     }
 
     /// Answers a read as soon as the state is new enough for it.
@@ -377,6 +415,7 @@ impl Replica {
 
     pub(crate) fn on_cancel(&mut self, id: RequestId) {
         self.jobs.cancel(id);
+        self.proposals.writes.cancel(id);
         self.levels.cancel(id);
         self.handovers.retain(|(waiting, ..)| *waiting != id);
         self.alarming.retain(|(waiting, _)| *waiting != id);

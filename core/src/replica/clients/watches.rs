@@ -171,6 +171,14 @@ impl Watches {
         streams.inspect(|id| state.v3_mut().unwatch_all(id.0)).collect()
     }
 
+    /// Ends all v2 watches of a store that stays.
+    pub(crate) fn cut_all(&mut self, state: &mut State) -> Vec<RequestId> {
+        for id in &self.open {
+            state.v2_mut().cancel(v2::WatchId(id.0));
+        }
+        self.end_all()
+    }
+
     /// Forgets all v2 watches: the store that they watched is replaced.
     pub(crate) fn end_all(&mut self) -> Vec<RequestId> {
         core::mem::take(&mut self.open).into_iter().collect()

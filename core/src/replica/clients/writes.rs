@@ -1,17 +1,22 @@
 //! Commands of this member's clients, from their proposal to their outcome.
 //!
-//! A command is proposed or forwarded once. It is recognised by its identity when it is applied
+//! A command is recognised by its identity when it is applied
 //! here; until then its place is kept, in the order of the counters, which is also the order of the
 //! deadlines. What happened to a command whose time is up is unknown, and its client is told so.
+//!
+//! A command that is submitted for one term can be appended only in that term. Terms never decrease
+//! along the log, so once this member has applied an entry of a later term without meeting the command,
+//! it can never commit, and is submitted again. A snapshot hides what was applied, and ends that proof.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::copies::{Copies, Share};
 use crate::identity::{Incarnation, MemberId};
-use crate::raft::EntryKind;
+use crate::limits;
+use crate::raft::{EntryKind, Term};
 use crate::replica::{Failure, RequestId};
 use crate::store::command::{Body, Command, Identity};
 use crate::store::membership::Change;
@@ -34,6 +39,12 @@ pub(crate) struct Writes {
     bytes: usize,
     copies: Copies,
     has_applied: bool,
+    /// No command that may be submitted again belongs to an earlier term.
+    oldest_term: Option<Term>,
+    /// The commands below this counter may be in a snapshot that was installed.
+    provable_from: u64,
+    /// Canceled requests, each with a counter above that of its command.
+    canceled: VecDeque<(u64, RequestId)>,
 }
 
 struct Waiting {
@@ -43,8 +54,23 @@ struct Waiting {
     request: Option<RequestId>,
     since: Instant,
     deadline: Instant,
-    /// What was passed on to a leader, who may not be able to take it.
-    passed_on: Option<(EntryKind, Bytes)>,
+    submission: Option<Submission>,
+}
+
+/// A command as it was appended here, or forwarded to the leader.
+pub(crate) struct Submission {
+    pub(crate) kind: EntryKind,
+    pub(crate) payload: Bytes,
+    /// The only term in which it can be appended, if there is one.
+    pub(crate) term: Option<Term>,
+}
+
+impl Submission {
+    /// A cluster key records the term in which it was drawn, so the next leader draws its own.
+    fn is_repeatable(&self) -> bool {
+        let command = Command::decode(self.payload.clone());
+        command.is_ok_and(|it| !matches!(it.body, Body::ClusterKey(_)))
+    }
 }
 
 /// A command whose time is up.
@@ -65,6 +91,9 @@ impl Writes {
             bytes: 0,
             copies: Copies::default(),
             has_applied: false,
+            oldest_term: None,
+            provable_from: 0,
+            canceled: VecDeque::new(),
         }
     }
 
@@ -113,6 +142,8 @@ impl Writes {
         self.bytes -= waiting.bytes;
         self.copies.remove(&waiting.copies);
         self.trim();
+        self.oldest_term.take_if(|_| self.count == 0);
+        while self.canceled.pop_front_if(|(above, _)| *above <= self.first).is_some() {}
     }
 
     /// How many wait for their outcome.
@@ -127,14 +158,14 @@ impl Writes {
         since: Instant,
         deadline: Instant,
     ) -> Identity {
-        let counter = self.first + self.slots.len() as u64;
+        let counter = self.next_counter();
         let waiting = Waiting {
             bytes: 0,
             copies: Share::default(),
             request,
             since,
             deadline,
-            passed_on: None,
+            submission: None,
         };
         self.slots.push_back(Some(waiting));
         self.count += 1;
@@ -147,23 +178,84 @@ impl Writes {
         self.parked.insert(place, (counter, kind, payload));
     }
 
-    /// Remembers what is passed on to a leader on behalf of a client.
-    pub(crate) fn pass_on(&mut self, counter: u64, kind: EntryKind, payload: Bytes) {
+    fn next_counter(&self) -> u64 {
+        self.first + self.slots.len() as u64
+    }
+
+    /// Whether a client has asked for this command.
+    pub(crate) fn has_client(&mut self, counter: u64) -> bool {
+        self.slot(counter).and_then(Option::as_mut).is_some_and(|it| it.request.is_some())
+    }
+
+    /// Remembers what was appended or forwarded on behalf of a client.
+    pub(crate) fn submit(&mut self, counter: u64, submission: Submission) {
+        let term = submission.term;
         let waiting = self.slot(counter).and_then(Option::as_mut);
         if let Some(waiting) = waiting.filter(|waiting| waiting.request.is_some()) {
-            waiting.passed_on = Some((kind, payload));
+            waiting.submission = Some(submission);
+            self.oldest_term = self.oldest_term.or(term);
         }
+    }
+
+    /// Whether a refusal for this term concerns the command's latest submission. The member's own
+    /// commands have only one.
+    pub(crate) fn was_submitted_in(&mut self, counter: u64, term: Option<Term>) -> bool {
+        self.slot(counter).and_then(Option::as_mut).is_some_and(|waiting| {
+            waiting.request.is_none()
+                || waiting.submission.as_ref().is_some_and(|it| it.term == term)
+        })
     }
 
     /// Keeps a command that was passed on, and not taken, until there is another leader. False if
     /// nobody waits for it.
     pub(crate) fn take_back(&mut self, counter: u64) -> bool {
         let waiting = self.slot(counter).and_then(Option::as_mut);
-        let Some((kind, payload)) = waiting.and_then(|waiting| waiting.passed_on.take()) else {
+        let Some(submission) = waiting.and_then(|waiting| waiting.submission.take()) else {
             return false;
         };
-        self.park(counter, kind, payload);
+        self.park(counter, submission.kind, submission.payload);
         true
+    }
+
+    /// Whether commands of a term before this one may still turn out to be lost.
+    pub(crate) fn is_undecided(&self, term: Term) -> bool {
+        self.oldest_term.is_some_and(|oldest| oldest < term)
+    }
+
+    /// An entry of this term is applied: parks the commands of earlier terms, which are lost. Returns
+    /// whether there may have been any. A client that has given up may have written something newer,
+    /// so its command is left alone.
+    pub(crate) fn reclaim(&mut self, applied: Term) -> bool {
+        if !self.is_undecided(applied) {
+            return false;
+        }
+        self.oldest_term = None;
+        let canceled = BTreeSet::from_iter(self.canceled.iter().map(|(_, id)| Some(*id)));
+        for counter in self.first.max(self.provable_from)..self.next_counter() {
+            let Some(Some(Waiting { request, submission: Some(it), .. })) = self.slot(counter)
+            else {
+                continue;
+            };
+            let Some(term) = it.term.filter(|_| !canceled.contains(request)) else { continue };
+            if term >= applied {
+                self.oldest_term = Some(self.oldest_term.map_or(term, |oldest| oldest.min(term)));
+            } else if it.is_repeatable() {
+                self.take_back(counter);
+            }
+        }
+        true
+    }
+
+    /// A snapshot was installed, which may hold any command that waits.
+    pub(crate) fn on_snapshot(&mut self) {
+        (self.provable_from, self.oldest_term) = (self.next_counter(), None);
+    }
+
+    /// The client of a request is gone. The request need not be a write.
+    pub(crate) fn cancel(&mut self, request: RequestId) {
+        if self.count > 0 && self.canceled.len() < limits::REQUESTS_PENDING_MAX {
+            self.canceled.push_back((self.next_counter(), request));
+        }
     }
 
     /// Takes what was parked and is still waited for.
@@ -232,8 +324,7 @@ impl Writes {
     pub(crate) fn take_removal(&mut self) -> Option<RequestId> {
         let own = Body::Membership(Change::Remove(self.member));
         let is_removal = |waiting: &Waiting| {
-            let passed_on = waiting.passed_on.as_ref();
-            let command = passed_on.map(|(_, payload)| Command::decode(payload.clone()));
+            let command = waiting.submission.as_ref().map(|it| Command::decode(it.payload.clone()));
             command.is_some_and(|command| command.is_ok_and(|command| command.body == own))
         };
         let slot = self.slots.iter_mut().find(|slot| slot.as_ref().is_some_and(is_removal))?;
@@ -298,8 +389,9 @@ mod tests {
     fn what_was_passed_on_in_vain_is_parked_in_its_place() {
         let mut writes = Writes::new(MemberId(1), Incarnation(2));
         let commands: Vec<_> = (0..3).map(|n| open(&mut writes, n, 5).counter).collect();
-        writes.pass_on(commands[0], EntryKind::Command, Bytes::from_static(b"0"));
-        writes.pass_on(commands[1], EntryKind::Command, Bytes::from_static(b"1"));
+        let sent = |payload| Submission { kind: EntryKind::Command, payload, term: None };
+        writes.submit(commands[0], sent(Bytes::from_static(b"0")));
+        writes.submit(commands[1], sent(Bytes::from_static(b"1")));
         writes.park(commands[2], EntryKind::Command, Bytes::from_static(b"2"));
         assert!(writes.take_back(commands[0]) && !writes.take_back(commands[0]));
         writes.refuse(commands[1]);

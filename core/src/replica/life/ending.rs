@@ -5,7 +5,9 @@ use alloc::collections::BTreeSet;
 use crate::identity::MemberId;
 use crate::plant::Bug;
 use crate::raft::RoleName;
-use crate::replica::{Effect, Effects, Failure, Options, Replica, Response, StopReason};
+use crate::replica::{
+    Effect, Effects, Failure, LeaderReason, Options, Replica, Response, StopReason,
+};
 use crate::time::{Duration, Instant};
 
 /// How long a member that was asked to go tries to hand leadership over.
@@ -60,12 +62,13 @@ fn patience(options: &Options) -> Duration {
 }
 
 impl Replica {
-    pub(crate) fn on_stop(&mut self) {
+    pub(crate) fn on_stop(&mut self, effects: &mut Effects) {
         if self.stopping_since.is_none() {
             self.stopping_since = Some(self.now.monotonic);
             self.begin_last_upload();
             // A member that cannot hand over simply goes; the others elect.
-            let _ = self.raft.transfer(self.now.monotonic, None, &mut self.out);
+            let successor = self.failover.successor(self.now.monotonic, &self.raft);
+            let _ = self.hand_over_to(successor, LeaderReason::Shutdown, effects);
         }
     }
 
@@ -115,7 +118,7 @@ impl Replica {
         // Where all are asked to go at once, the last ones have nobody to hand over to.
         let mut others = self.machine.state().configuration().voters.into_iter();
         let is_followed = others.any(|id| id != self.member && self.peers.is_connected(id));
-        let hands_over = leads && patient && is_followed;
+        let hands_over = (leads || self.leases.are_kept_here()) && patient && is_followed;
         if !hands_over && self.last_upload_deadline().is_none() {
             self.storage.close_gap(&self.raft, effects);
             self.stop(StopReason::Asked, effects);

@@ -44,6 +44,10 @@ impl Peers {
         self.connected_since.contains_key(&peer)
     }
 
+    pub(crate) fn all_connected(&self) -> impl Iterator<Item = MemberId> {
+        self.connected_since.keys().copied()
+    }
+
     /// Whether a peer has been connected for at least that long.
     pub(crate) fn connected_for(&self, now: Instant, peer: MemberId, least: Duration) -> bool {
         self.connected_since.get(&peer).is_some_and(|since| now.since(*since) >= least)
@@ -111,6 +115,7 @@ impl Replica {
         self.backup_reports.forget(peer);
         self.peers.disconnected(peer);
         self.levels.forget(peer);
+        self.failover.forget(peer);
         self.raft.reachable(self.now.monotonic, peer, false, &mut self.out);
     }
 }

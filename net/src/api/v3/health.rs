@@ -1,5 +1,5 @@
 //! `grpc.health.v1.Health`: whether this server serves. There is one answer for all of it, under the
-//! empty name; a member serves once it has caught up for the first time, unless it refuses clients.
+//! empty name; a member serves once it has caught up for the first time, unless it refuses clients or is stalled.
 
 use bytes::BytesMut;
 use quorra_core::replica::Reply;
@@ -12,11 +12,11 @@ use crate::grpc::{Code, Status};
 use crate::http::Request;
 use crate::proto::{self, ServingStatus};
 
-/// How often a watch checks whether a new member has caught up.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a watch checks whether the status has changed.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 fn serves(view: View<'_>) -> bool {
-    view.replica.has_joined() && crate::api::refusal(view).is_none()
+    view.replica.has_joined() && !view.replica.is_stalled() && crate::api::refusal(view).is_none()
 }
 
 fn health(view: View<'_>) -> proto::HealthCheckResponse {
@@ -51,7 +51,8 @@ struct Watch {
     stream: Stream,
     /// None once it is told.
     status: Option<i32>,
-    /// When to check again, while the member does not serve.
+    newest: i32,
+    /// When to check again. None for an unknown service.
     next_poll: Option<Instant>,
 }
 
@@ -63,8 +64,11 @@ pub(super) fn watch(mut stream: Stream, request: &Request, view: View<'_>) -> Be
         Err(status) => return (stream.end(Err(status), view), None),
     };
     let next_poll =
-        (status == ServingStatus::NOT_SERVING).then(|| view.now.monotonic + POLL_INTERVAL);
-    (stream.speak(), Some(Box::new(Watch { stream, status: Some(status), next_poll })))
+        (status != ServingStatus::SERVICE_UNKNOWN).then(|| view.now.monotonic + POLL_INTERVAL);
+    (
+        stream.speak(),
+        Some(Box::new(Watch { stream, status: Some(status), newest: status, next_poll })),
+    )
 }
 
 impl Exchange for Watch {
@@ -91,11 +95,12 @@ impl Exchange for Watch {
         if let Err(status) = self.stream.look(view) {
             return self.stream.end(Err(status), view);
         }
-        if self.next_poll.take_if(|_| serves(view)).is_some() {
-            self.status = Some(ServingStatus::SERVING);
-            return self.stream.speak();
-        }
         self.next_poll = self.next_poll.map(|_| view.now.monotonic + POLL_INTERVAL);
-        Outcome::Wait
+        let status = health(view).status;
+        if self.next_poll.is_none() || status == self.newest {
+            return Outcome::Wait;
+        }
+        (self.status, self.newest) = (Some(status), status);
+        self.stream.speak()
     }
 }

@@ -22,7 +22,8 @@ use crate::http::{Body, Headers, Request, Response};
 use crate::json;
 use crate::proto::Declared;
 
-/// So many looks in a row that find no leader end a stream that wants one.
+/// So many looks in a row that find no leader end a stream that wants one. A member that reaches no
+/// quorum is not waiting for an election, and needs one look less.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
 
 /// The handler of a method with an exchange of its own: a stream, or a call that waits for others.
@@ -158,6 +159,16 @@ impl Stream {
         }
     }
 
+    /// Ends a stream at a stalled member. etcd's clients report "no leader" to a program that has asked
+    /// for that, and resume a watch at another endpoint after any other such error.
+    pub(super) fn send_away(&self, view: View<'_>) -> Outcome {
+        let status = match self.lookout {
+            Some(_) => errors::of_replica(Failure::NoLeader),
+            None => Status::new(Code::Unavailable, crate::api::STALLED),
+        };
+        self.end(Err(status), view)
+    }
+
     /// Nobody will hear more of it: if it is not over, its client has gone.
     pub(super) fn left(&self, view: View<'_>) -> Left {
         if !self.is_counted.get() {
@@ -223,7 +234,7 @@ impl Stream {
             let has_leader = view.replica.raft().leader().is_some();
             lookout.in_vain = if has_leader { 0 } else { lookout.in_vain + 1 };
             lookout.next = now + view.replica.election_timeout();
-            if lookout.in_vain >= LOOKS_WITHOUT_LEADER_MAX {
+            if lookout.in_vain + u32::from(view.replica.is_isolated()) >= LOOKS_WITHOUT_LEADER_MAX {
                 return Err(errors::of_replica(Failure::NoLeader));
             }
         }

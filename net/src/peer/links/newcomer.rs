@@ -43,6 +43,7 @@ impl Peer {
             has_named_version: false,
             foreign: None,
             up: false,
+            exit_probe: super::ExitProbe::default(),
         }
     }
 }

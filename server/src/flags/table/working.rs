@@ -179,6 +179,11 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (CLUSTERING, "auto-promote", "BOOL", Bool, "false",
         "While this member is the leader, promote each learner that has kept up with the log for \
          ten election timeouts."),
+    (CLUSTERING, "leader-priority", "NUMBER", Number, "0",
+        "Among the voters that reach all running members, the one with the highest number leads."),
+    (CLUSTERING, "leader-placement", "BOOL", Bool, "true",
+        "Move the leadership to a voter that reaches more members, has a higher priority, or is much \
+         closer to a quorum. If any running voter sets it to false, it is off."),
     (CLUSTERING, "bootstrap-requires-all-members", "BOOL", Bool, "false",
         "If the data directory is empty, bootstrap a new cluster only when every other member in \
          --initial-cluster has answered that it holds no data. Until then, wait."),

@@ -119,6 +119,10 @@ impl Exchange for Observer {
         if out.is_empty() { Outcome::Wait } else { Outcome::Data(out.freeze()) }
     }
 
+    fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        self.stream.send_away(view)
+    }
+
     fn on_stop(&mut self, view: View<'_>) -> Outcome {
         self.stream.stop(view)
     }

@@ -1,5 +1,6 @@
 //! The calls about members: how they are, in a sentence and in figures; and who led when.
 
+use quorra_core::replica::{LeaderReason, Obstacle};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::WallTime;
 
@@ -68,7 +69,11 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     };
     let since = standing.led_since().unwrap_or(view.statistics.leader_since.0);
     let led = span(view.now.wall.0.saturating_sub(since));
-    let led = format!("{} has been the leader for {led}.", standing.name(leader));
+    let because = match view.replica.leader_reason() {
+        LeaderReason::Elected => String::new(),
+        reason => format!(", because {}", reason.describe()),
+    };
+    let led = format!("{} has been the leader for {led}{because}.", standing.name(leader));
     let tolerance = match standing.margin() {
         1 => "The cluster tolerates 1 failure.".to_owned(),
         failures => format!("The cluster tolerates {failures} failures."),
@@ -81,6 +86,13 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
         let what = format!("Writes are rejected: {cause}. {reachable}.");
         return ("bad", what, format!("{tolerance} {led}"));
     }
+    match obstacles(standing, view).first() {
+        Some((Obstacle::NoCommits(_), what)) => {
+            return ("bad", format!("Writes are blocked: {what}."), led);
+        }
+        Some((_, what)) => return ("warn", format!("Degraded: {what}. {reachable}."), led),
+        None => {}
+    }
     if standing.working() < voters {
         return ("warn", format!("Degraded: {reachable}. {tolerance}"), led);
     }
@@ -89,6 +101,28 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
         _ => format!("{led} A write is acknowledged once {needed} members have it on disk."),
     };
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
+}
+
+/// What keeps running members from making progress, each with a clause. A hung disk says more than its effects.
+pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacle, String)> {
+    let name = |id| standing.name(id);
+    let described = view.replica.obstacles().filter_map(|obstacle| {
+        let what = match obstacle {
+            Obstacle::NoCommits(id) if standing.working() >= standing.needed() => {
+                format!("{} leads, but cannot commit", name(id))
+            }
+            Obstacle::Stalled(id) if standing.hung().all(|it| it.member.id != id) => {
+                format!("{} cannot store new writes", name(id))
+            }
+            Obstacle::NoLeader(id) => format!("{} has no leader", name(id)),
+            Obstacle::LinkDown(one, other) => {
+                format!("{} and {} cannot reach each other", name(one), name(other))
+            }
+            _ => return None,
+        };
+        Some((obstacle, what))
+    });
+    described.collect()
 }
 
 /// How many of the voters are reachable, and whose disks hang, as a clause.
@@ -176,6 +210,14 @@ fn links(standing: &Standing<'_>, view: View<'_>) -> Vec<Link> {
             let is_own = one.member.id == me || other.member.id == me;
             if let Some(lost) = lost.filter(|_| is_own) {
                 links.push(Link { between: between.clone(), ms: None, lost: Some(lost) });
+            }
+            let (low, high) =
+                (one.member.id.min(other.member.id), one.member.id.max(other.member.id));
+            if lost.is_none()
+                && let Some(since) = view.replica.obstacle_since(Obstacle::LinkDown(low, high))
+            {
+                links.push(Link { between, ms: None, lost: Some(millis(since)) });
+                continue;
             }
             let told = |from: &Seen<'_>, to: &Seen<'_>| {
                 let trips = &from.vitals.filter(|_| lost.is_none())?.round_trips;

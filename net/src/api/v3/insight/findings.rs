@@ -7,6 +7,7 @@ mod disk;
 mod histories;
 mod loading;
 mod operations;
+mod progress;
 mod repair;
 mod throttling;
 mod upgrade;
@@ -82,6 +83,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     standing.members.iter().for_each(|seen| of_member(&standing, seen, view, &mut found));
     found.extend(standing.members.iter().filter_map(memory_limit));
     found.extend(standing.members.iter().filter_map(disk::hung_disk));
+    found.extend(progress::all(&standing, view));
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
     found.extend(self_repair(&standing, view));

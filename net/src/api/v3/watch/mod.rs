@@ -109,6 +109,9 @@ struct Notices {
 
 /// Begins a stream.
 pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
+    if view.replica.is_stalled() {
+        return (stream.send_away(view), None);
+    }
     let format = stream.format;
     let requests = match format.read_all(&request.body) {
         Ok(requests) => VecDeque::from(requests),
@@ -247,6 +250,10 @@ impl Exchange for Watches {
 
     fn take_preparation(&mut self) -> Preparation {
         std::mem::take(&mut self.preparation)
+    }
+
+    fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        self.stream.send_away(view)
     }
 
     fn on_stop(&mut self, view: View<'_>) -> Outcome {

@@ -1,0 +1,88 @@
+//! The first election after a leader is lost. All of this decides only when a pre-vote begins.
+//!
+//! The followers lose their leader at the same moment, so they campaign in the order of their IDs
+//! instead of at random times. If that round elects nobody, the timeouts are random again.
+//!
+//! | a member that has lost the leader is asked for a pre-vote by | it |
+//! | --- | --- |
+//! | a member with an older log | campaigns at once |
+//! | any other, before its own turn | waits for that campaign |
+//! | one with a newer log or a lower ID, during its own pre-vote | withdraws, so that votes do not split |
+
+use super::ballot::Request;
+use super::role::Role;
+use super::state::Common;
+use super::{Message, Notice, Output, Raft};
+use crate::identity::MemberId;
+use crate::time::{Duration, Instant};
+
+impl Common {
+    /// Without pre-vote, an early campaign would depose a leader that the others still hear.
+    fn campaigns_in_order(&self) -> bool {
+        self.options.pre_vote && self.options.check_quorum && self.fenced_at.is_none()
+    }
+
+    /// One `step` for each voter whose turn comes before this member's.
+    fn turn(&self, leader: MemberId, step: Duration) -> Duration {
+        let before = self.configuration.voters.range(..self.id()).filter(|it| **it != leader);
+        before.map(|_| step).sum()
+    }
+
+    /// When a follower that has just heard its leader campaigns, if it hears nothing more.
+    pub(super) fn follower_deadline(&mut self, now: Instant, leader: MemberId) -> Instant {
+        if !self.campaigns_in_order() {
+            return self.election_deadline(now);
+        }
+        // The first step is for the others, which refuse until their own timeout has passed.
+        let (base, step) = (self.options.election_timeout, self.options.election_timeout / 16);
+        now + base + (step + self.turn(leader, step)).min(base)
+    }
+}
+
+impl Raft {
+    /// A peer's process has ended. If it was the leader, the election timeout is not awaited.
+    pub(crate) fn peer_exited(&mut self, now: Instant, peer: MemberId) {
+        if let Role::Follower(follower) = &mut self.role
+            && follower.leader() == Some(peer)
+            && self.state.campaigns_in_order()
+        {
+            let step = self.state.options.heartbeat_interval / 5;
+            follower.give_up_leader(now + self.state.turn(peer, step));
+        }
+    }
+
+    /// Applies the module's table to a pre-vote that was just answered.
+    pub(super) fn on_pre_vote(&mut self, now: Instant, from: MemberId, request: Request) {
+        let state = &self.state;
+        let is_first_election =
+            state.followed_in == state.term() && request.term == state.term().next();
+        if !is_first_election || !state.campaigns_in_order() || !state.configuration.is_voter(from)
+        {
+            return;
+        }
+        let own = state.log.last();
+        match &mut self.role {
+            Role::Follower(follower) if request.last < own => follower.hurry(),
+            Role::Follower(follower) => follower.defer(now + state.options.election_timeout / 2),
+            Role::Candidate(candidate) if request.last < own => candidate.hurry(),
+            Role::Candidate(candidate) if request.last > own || from < state.id() => {
+                candidate.withdraw();
+            }
+            Role::Candidate(_) | Role::Leader(_) => {}
+        }
+    }
+
+    /// Resigns in favour of a voter that this leader's entries do not reach, so that a transfer could
+    /// never complete. This member has the newest log, and therefore sits out the next election.
+    pub(crate) fn resign_to(&mut self, now: Instant, successor: MemberId, out: &mut Output) {
+        assert!(matches!(self.role, Role::Leader(_)), "only a leader resigns");
+        let (term, reason) = (self.state.term(), "its entries do not reach a quorum");
+        self.state.order(successor, Message::TimeoutNow { term }, out);
+        out.notices.push(Notice::SteppedDown { term, reason });
+        self.follow(now, term, None, out);
+        if let Role::Follower(follower) = &mut self.role {
+            let pause = self.state.options.election_timeout * 2;
+            follower.postpone(self.state.election_deadline(now) + pause);
+        }
+    }
+}

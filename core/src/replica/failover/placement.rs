@@ -1,0 +1,204 @@
+//! Which voter should lead: a pure function of the members' reports, and a back-off.
+//!
+//! | the leader hands over to a voter that | after so many reviews |
+//! | --- | --- |
+//! | is part of a quorum that responds and is idle, but gets no entries | 3 |
+//! | reaches every member that the leader does, and more | 3 |
+//! | reaches as many, and has a higher priority | 10 |
+//! | has the same priority, and is much closer to a quorum | 20 |
+//!
+//! The last three rows are one order, so on a network that does not change, the leadership comes to
+//! rest. On one that does, each move doubles the wait before the next one for the same reason.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use super::condition::{Condition, LeaderReason};
+use crate::identity::MemberId;
+use crate::raft::{Configuration, Index, Term};
+use crate::time::Duration;
+
+/// A voter is much closer if it saves half of the round trip, and at least this.
+const SAVING_MIN: Duration = Duration::from_millis(10);
+/// After so many reviews, a move no longer slows down the next one. By default that is 20 minutes.
+const MEMORY: u64 = 2_400;
+
+/// A voter and its report.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Voter<'a> {
+    pub(super) id: MemberId,
+    pub(super) condition: &'a Condition,
+    /// For the leader, the index that a voter must hold to count as caught up.
+    pub(super) match_index: Index,
+}
+
+impl Voter<'_> {
+    /// The members that it reaches, itself included.
+    fn reach(&self, configuration: &Configuration) -> BTreeSet<MemberId> {
+        let peers = self.condition.links.iter().map(|link| link.peer);
+        peers.chain([self.id]).filter(|id| configuration.contains(*id)).collect()
+    }
+
+    /// Its round trip to the nearest quorum.
+    fn distance(&self, configuration: &Configuration) -> Option<Duration> {
+        let links = self.condition.links.iter().filter(|link| configuration.is_voter(link.peer));
+        let mut trips =
+            Vec::from_iter(links.filter_map(|it| it.round_trip).chain([Duration::ZERO]));
+        trips.sort_unstable();
+        trips.get(configuration.voters.len() / 2).copied()
+    }
+}
+
+/// The one of these voters that is best suited to lead.
+pub(super) fn best<'a>(
+    voters: impl Iterator<Item = Voter<'a>>,
+    configuration: &Configuration,
+) -> Option<MemberId> {
+    let best = voters.filter(|it| it.condition.can_lead).max_by_key(|it| {
+        let (reach, distance) = (it.reach(configuration).len(), it.distance(configuration));
+        (reach, it.condition.is_preferable, it.condition.policy.priority, distance.map(Reverse))
+    });
+    best.map(|it| it.id)
+}
+
+/// Where the leadership should move, and why. `voters` are the others.
+pub(super) fn wanted(
+    leader: Voter<'_>,
+    voters: &[Voter<'_>],
+    configuration: &Configuration,
+) -> Option<(MemberId, LeaderReason)> {
+    if !leader.condition.commit_wait.is_zero() {
+        let successor = starved_successor(leader, voters, configuration);
+        return successor.map(|it| (it, LeaderReason::NoCommits));
+    }
+    if voters.iter().chain([&leader]).any(|it| !it.condition.policy.is_automatic) {
+        return None;
+    }
+    [LeaderReason::Reach, LeaderReason::Priority, LeaderReason::Distance].into_iter().find_map(
+        |reason| {
+            let is_better = |it: &Voter<'_>| advantage(leader, *it, configuration) == Some(reason);
+            Some((best(voters.iter().copied().filter(is_better), configuration)?, reason))
+        },
+    )
+}
+
+/// The voter that would win an election among those that respond, are idle, and still lack entries.
+fn starved_successor(
+    leader: Voter<'_>,
+    voters: &[Voter<'_>],
+    configuration: &Configuration,
+) -> Option<MemberId> {
+    let starved = voters.iter().filter(|it| {
+        let Condition { is_log_idle, is_intact, term, .. } = *it.condition;
+        let lacks_entries = it.condition.last() < leader.condition.last();
+        is_log_idle && is_intact && term == leader.condition.term && lacks_entries
+    });
+    let would_win = |candidate: &Voter<'_>| {
+        let (reach, last) = (candidate.reach(configuration), candidate.condition.last());
+        let votes =
+            starved.clone().filter(|it| reach.contains(&it.id) && it.condition.last() <= last);
+        votes.count() > configuration.voters.len() / 2
+    };
+    best(starved.clone().copied().filter(would_win), configuration)
+}
+
+fn advantage(
+    leader: Voter<'_>,
+    voter: Voter<'_>,
+    configuration: &Configuration,
+) -> Option<LeaderReason> {
+    let (ours, theirs) = (leader.reach(configuration), voter.reach(configuration));
+    if voter.match_index < leader.match_index || !theirs.is_superset(&ours) {
+        return None;
+    }
+    let is_steady = |id: &MemberId| voter.condition.link(*id).is_some_and(|link| link.is_steady);
+    if theirs.difference(&ours).any(is_steady) {
+        return Some(LeaderReason::Reach);
+    }
+    if leader.condition.reason == LeaderReason::Operator || !voter.condition.is_preferable {
+        return None;
+    }
+    let order = voter.condition.policy.priority.cmp(&leader.condition.policy.priority);
+    if order.is_ne() {
+        return order.is_gt().then_some(LeaderReason::Priority);
+    }
+    let (far, near) = (leader.distance(configuration)?, voter.distance(configuration)?);
+    (far.saturating_sub(near) >= near.max(SAVING_MIN)).then_some(LeaderReason::Distance)
+}
+
+/// Why the leader leads, and how long it waits before it hands over. Every member counts the moves
+/// that it sees, so the back-off outlasts the leaders.
+#[derive(Debug, Default)]
+pub(super) struct Placement {
+    reviews: u64,
+    /// For the present term and the next one. A term without an entry began with an election.
+    reasons: BTreeMap<Term, LeaderReason>,
+    /// For each reason, the number of recent moves, and the review of the last one.
+    moves: BTreeMap<LeaderReason, (u32, u64)>,
+    /// The moves into all terms up to this one are counted.
+    counted: Term,
+    /// The term, the reason, and the review since which a move has been wanted.
+    wanted_since: Option<(Term, LeaderReason, u64)>,
+    /// The review in which this member last resigned because it could not commit.
+    failed_in: Option<u64>,
+}
+
+impl Placement {
+    pub(super) fn pass_review(&mut self) {
+        self.reviews += 1;
+        self.moves.retain(|_, (_, last)| self.reviews < *last + MEMORY);
+    }
+
+    pub(super) fn has_failed_lately(&self) -> bool {
+        self.failed_in.is_some_and(|review| self.reviews < review + MEMORY)
+    }
+
+    pub(super) fn reason(&self, term: Term) -> LeaderReason {
+        self.reasons.get(&term).copied().unwrap_or_default()
+    }
+
+    /// Records why the leader of a term leads.
+    pub(super) fn set_reason(&mut self, term: Term, reason: LeaderReason) {
+        self.reasons.insert(term, reason);
+        if self.reasons.len() > 2 {
+            self.reasons.pop_first();
+        }
+        if term > self.counted {
+            self.count(term, reason);
+        }
+    }
+
+    fn count(&mut self, term: Term, reason: LeaderReason) {
+        let (count, last) = self.moves.entry(reason).or_default();
+        (*count, *last, self.counted) = (count.saturating_add(1), self.reviews, term);
+    }
+
+    /// Returns the move once it has been wanted in enough reviews in a row.
+    pub(super) fn decide(
+        &mut self,
+        term: Term,
+        wanted: Option<(MemberId, LeaderReason)>,
+    ) -> Option<(MemberId, LeaderReason)> {
+        let before = self.wanted_since.take();
+        let (_, reason) = wanted?;
+        let before = before.filter(|it| (it.0, it.1) == (term, reason));
+        let since = before.map_or(self.reviews, |it| it.2);
+        // Clients wait for the first two, so their back-off ends sooner.
+        let (reviews, doublings_max): (u64, u32) = match reason {
+            LeaderReason::NoCommits | LeaderReason::Reach => (3, 4),
+            LeaderReason::Priority => (10, 7),
+            _ => (20, 6),
+        };
+        let moves = self.moves.get(&reason).map_or(0, |(count, _)| *count);
+        if self.reviews - since + 1 < reviews << moves.min(doublings_max) {
+            self.wanted_since = Some((term, reason, since));
+            return None;
+        }
+        self.count(term.next(), reason);
+        if reason == LeaderReason::NoCommits {
+            self.failed_in = Some(self.reviews);
+        }
+        wanted
+    }
+}

@@ -1,0 +1,96 @@
+//! The peers' newest reports, and what their arrival says about this member's links.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use super::condition::{Condition, Link};
+use crate::identity::MemberId;
+use crate::time::{Duration, Instant};
+
+/// More than a cluster has members.
+const LINKS_MAX: usize = 64;
+/// A round trip is the shortest of so many samples: those of 15 election timeouts.
+const SAMPLES: usize = 30;
+/// A member that starts has connected to all its peers after this time.
+const STEADY_AFTER: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+struct Peer {
+    condition: Condition,
+    heard_at: Instant,
+    /// Since when reports have passed in both directions. None while they do not.
+    up_since: Option<Instant>,
+    round_trips: VecDeque<Duration>,
+}
+
+impl Peer {
+    /// The longer silence of the two directions.
+    fn silence(&self, now: Instant) -> Duration {
+        let theirs = self.condition.echo.map_or(Duration::MAX, |(_, held)| held);
+        now.since(self.heard_at).max(theirs)
+    }
+}
+
+/// Has connected peers only.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    peers: BTreeMap<MemberId, Peer>,
+}
+
+impl Survey {
+    pub(super) fn hear(&mut self, now: Instant, from: MemberId, mut condition: Condition) {
+        let peer = self.peers.entry(from).or_default();
+        if let Some((sent, held)) = condition.echo {
+            peer.round_trips.truncate(SAMPLES - 1);
+            peer.round_trips.push_front(now.since(Instant(sent)).saturating_sub(held));
+        }
+        condition.links.truncate(LINKS_MAX);
+        (peer.condition, peer.heard_at) = (condition, now);
+    }
+
+    pub(super) fn forget(&mut self, peer: MemberId) {
+        self.peers.remove(&peer);
+    }
+
+    pub(super) fn knows(&self, peer: MemberId) -> bool {
+        self.peers.contains_key(&peer)
+    }
+
+    /// Decides which links are up. One is down once three reports are missing in either direction.
+    pub(super) fn expire(&mut self, now: Instant, timeout: Duration) {
+        for peer in self.peers.values_mut() {
+            let is_up = peer.silence(now) < timeout * 3 / 2;
+            peer.up_since = is_up.then(|| peer.up_since.unwrap_or(now));
+        }
+    }
+
+    pub(super) fn echo(&self, now: Instant, peer: MemberId) -> Option<(u64, Duration)> {
+        self.peers.get(&peer).map(|it| (it.condition.sent, now.since(it.heard_at)))
+    }
+
+    /// The reports of the peers whose links are up.
+    pub(super) fn all(&self) -> impl Iterator<Item = (MemberId, &Condition)> {
+        let up = self.peers.iter().filter(|(_, peer)| peer.up_since.is_some());
+        up.map(|(id, peer)| (*id, &peer.condition))
+    }
+
+    pub(super) fn of(&self, peer: MemberId) -> Option<&Condition> {
+        self.all().find(|(id, _)| *id == peer).map(|(_, condition)| condition)
+    }
+
+    /// The links that are up, and those to the `older` peers, which send no reports.
+    pub(super) fn links(
+        &self,
+        now: Instant,
+        timeout: Duration,
+        older: &BTreeSet<MemberId>,
+    ) -> Vec<Link> {
+        let measured = self.peers.iter().filter_map(|(id, peer)| {
+            let has_lasted = now.since(peer.up_since?) >= STEADY_AFTER;
+            let is_steady = has_lasted && peer.silence(now) < timeout * 3 / 4;
+            Some(Link { peer: *id, round_trip: peer.round_trips.iter().min().copied(), is_steady })
+        });
+        let assumed = older.iter().map(|id| Link { peer: *id, round_trip: None, is_steady: false });
+        measured.chain(assumed).take(LINKS_MAX).collect()
+    }
+}

@@ -1,0 +1,219 @@
+//! What clients see when the leader is lost, cut off, or in the wrong place.
+
+use quorra_core::format::Level;
+use quorra_core::replica::{LeaderReason, Obstacle, PlacementPolicy, Replica};
+use quorra_core::store::v3::LeaseId;
+use quorra_core::time::Duration;
+
+use super::*;
+use crate::members::pass;
+
+const SECOND: Duration = Duration::from_secs(1);
+const LEASE: LeaseId = LeaseId(7);
+
+/// A cluster of three, and its members with the leader first.
+fn three() -> (Cluster, [MemberId; 3]) {
+    let mut cluster = Cluster::started(3);
+    cluster.is_checked = false;
+    pass(&mut cluster, 5 * SECOND);
+    let mut ids = [1, 2, 3].map(MemberId);
+    ids.sort_by_key(|id| Some(*id) != cluster.leader());
+    (cluster, ids)
+}
+
+fn replica(cluster: &mut Cluster, id: MemberId) -> &mut Replica {
+    cluster.nodes.get_mut(&id).and_then(|node| node.replica.as_mut()).expect("it runs")
+}
+
+fn hold(cluster: &mut Cluster, holds: impl Fn(MemberId, MemberId, &Message) -> bool + 'static) {
+    cluster.holds = Box::new(holds);
+}
+
+fn has_entries(message: &Message) -> bool {
+    matches!(message, Message::Raft(raft::Message::Append { .. }))
+}
+
+fn reply(cluster: &mut Cluster, request: RequestId) -> Reply {
+    cluster.wait(|it| it.replies.contains_key(&request));
+    cluster.replies[&request][0].clone()
+}
+
+fn move_leader(cluster: &mut Cluster, to: MemberId) {
+    let from = cluster.leader().expect("a member leads");
+    assert!(cluster.call(from, Request::TransferLeadership(to)).outcome.is_ok());
+}
+
+fn has_lease(cluster: &mut Cluster, at: MemberId) -> bool {
+    replica(cluster, at).state().v3().lease(LEASE).is_some()
+}
+
+#[test]
+fn lost_writes_are_applied_once_and_in_order_even_if_their_first_copies_arrive_later() {
+    let (mut cluster, [leader, follower, _]) = three();
+    hold(&mut cluster, move |from, to, _| from == leader || to == leader);
+    let own = cluster.ask(leader, put("own", b""));
+    let [first, canceled, second] = ["a", "b", "c"].map(|key| cluster.ask(follower, put(key, b"")));
+    let v2 = cluster.ask(follower, set("/a", "v", None));
+    cluster.input(follower, Input::Cancel(canceled));
+    assert_eq!([first, second].map(|it| put_revision(&reply(&mut cluster, it))), [2, 3]);
+    assert!(reply(&mut cluster, v2).outcome.is_ok());
+
+    hold(&mut cluster, |_, _, _| false);
+    assert_eq!(put_revision(&reply(&mut cluster, own)), 4);
+    move_leader(&mut cluster, leader);
+    cluster.release();
+    assert_eq!(put_revision(&cluster.call(follower, put("d", b""))), 5);
+}
+
+#[test]
+fn a_late_refusal_of_the_first_copy_does_not_repeat_the_second() {
+    let (mut cluster, [leader, follower, other]) = three();
+    hold(&mut cluster, |_, _, message| matches!(message, Message::ForwardInTerm(..)));
+    let write = cluster.ask(follower, put("a", b""));
+    move_leader(&mut cluster, other);
+    pass(&mut cluster, SECOND);
+    // The old leader refuses the first copy, and the new one commits the second.
+    hold(&mut cluster, move |_, to, message| to == follower && has_entries(message));
+    cluster.release();
+    pass(&mut cluster, SECOND);
+    hold(&mut cluster, |_, _, _| false);
+    assert_eq!(put_revision(&reply(&mut cluster, write)), 2);
+    assert_eq!(put_revision(&cluster.call(leader, put("b", b""))), 3);
+}
+
+#[test]
+fn a_write_that_a_snapshot_hides_stays_unknown() {
+    let (mut cluster, [leader, follower, other]) = three();
+    hold(&mut cluster, move |_, to, message| to == follower && has_entries(message));
+    let write = cluster.ask(follower, put("a", b"first"));
+    for _ in 0..60 {
+        cluster.call(leader, put("large", &[7; 10_000]));
+    }
+    cluster.call(leader, put("a", b"second"));
+    move_leader(&mut cluster, other);
+    hold(&mut cluster, |_, _, _| false);
+    assert_eq!(reply(&mut cluster, write).outcome.err(), Some(Failure::TimeoutLeaderLost));
+    assert_eq!(value_of(&cluster.call(follower, range("a", false))), Some(b"second".to_vec()));
+}
+
+#[test]
+fn a_write_that_went_to_a_leader_of_the_previous_version_stays_unknown() {
+    let (mut cluster, old, new) = (Cluster::new(3), MemberId(1), MemberId(2));
+    cluster.nodes.get_mut(&old).expect("there are three").level = Level::Three;
+    cluster.start_all();
+    move_leader(&mut cluster, old);
+    hold(&mut cluster, move |from, to, _| from == old || to == old);
+    assert_eq!(cluster.call(new, put("a", b"")).outcome.err(), Some(Failure::TimeoutLeaderLost));
+}
+
+#[test]
+fn an_exited_leader_is_replaced_at_once_whichever_follower_lags_or_notices_first() {
+    for (lagging, first) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        let (mut cluster, [leader, followers @ ..]) = three();
+        hold(&mut cluster, move |from, to, _| (from, to) == (leader, followers[lagging]));
+        let term = cluster.call(leader, put("a", b"")).header.term;
+        cluster.kill(leader);
+        for id in [followers[first], followers[1 - first]] {
+            let now = cluster.now.monotonic;
+            replica(&mut cluster, id).note_peer_exit(now, leader);
+            pass(&mut cluster, SECOND / 20);
+        }
+        let winner = followers[1 - lagging];
+        assert_eq!(cluster.leader(), Some(winner));
+        assert_eq!(replica(&mut cluster, winner).raft().term(), term.next());
+    }
+}
+
+#[test]
+fn a_follower_of_three_reads_without_a_heartbeat_round() {
+    let (mut cluster, [leader, follower, _]) = three();
+    hold(&mut cluster, |_, _, it| matches!(it, Message::Raft(raft::Message::Heartbeat { .. })));
+    let reads = [leader, follower].map(|id| cluster.ask(id, range("a", false)));
+    cluster.turn();
+    assert_eq!(reads.map(|read| cluster.replies.contains_key(&read)), [false, true]);
+}
+
+#[test]
+fn a_leader_whose_entries_are_dropped_resigns_and_then_sends_its_clients_away() {
+    let (mut cluster, [leader, follower, _]) = three();
+    replica(&mut cluster, leader).set_placement(PlacementPolicy::new(true, 9));
+    hold(&mut cluster, move |from, to, it| (from == leader || to == leader) && has_entries(it));
+    assert_eq!(put_revision(&cluster.call(follower, put("a", b""))), 2);
+    pass(&mut cluster, 7 * SECOND);
+    assert_eq!(cluster.call(leader, put("b", b"")).outcome.err(), Some(Failure::NoLeader));
+    let obstacles = Vec::from_iter(replica(&mut cluster, follower).obstacles());
+    assert_eq!(obstacles, [Obstacle::Stalled(leader)]);
+
+    hold(&mut cluster, |_, _, _| false);
+    pass(&mut cluster, 30 * SECOND);
+    assert_eq!(put_revision(&cluster.call(leader, put("b", b""))), 3);
+    assert_eq!(replica(&mut cluster, leader).leader_reason(), LeaderReason::NoCommits);
+}
+
+#[test]
+fn one_cut_link_moves_the_leader_to_the_third_member_unless_placement_is_off() {
+    for is_automatic in [true, false] {
+        let (mut cluster, [leader, follower, third]) = three();
+        replica(&mut cluster, leader).set_placement(PlacementPolicy::new(is_automatic, 9));
+        hold(&mut cluster, move |from, to, _| from != third && to != third);
+        for seconds in [4, 30] {
+            pass(&mut cluster, seconds * SECOND);
+            assert_eq!(cluster.leader(), Some(if is_automatic { third } else { leader }));
+        }
+        let obstacles = Vec::from_iter(replica(&mut cluster, third).obstacles());
+        assert!(
+            obstacles.contains(&Obstacle::LinkDown(leader.min(follower), leader.max(follower)))
+        );
+        assert_eq!(obstacles.contains(&Obstacle::NoLeader(follower)), !is_automatic);
+    }
+}
+
+#[test]
+fn a_frozen_follower_moves_nothing() {
+    let (mut cluster, [leader, follower, _]) = three();
+    hold(&mut cluster, move |from, to, _| from == follower || to == follower);
+    pass(&mut cluster, 30 * SECOND);
+    assert_eq!(cluster.leader(), Some(leader));
+    assert_eq!(replica(&mut cluster, leader).obstacles().next(), None);
+}
+
+#[test]
+fn priority_moves_the_leader_and_an_operator_outranks_it() {
+    let (mut cluster, [leader, preferred, _]) = three();
+    replica(&mut cluster, preferred).set_placement(PlacementPolicy::new(true, 1));
+    cluster.wait(|it| it.leader() == Some(preferred));
+    move_leader(&mut cluster, leader);
+    pass(&mut cluster, 40 * SECOND);
+    assert_eq!(cluster.leader(), Some(leader));
+    assert_eq!(replica(&mut cluster, preferred).leader_reason(), LeaderReason::Operator);
+}
+
+#[test]
+fn a_lease_keeps_its_time_across_transfers() {
+    let (mut cluster, ids) = three();
+    cluster.call(ids[0], Request::LeaseGrant { lease: Some(LEASE), ttl: 6 });
+    for turn in 1..=7 {
+        pass(&mut cluster, SECOND * 95 / 100);
+        assert_eq!(has_lease(&mut cluster, ids[0]), turn <= 6, "in turn {turn}");
+        move_leader(&mut cluster, ids[turn % 3]);
+    }
+}
+
+#[test]
+fn late_times_do_not_shorten_a_lease_that_was_renewed_since() {
+    for renews_in_later_term in [false, true] {
+        let (mut cluster, [first, second, third]) = three();
+        cluster.call(first, Request::LeaseGrant { lease: Some(LEASE), ttl: 6 });
+        pass(&mut cluster, 4 * SECOND);
+        hold(&mut cluster, move |from, _, it| {
+            from == first && matches!(it, Message::LeaseTimes(_))
+        });
+        move_leader(&mut cluster, second);
+        move_leader(&mut cluster, if renews_in_later_term { third } else { second });
+        cluster.call(first, Request::LeaseTime { lease: LEASE, renews: true });
+        move_leader(&mut cluster, second);
+        cluster.release();
+        pass(&mut cluster, SECOND * 58 / 10);
+        assert!(has_lease(&mut cluster, second));
+    }
+}

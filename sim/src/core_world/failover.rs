@@ -1,0 +1,96 @@
+//! Scenes in which the leader is lost or badly placed, while the network loses nothing else.
+
+use std::time::Duration;
+
+use quorra_core::format::Level;
+use quorra_core::replica::{Failure, PlacementPolicy, Replica};
+
+use super::CoreWorld;
+use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
+use crate::disk::Crash;
+use crate::history::Outcome;
+use crate::world::World;
+
+impl CoreWorld {
+    /// In some worlds whose members all run this version: the leader, and a follower.
+    fn cast_current(&mut self, scene: &'static str) -> Option<(usize, usize)> {
+        let is_current = |it: &Replica| it.levels().supported() >= Level::Four;
+        let are_current = self.members.iter().filter_map(|it| it.replica()).all(is_current);
+        // A quorum must be able to elect and commit well within the deadline of a request.
+        let is_quick = self.swarm.disk_latency.1 * 10 < self.swarm.knobs.election_timeout;
+        (are_current && is_quick && self.swarm.knobs.pre_vote).then(|| self.cast(scene))?
+    }
+
+    /// The leader exits, is cut off or hands over while writes are on their way to it.
+    pub(super) fn fail_over(&mut self) -> Verdict {
+        let Some((leader, follower)) = self.cast_current("writes outlive their leader") else {
+            return Ok(());
+        };
+        let base = |world: &Self| world.members[follower].replica().map(|it| it.raft().base());
+        let (base_before, mut writes) = (base(self), Vec::new());
+        for step in 0..6 {
+            match (step, self.chance.index(3)) {
+                (3, 0) => self.crash(leader, Crash::Process),
+                (3, 1) => self.network.isolate(leader, None, self.members.len()),
+                (3, _) => _ = self.hand_over(leader),
+                _ => {}
+            }
+            let request = self.workload.v2_probe();
+            writes.push(self.witness(follower, request));
+            let next = self.now + self.chance.between(0, 4_000_000);
+            self.run_until(|world| world.now >= next)?;
+        }
+        self.run_until(|world| {
+            writes.iter().all(|it| !matches!(world.outcome(*it), Outcome::Open))
+        })?;
+        let has_timed_out = |write: &usize| {
+            use Failure::{Timeout, TimeoutDisconnected, TimeoutLeaderLost};
+            matches!(
+                self.outcome(*write),
+                Outcome::Refused(Timeout | TimeoutLeaderLost | TimeoutDisconnected)
+            )
+        };
+        // A snapshot hides whether a write was applied.
+        Rule::Failover.require(
+            !writes.iter().any(has_timed_out) || base(self) != base_before,
+            || {
+                format!(
+                    "a write at m{follower} has timed out, only because m{leader} no longer leads"
+                )
+            },
+        )?;
+        self.network.heal();
+        self.start(leader)?;
+        self.come_to_rest("the old leader has returned")
+    }
+
+    /// The voters get priorities and distances, and perhaps one link is cut.
+    pub(super) fn place_leader(&mut self) -> Verdict {
+        let Some((leader, follower)) = self.cast_current("the leader is badly placed") else {
+            return Ok(());
+        };
+        let (voters, timeout) = (self.settled_seats(), self.swarm.knobs.election_timeout);
+        for &seat in &voters {
+            let policy = PlacementPolicy::new(true, self.chance.pick(&[0, 0, 0, 1, 2]));
+            self.members[seat].process.iter_mut().for_each(|it| it.replica.set_placement(policy));
+            let delay = self.chance.pick(&[Duration::ZERO, timeout / 20]);
+            voters.iter().for_each(|other| self.network.slow_down(seat, *other, delay));
+        }
+        if self.chance.per_mille(300) {
+            self.network.separate(&[leader], &[follower]);
+        }
+        let (mut leaders, end) = (vec![leader], self.now + nanos(timeout * 60));
+        self.run_until(|world| {
+            leaders.extend(world.leader());
+            leaders.dedup();
+            world.now >= end
+        })?;
+        // Each move is to a better member, so none leads twice.
+        let returns = (1..leaders.len()).any(|place| leaders[..place].contains(&leaders[place]));
+        Rule::LeaderRests
+            .require(!returns, || format!("the leaders on a steady network were {leaders:?}"))?;
+        self.network.heal();
+        self.come_to_rest("the members are close again")
+    }
+}
