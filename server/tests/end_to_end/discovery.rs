@@ -187,6 +187,9 @@ impl Etcd {
         peer: &Url,
         flags: &[&str],
     ) -> Option<Self> {
+        if !crate::etcdctl::has_v2("etcd") {
+            return None;
+        }
         let [client, peer] = [client, peer].map(Url::to_string);
         let log = fs::File::create(directory.path().join(format!("{name}.log")));
         let child = Command::new("etcd")
@@ -199,10 +202,7 @@ impl Etcd {
             .stdout(Stdio::null())
             .stderr(log.expect("the test's directory takes files"))
             .spawn();
-        if child.is_err() {
-            crate::skipped::missing_tool("etcd");
-        }
-        child.ok().map(Self)
+        Some(Self(child.expect("etcd was found before")))
     }
 }
 

@@ -31,9 +31,30 @@ pub(crate) fn is_installed() -> bool {
     crate::skipped::has_tool("etcdctl", Command::new("etcdctl").arg("--help").output().is_ok())
 }
 
+/// The minor version of `etcd` or `etcdctl`, such as 4 for 3.4.23. None if it is not installed.
+fn minor_version(program: &str) -> Option<u32> {
+    let argument = if program == "etcdctl" { "version" } else { "--version" };
+    let output = Command::new(program).env("ETCDCTL_API", "3").arg(argument).output().ok()?;
+    String::from_utf8_lossy(&output.stdout).split('.').nth(1)?.parse().ok()
+}
+
+/// Whether `etcd` or `etcdctl` has the v2 API, which 3.6 has removed. If not, that is reported.
+pub(crate) fn has_v2(program: &str) -> bool {
+    let is_found = minor_version(program).is_some_and(|minor| minor < 6);
+    crate::skipped::has_tool(&format!("{program} 3.5 or older"), is_found)
+}
+
+/// The program that has `snapshot restore`. If it is missing, that is reported.
+pub(crate) fn restore_tool() -> Option<&'static str> {
+    let is_old = minor_version("etcdctl").is_some_and(|minor| minor < 6);
+    let tool = if is_old { "etcdctl" } else { "etcdutl" };
+    crate::skipped::has_tool(tool, Command::new(tool).arg("--help").output().is_ok())
+        .then_some(tool)
+}
+
 #[test]
 fn etcdctl_finds_a_healthy_cluster_with_etcds_ids_and_one_leader() {
-    if !is_installed() {
+    if !has_v2("etcdctl") {
         return;
     }
     let cluster = Cluster::start("etcdctl-v2", 3);

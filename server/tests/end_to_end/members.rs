@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::cluster::{Cluster, Directory, Member, REQUEST_TIMEOUT, free_urls, wait_for};
-use crate::etcdctl::{etcdctl, is_installed};
+use crate::etcdctl::{etcdctl, has_v2};
 use crate::insight::quorractl;
 
 fn ask(member: &Member, method: &str, path: &str, body: &Value) -> HttpResponse {
@@ -136,7 +136,7 @@ fn a_newcomer_joins_whatever_its_flags_say_later() {
 
 #[test]
 fn a_member_added_by_etcdctl_joins_with_what_etcdctl_prints() {
-    if !is_installed() {
+    if !has_v2("etcdctl") {
         return;
     }
     let cluster = Cluster::start("etcdctl-add", 1);

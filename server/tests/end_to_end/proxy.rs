@@ -156,6 +156,9 @@ impl Drop for Etcd {
 
 #[test]
 fn etcd_itself_may_stand_behind_a_proxy() {
+    if !crate::etcdctl::has_v2("etcd") {
+        return;
+    }
     let directory = Directory::new("proxy-etcd");
     let urls = free_urls(2);
     let (client, peer) = (urls[0].to_string(), urls[1].to_string());
@@ -169,13 +172,8 @@ fn etcd_itself_may_stand_behind_a_proxy() {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn();
-    match started {
-        Ok(child) => {
-            let _etcd = Etcd(child);
-            pass_everything(&directory, &urls[1], &urls[0]);
-        }
-        Err(_) => crate::skipped::missing_tool("etcd"),
-    }
+    let _etcd = Etcd(started.expect("etcd was found before"));
+    pass_everything(&directory, &urls[1], &urls[0]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ use quorra::client;
 
 use crate::binaries;
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
-use crate::etcdctl::is_installed;
+use crate::etcdctl::has_v2;
 use crate::protobuf;
 
 /// A command of a transcript.
@@ -254,7 +254,7 @@ fn check(name: &str, original: Option<(String, String)>) {
 
 fn check_v2(name: &str) {
     // Later ones do not speak it, and etcd 3.4 is not here.
-    check(name, is_installed().then(|| ("etcdctl".to_string(), binaries::quorra())));
+    check(name, has_v2("etcdctl").then(|| ("etcdctl".to_string(), binaries::quorra())));
 }
 
 fn check_v3(name: &str) {

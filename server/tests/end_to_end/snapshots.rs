@@ -271,6 +271,7 @@ fn data_goes_to_etcd_and_comes_back() {
     if !Etcd::is_installed() {
         return;
     }
+    let Some(tool) = crate::etcdctl::restore_tool() else { return };
     let first = Cluster::start("snapshot-ours", 1);
     let source = &first.members[0].client;
     fill(source);
@@ -287,14 +288,19 @@ fn data_goes_to_etcd_and_comes_back() {
     let name = member.name.clone();
     let restore = ["snapshot", "restore", &snapshot, "--name", &name, "--data-dir", &data_dir];
     let cluster = ["--initial-cluster", &members, "--initial-advertise-peer-urls", &peer];
-    etcdctl("3", &source.address, &[&restore[..], &cluster[..]].concat(), "");
+    let restore_for_etcd = || {
+        let output =
+            Command::new(tool).env("ETCDCTL_API", "3").args(restore).args(cluster).output();
+        assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
+    };
+    restore_for_etcd();
     // What its tool has made still holds our v2 store.
     member.start();
     member.wait_until_healthy();
     assert_eq!(Api::V2.local_pairs(member, "v2/"), Api::V2.local_pairs(&first.members[0], "v2/"));
     member.kill();
     fs::remove_dir_all(&member.data_dir).expect("it was made");
-    etcdctl("3", &source.address, &[&restore[..], &cluster[..]].concat(), "");
+    restore_for_etcd();
     let etcd = Etcd::start(member);
     assert_eq!(facts_by_etcdctl(&member.client), expected);
     read(&member.client, "kv/put", &json!({"key": STANDARD.encode("etcd"), "value": ""}));

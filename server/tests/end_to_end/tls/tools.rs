@@ -136,7 +136,9 @@ fn a_server_name_with_a_port_is_ignored() {
 
 #[test]
 fn etcdctl_works_with_certificates_over_both_apis() {
-    works_over_both_apis("etcdctl", &Fortress::start("tls-etcdctl"));
+    if crate::etcdctl::has_v2("etcdctl") {
+        works_over_both_apis("etcdctl", &Fortress::start("tls-etcdctl"));
+    }
 }
 
 #[test]
@@ -159,9 +161,6 @@ fn a_certificate_tells_who_has_changed_a_key() {
 fn works_over_both_apis(name: &str, fortress: &Fortress) {
     let v2 = Tool { name, flags: ["--ca-file", "--cert-file", "--key-file"], fortress };
     let v3 = Tool { flags: ["--cacert", "--cert", "--key"], ..v2 };
-    if !v2.is_installed() {
-        return;
-    }
     let endpoints = format!("--endpoints={}", fortress.cluster.endpoints());
     let run = |tool: &Tool<'_>, api: &str, arguments: &[&str]| {
         let all = [&[endpoints.as_str()], arguments].concat();
