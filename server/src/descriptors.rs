@@ -2,6 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::os;
+
 /// Descriptors that are kept back for the log, checkpoints, listeners and peers (etcd).
 const RESERVED: u64 = 150;
 
@@ -9,9 +11,9 @@ const RESERVED: u64 = 150;
 #[must_use]
 pub fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    let raised = Rlimit { current: os::open_files_max(limit), maximum: limit.maximum };
     let current = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
+        Ok(()) => raised.current,
         Err(error) => {
             log::warn!(error:% = error; "cannot raise the open file limit");
             limit.current
@@ -19,6 +21,11 @@ pub fn raise_limit() -> u64 {
     };
     // None is no limit at all.
     current.unwrap_or(u64::MAX)
+}
+
+/// The current limit.
+pub(crate) fn limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// The connections that fit below a limit of descriptors.

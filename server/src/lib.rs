@@ -1,5 +1,7 @@
 //! The production driver of [`quorra_net::host::Host`]: what only an operating system can give.
 //!
+//! To run a member inside your own program, see [`embed`].
+//!
 //! The one idea: everything a member decides is decided in `quorra-core`, everything it says is
 //! said in `quorra-net`; this crate waits, and carries bytes. One thread runs the `reactor` and
 //! with it the whole member; beside it are only the two threads of the disk's lanes, the
@@ -22,6 +24,7 @@ pub mod descriptors;
 mod dev;
 pub mod disk;
 pub mod dns;
+pub mod embed;
 pub mod entropy;
 pub mod etcd;
 pub mod flags;
@@ -35,9 +38,12 @@ pub mod manual;
 pub mod memory;
 pub mod network;
 mod operations;
+#[doc(hidden)]
+pub mod os;
 pub mod otlp;
 pub mod password_file;
 pub mod peer_secret;
+mod ports;
 pub mod process;
 pub mod program;
 pub mod proxy;
@@ -49,6 +55,7 @@ pub mod replacement;
 pub mod shell;
 pub mod signals;
 pub mod start;
+mod threads;
 pub mod tls;
 pub mod tokens;
 pub mod units;

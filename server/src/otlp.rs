@@ -15,6 +15,7 @@ use quorra_net::trace::Span;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Limits, Request};
+use crate::threads;
 use crate::urls::Url;
 
 /// Spans that may wait: about a megabyte.
@@ -77,7 +78,7 @@ impl Exporter {
         let ((queue, spans), (running, ended)) = (sync_channel(QUEUE_SPANS_MAX), channel());
         let dropped = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&dropped);
-        std::thread::Builder::new().name("otlp".into()).spawn(move || {
+        threads::spawn("otlp", move || {
             run(&settings, &spans, &counted);
             drop(running);
         })?;
@@ -103,7 +104,9 @@ impl Drop for Exporter {
 fn run(settings: &Settings, spans: &Receiver<Span>, dropped: &AtomicUsize) {
     let (mut client, mut next_warning) = (Client::new(REQUEST_TIMEOUT), Instant::now());
     let mut failure = None;
-    while let Ok(first) = spans.recv() {
+    while let Ok(first) = spans.recv()
+        && !threads::has_ended()
+    {
         let due = Instant::now() + BATCH_DELAY;
         let next = || spans.recv_timeout(due.saturating_duration_since(Instant::now())).ok();
         let batch = [first].into_iter().chain(std::iter::from_fn(next));

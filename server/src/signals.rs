@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use signal_hook::consts::{SIGALRM, SIGINT, SIGTERM, SIGUSR1, SIGUSR2, SIGVTALRM};
+use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2, SIGVTALRM};
 use signal_hook::flag;
 
 /// What a shell says of a process that a signal has ended: this and the signal's number.
@@ -32,6 +32,10 @@ impl Early {
         }
         for signal in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM] {
             flag::register(signal, Arc::default())?;
+        }
+        // Without a terminal, SIGHUP comes from a hook of logrotate or of a certificate renewal.
+        if std::fs::File::open("/dev/tty").is_err() {
+            flag::register(SIGHUP, Arc::default())?;
         }
         Ok(Self(early))
     }

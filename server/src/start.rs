@@ -3,6 +3,8 @@
 //! Nothing is written before everything that flags can get wrong was checked: a start that fails
 //! leaves no half-made member behind.
 
+mod context;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -17,6 +19,7 @@ use quorra_net::arbitration;
 use quorra_net::host::{self, Host, Listener, PEER_CONNECTIONS_RESERVED};
 use quorra_net::trace::Tracer;
 
+pub(crate) use self::context::{Context, StartError};
 use crate::bootstrap::{self, Start};
 use crate::clock::Clock;
 use crate::conversion;
@@ -31,8 +34,7 @@ use crate::network::MemberTls;
 use crate::operations::Operations;
 use crate::otlp::Exporter;
 use crate::peer_secret;
-use crate::proxy;
-use crate::reactor::{Ended, Listening, Network, Reactor, Waiter};
+use crate::reactor::{Ended, Listening, Network, Reactor};
 use crate::recovery::Loading;
 use crate::signals::Early;
 use crate::tls::watch_expiry;
@@ -90,9 +92,8 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
         log::warn!("{warning}");
     }
     let early = Early::new().map_err(|error| format!("a system call failed: {error}"));
-    let ended = early.and_then(|early| match is_proxy(config)? {
-        true => proxy::run(config, &early, || bootstrap::peer_urls(config)),
-        false => run(config, &early, command_line),
+    let ended = early.and_then(|early| {
+        serve(config, Context::Process(&early), command_line).map_err(|error| error.to_string())
     });
     match ended {
         Ok(Ended::Gracefully | Ended::Removed) => {
@@ -107,9 +108,21 @@ fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> Ex
     }
 }
 
+/// The part of a start that the binary shares with [`crate::embed`]. It returns when the member has ended.
+pub(crate) fn serve(
+    config: &Config,
+    context: Context<'_>,
+    command_line: Vec<String>,
+) -> Result<Ended, StartError> {
+    match is_proxy(config)? {
+        true => context.proxy(config, None),
+        false => run(config, context, command_line),
+    }
+}
+
 /// Whether this start is a proxy's: a data directory that was used stays what it is.
-fn is_proxy(config: &Config) -> Result<bool, String> {
-    let purpose = Purpose::of(&config.data_dir).map_err(|error| error.to_string())?;
+fn is_proxy(config: &Config) -> Result<bool, DataDirError> {
+    let purpose = Purpose::of(&config.data_dir)?;
     let wanted = config.proxy.mode != ProxyMode::Off;
     match (purpose, wanted) {
         (Purpose::Member, true) => {
@@ -129,9 +142,16 @@ fn is_proxy(config: &Config) -> Result<bool, String> {
     Ok(purpose == Purpose::Proxy || (purpose == Purpose::None && wanted))
 }
 
-fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<Ended, String> {
+fn run(
+    config: &Config,
+    context: Context<'_>,
+    command_line: Vec<String>,
+) -> Result<Ended, StartError> {
     let peer_key = peer_secret::read(config)?;
-    let descriptor_limit = descriptors::raise_limit();
+    let descriptor_limit = context.descriptor_limit();
+    if config.memory_bytes_max.is_some() && Memory::limited(config.memory_bytes_max).is_none() {
+        log::warn!("--memory-limit has no effect, because memory cannot be measured without /proc");
+    }
     let mut entropy = Entropy::open().map_err(|error| error.to_string())?;
     let mut data_dir = DataDir::lock(&config.data_dir, config.wal_dir.as_deref())?;
     // What is made in it only its owner can read, but who may write to it can replace all that.
@@ -153,7 +173,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let listens_early =
         discovers && config.histories.join.is_none() || conversion::is_needed(&data_dir);
     let early = listens_early.then(|| listen(config, &tls)).transpose()?;
-    let loading = Loading::begin(config.memory_bytes_max.is_some())?;
+    let loading = Loading::begin(context.may_exit() && config.memory_bytes_max.is_some())?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let data_dir =
         bootstrap::histories::leave_history(config, &tls, data_dir).map_err(|it| it.to_string())?;
@@ -165,7 +185,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
         Some(Start::Member(first)) => Some(first),
         Some(Start::Proxy(peers)) => {
             drop((early, data_dir, loading));
-            return proxy::run(config, signals, || Ok(peers));
+            return context.proxy(config, Some(peers));
         }
         None => None,
     };
@@ -248,8 +268,7 @@ fn run(config: &Config, signals: &Early, command_line: Vec<String>) -> Result<En
     let store = Box::new(data_dir.history_writer(&histories.record)?);
     let host = host.with_arbitration(histories, store, clock.now());
     let system = |error: std::io::Error| format!("a system call failed: {error}");
-    let waiter = Waiter::new().map_err(system)?;
-    signals.end();
+    let waiter = context.waiter().map_err(system)?;
     let syncing = if config.unsynced { Syncing::Never } else { Syncing::Always };
     if config.unsynced {
         log::warn!("--unsafe-no-fsync is set, so a power failure can lose acknowledged writes");

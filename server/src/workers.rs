@@ -9,7 +9,6 @@
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorra_core::limits::PASSWORD_JOBS_MAX;
@@ -21,6 +20,7 @@ use crate::backup;
 use crate::courier::Courier;
 use crate::entropy::Entropy;
 use crate::live_import::Importer;
+use crate::threads;
 use crate::tokens::Tokens;
 
 /// What is to be hashed.
@@ -63,7 +63,7 @@ impl Workers {
                     courier.deliver(id, perform(hashing, cost));
                 }
             };
-            thread::Builder::new().name("password".into()).spawn(work)?;
+            threads::spawn("password", work)?;
         }
         let tokens = tokens.map(|tokens| {
             let ((jobs, queue), courier) = (channel(), courier.clone());
@@ -72,7 +72,7 @@ impl Workers {
                     courier.deliver(id, with_token(&tokens, job));
                 }
             };
-            thread::Builder::new().name("token".into()).spawn(work).map(|_| jobs)
+            threads::spawn("token", work).map(|_| jobs)
         });
         Ok(Self {
             entropy,

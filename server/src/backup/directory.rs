@@ -6,8 +6,6 @@ use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use rustix::fs::{Advice, fadvise};
-
 use super::storage::{Fill, Storage};
 use crate::atomic_file::AtomicFile;
 
@@ -88,7 +86,7 @@ impl Write for Synced<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.0.write(&bytes[..bytes.len().min(SYNC_BYTES)])?;
         self.0.sync_data()?;
-        let _unsupported = fadvise(self.0, 0, None, Advice::DontNeed);
+        let _unsupported = crate::os::drop_cached(self.0, 0, None);
         Ok(count)
     }
 

@@ -1,7 +1,6 @@
 //! A single file as the source of a restore: a full backup, a checkpoint, or etcd's snapshot.
 
 use std::fs::File;
-use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use quorra_core::backup::{self, Fault, Goal, Piece, Store};
@@ -9,7 +8,6 @@ use quorra_core::limits::SLICE_KEYS;
 use quorra_core::store::State;
 use quorra_core::store::checkpoint::{self, Loader};
 use quorra_core::time::WallTime;
-use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::target::{AGE_MAGIC, read_part};
 use super::{Location, Target, timestamp};
@@ -46,11 +44,10 @@ impl SnapshotFile {
             (None, Location::Directory(path)) => load(path)?,
             (None, _) => {
                 // A copy in memory needs no writable directory, and leaves no secrets behind.
-                let copy = memfd_create("snapshot", MemfdFlags::CLOEXEC).map(File::from);
-                let mut copy = copy.map_err(|error| error.to_string())?;
-                let copied = parent.download(name, &mut copy);
+                let mut copy = crate::os::ScratchFile::new().map_err(|error| error.to_string())?;
+                let copied = parent.download(name, copy.file());
                 copied.map_err(|fault| format!("cannot download the snapshot: {fault}"))?;
-                load(Path::new(&format!("/proc/self/fd/{}", copy.as_raw_fd())))?
+                load(&copy.path())?
             }
         };
         Ok(Some(Self { state, taken }))

@@ -163,7 +163,7 @@ impl Fetch for Target {
     }
 
     fn pause(&mut self, time: Duration) {
-        std::thread::sleep(time);
+        crate::threads::sleep(time);
     }
 }
 

@@ -32,8 +32,8 @@ impl Worker {
             let thread =
                 Thread { target, paths: paths.clone(), logged: (Vec::new(), Instant::now()) };
             let ((sender, tasks), courier) = (channel(), courier.clone());
-            let builder = std::thread::Builder::new().name(format!("backup-{queue}"));
-            let spawned = builder.spawn(move || thread.run(&tasks, &courier));
+            let name = format!("backup-{queue}");
+            let spawned = crate::threads::spawn(&name, move || thread.run(&tasks, &courier));
             spawned.map(|_| sender).map_err(|error| error.to_string())
         };
         (0..Task::QUEUES).map(start).collect::<Result<_, _>>().map(Self)
@@ -54,8 +54,7 @@ struct Thread {
 
 impl Thread {
     fn run(mut self, tasks: &Receiver<(JobId, Task)>, courier: &Courier) {
-        // On Linux this affects only the calling thread.
-        let _denied = rustix::process::setpriority_process(None, NICENESS);
+        crate::os::lower_thread_priority(NICENESS);
         while let Ok((id, task)) = tasks.recv() {
             let path = task.checkpoint().map(|file| self.paths.of(file));
             let mut file = path.map(File::open);

@@ -16,6 +16,7 @@ use crate::grpc::{Dialer, Failover, Settings};
 use crate::network::MemberTls;
 use crate::reactor::EarlyProbes;
 use crate::replacement::Sockets;
+use crate::threads;
 use crate::tls::ClientTls;
 use crate::urls;
 use crate::{password_file, peer_secret};
@@ -133,17 +134,17 @@ impl Procedures {
     ) -> std::io::Result<()> {
         let promote = move || {
             let Self { sockets, mut newcomer, .. } = self;
-            let promoted = run(async {
+            let promoted = run(threads::unless_ended(async {
                 if let Some((history, urls)) = joined {
                     newcomer = newcomer.rejoining(&sockets, history, &urls).await;
                 }
                 procedures::promote(&sockets, &newcomer, cluster, id).await;
-            });
+            }));
             if let Err(error) = promoted {
                 log::warn!("cannot complete the rejoin: {error}");
             }
         };
-        std::thread::Builder::new().name("rejoin".into()).spawn(promote).map(drop)
+        threads::spawn("rejoin", promote)
     }
 }
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorra_net::arbitration::{Record, RecordStore};
@@ -55,9 +55,8 @@ impl DataDir {
             log::warn!("{error}");
         }
         let (sender, records) = channel();
-        let thread = thread::Builder::new()
-            .name("history".into())
-            .spawn(move || write_all(&member, &records));
+        let thread =
+            crate::threads::spawn_joinable("history", move || write_all(&member, &records));
         Ok(HistoryWriter(Some((sender, super::at(&self.paths.member, thread)?))))
     }
 

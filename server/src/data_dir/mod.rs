@@ -60,6 +60,7 @@ pub use self::paths::Paths;
 pub(crate) use self::paths::has_etcd_segments;
 pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
+use crate::threads;
 
 const REMOVED: &str = "removed";
 /// So many abandoned files are freed in the background of a start. Each takes a file descriptor.
@@ -263,7 +264,7 @@ impl DataDir {
         }
         if !removed.is_empty() {
             // Without a thread, they are closed here.
-            _ = std::thread::Builder::new().name("disk-delete".into()).spawn(move || drop(removed));
+            _ = threads::spawn("disk-delete", move || drop(removed));
         }
         if self.contents != Contents::Flat {
             for name in [lock::FLAT_LOCK, "incarnation.tmp", "origin.tmp", "mark.tmp"] {

@@ -8,7 +8,9 @@ use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
 use std::{env, io, process};
 
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::Signal;
+
+use crate::os;
 
 pub(super) const ROLE: &str = "--internal-child";
 
@@ -32,7 +34,7 @@ pub(super) fn execute(arguments: &[OsString]) -> io::Result<u8> {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     let signal = signal.to_str().and_then(|text| Signal::from_named_raw(text.parse().ok()?));
-    set_parent_process_death_signal(signal)?;
+    os::signal_on_parent_death(signal.ok_or(io::ErrorKind::InvalidInput)?)?;
     if *parent != *parent_id().to_string() {
         return Err(io::Error::other("the parent process has exited"));
     }

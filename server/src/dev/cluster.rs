@@ -12,10 +12,10 @@ use std::time::Instant;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use socket2::{Domain, Socket, Type};
 
 use super::child;
 use super::scratch::Scratch;
+use crate::ports::Reservation;
 use crate::shell::quote;
 use crate::tls::Ca;
 
@@ -186,28 +186,25 @@ impl Drop for Member {
     }
 }
 
-/// A port that is bound, but not listened on. The member can still bind it, while the kernel does not
-/// hand it out as a free port.
+/// A reserved port and its URL.
 struct Port {
     url: String,
-    _socket: Socket,
+    _reservation: Reservation,
 }
 
 impl Port {
     fn reserve(port: u16, has_tls: bool) -> io::Result<Self> {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
         let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        socket.bind(&wanted.into()).map_err(|error| {
+        let reservation = Reservation::new(wanted).map_err(|error| {
             io::Error::new(
                 error.kind(),
                 format!("cannot listen on {wanted}: {error}. Choose another --port"),
             )
         })?;
-        let address = socket.local_addr()?.as_socket().expect("it is an IP socket");
+        let address = reservation.address;
         Ok(Self {
             url: format!("{}://{address}", if has_tls { "https" } else { "http" }),
-            _socket: socket,
+            _reservation: reservation,
         })
     }
 }

@@ -13,8 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::thread::{self, Builder};
+use std::thread;
 use std::time::Duration;
+
+use crate::threads;
 
 /// Smaller files are deleted at once.
 const LARGE_BYTES: u64 = 4 << 20;
@@ -61,7 +63,7 @@ impl Deleter {
         let deleter =
             Self { queue, is_urgent: Arc::clone(&is_urgent), pending_bytes: Arc::default() };
         let pending = Arc::clone(&deleter.pending_bytes);
-        Builder::new().name("disk-delete".into()).spawn(move || {
+        threads::spawn("disk-delete", move || {
             for work in works {
                 match work {
                     Work::Delete(path, bytes) => match delete(&path, bytes, &pending, &is_urgent) {

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf, absolute};
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskRead, File};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
 use super::deleter::Deleter;
 use super::paths::{ETCD_GUARD, Paths};
 use super::slow_sync::SlowSyncs;
+use crate::os;
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
@@ -49,7 +49,7 @@ pub(super) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> 
     let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
     let length = usize::try_from(wanted.length.min(left)).map_err(io::Error::other)?;
-    let _only_advice = rustix::fs::fadvise(&file, 0, None, Advice::Sequential);
+    os::advise_sequential(&file);
     bytes.reserve_exact(length);
     while bytes.len() < length {
         let offset = wanted.offset + bytes.len() as u64;
@@ -69,7 +69,7 @@ fn drop_cached(checkpoint: &fs::File) {
     const KEPT_BYTES: u64 = 64 << 10;
     let bytes = checkpoint.metadata().map_or(0, |it| it.len().saturating_sub(KEPT_BYTES));
     if let Some(bytes) = NonZeroU64::new(bytes) {
-        let _only_advice = rustix::fs::fadvise(checkpoint, 0, Some(bytes), Advice::DontNeed);
+        let _only_advice = os::drop_cached(checkpoint, 0, Some(bytes));
     }
 }
 
@@ -184,8 +184,8 @@ impl Files {
     /// written: the file has bytes there, or the file system cannot allocate them.
     pub(super) fn allocate(&mut self, file: File, offset: u64, length: u64) -> io::Result<bool> {
         let handle = self.handle(file)?;
-        let is_done = handle.metadata()?.len() <= offset
-            && rustix::fs::fallocate(handle, FallocateFlags::empty(), offset, length).is_ok();
+        let is_done =
+            handle.metadata()?.len() <= offset && os::allocate(handle, offset, length).is_ok();
         self.dirty.insert(file);
         Ok(is_done)
     }
@@ -218,7 +218,7 @@ impl Files {
         if matches!(file, File::Checkpoint(_)) {
             // It is read back: from the disk then, not from memory. It is only advice. The log is
             // about to write to a segment, and its pages would have to be read for that.
-            let _ignored = rustix::fs::fadvise(handle, 0, None, Advice::DontNeed);
+            let _ignored = os::drop_cached(handle, 0, None);
         }
         self.dirty.remove(&file);
         fs::rename(self.temporary(file), self.published(file))?;

@@ -21,13 +21,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, Lane, Ticket};
 use quorra_core::replica::ReadId;
 use quorra_net::host::Histogram;
 
+use crate::threads::spawn_joinable;
 use deleter::Deleter;
 use files::{Files, read_into};
 pub use files::{Syncing, read};
@@ -159,13 +160,13 @@ impl Disk {
         let (log, tally) = (Arc::new(Tray::default()), Tally::new());
         let (log_work, log_tally, bulk_tally) = (Arc::clone(&log), tally.clone(), tally.clone());
         let threads = vec![
-            thread("disk-log", move || {
+            spawn_joinable("disk-log", move || {
                 lane::run_log(log_files, &log_work, &log_completions, &log_tally);
             })?,
-            thread("disk-bulk", move || {
+            spawn_joinable("disk-bulk", move || {
                 lane::run_bulk(bulk_files, &bulk_work, &bulk_completions, bulk_tally);
             })?,
-            thread("disk-read", move || run_reads(&read_paths, &reads_wanted, &give))?,
+            spawn_joinable("disk-read", move || run_reads(&read_paths, &reads_wanted, &give))?,
         ];
         let (bulk, reads, damaged) = (Some(bulk), Some(reads), paths.damaged());
         Ok(Self { log, bulk, reads, completions, tally, threads, damaged })
@@ -219,10 +220,6 @@ impl Drop for Disk {
             let _panicked = thread.join();
         }
     }
-}
-
-fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    Builder::new().name(name.to_owned()).spawn(body)
 }
 
 fn run_reads(

@@ -6,13 +6,12 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::proto::{AuthenticateRequest, AuthenticateResponse};
-use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 
 use super::{Call, Connection, Dialer, Endpoint};
@@ -27,12 +26,7 @@ const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
 
 /// Waits for something. What goes on beside it goes on only while somebody waits.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    let start = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("the system gives a process its first descriptors")
-    };
-    RUNTIME.get_or_init(start).block_on(future)
+    crate::threads::block_on(future)
 }
 
 /// Why a call failed.

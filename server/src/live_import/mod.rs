@@ -17,6 +17,7 @@ pub(crate) use self::source::Client;
 use crate::courier::Courier;
 use crate::disk::Paths;
 use crate::grpc::{Endpoint, wait};
+use crate::threads;
 use crate::tls::ClientTlsOptions;
 
 /// The `--import-*` flags.
@@ -46,9 +47,10 @@ impl Importer {
         let _absent = std::fs::remove_file(&download);
         let (sender, reports) = unbounded_channel();
         let work = move || {
-            wait(import::run(&client.with_files(download, paths), Member { reports, courier }));
+            let client = client.with_files(download, paths);
+            wait(threads::unless_ended(import::run(&client, Member { reports, courier })));
         };
-        std::thread::Builder::new().name("import".into()).spawn(work).map(|_| Self(sender))
+        threads::spawn("import", work).map(|_| Self(sender))
     }
 
     pub(crate) fn begin(&self, id: JobId, report: Box<ImportReport>) {

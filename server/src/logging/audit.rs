@@ -17,6 +17,7 @@ use rustix::fs::{FileType, fstat};
 
 use super::sink::{LogFile, Sink};
 use super::{Output, Rotation};
+use crate::threads;
 
 /// The pause between two batches. Under load, it saves the event loop from waking this thread.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -27,6 +28,8 @@ const EXIT_TIME: Duration = Duration::from_secs(2);
 const PIECE_BYTES: usize = 64 << 10;
 /// The longest write to a socket. It is well below Linux's default send buffer of 208 KiB.
 const SOCKET_PIECE_BYTES: usize = 32 << 10;
+const SANDBOX_HINT: &str =
+    ". Under systemd, use /var/log/quorra, or add the directory to ReadWritePaths= of the unit";
 
 /// `--audit-log`, `--audit-level` and the rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,7 @@ struct State {
     /// The size of the batch that is being written.
     writing: usize,
     is_idle: bool,
+    is_closed: bool,
 }
 
 impl Shared {
@@ -67,8 +71,12 @@ impl AuditWriter {
         let sink = match &settings.output {
             Output::File(path) => Sink::File(
                 LogFile::open_private(path, settings.rotation.as_ref()).map_err(|error| {
+                    let hint = match error.kind() {
+                        io::ErrorKind::ReadOnlyFilesystem => SANDBOX_HINT,
+                        _ => "",
+                    };
                     format!(
-                        "cannot open --audit-log {}: {error}. Give a writable file",
+                        "cannot open --audit-log {}: {error}. Give a writable file{hint}",
                         path.display()
                     )
                 })?,
@@ -77,7 +85,7 @@ impl AuditWriter {
         };
         let shared = Arc::<Shared>::default();
         let own = Arc::clone(&shared);
-        let started = thread::Builder::new().name("audit".into()).spawn(move || run(&own, sink));
+        let started = threads::spawn("audit", move || run(&own, sink));
         started
             .map(|_| Self(shared))
             .map_err(|error| format!("cannot start the audit log: {error}"))
@@ -95,6 +103,8 @@ impl Drop for AuditWriter {
         if waited.is_ok_and(|(_, wait)| wait.timed_out()) {
             log::error!("the last audit records are lost, because --audit-log is full or blocked");
         }
+        self.0.lock().is_closed = true;
+        self.0.changed.notify_all();
     }
 }
 
@@ -120,8 +130,11 @@ fn run(shared: &Shared, mut sink: Sink) {
         shared.changed.notify_all();
         state = shared
             .changed
-            .wait_while(state, |it| it.is_idle)
+            .wait_while(state, |it| it.is_idle && !it.is_closed)
             .unwrap_or_else(PoisonError::into_inner);
+        if state.is_closed {
+            return;
+        }
         std::mem::swap(&mut batch, &mut state.lines);
         state.writing = batch.len();
         drop(state);
@@ -163,7 +176,9 @@ fn write(sink: &mut Sink, mut lines: &[u8]) {
                         "cannot write --audit-log: {error}. Records are dropped once its queue is full"
                     );
                 }
-                thread::sleep(RETRY_INTERVAL);
+                if !threads::sleep(RETRY_INTERVAL) {
+                    return;
+                }
             }
         }
     }

@@ -15,10 +15,11 @@ use std::time::{Duration, Instant};
 use mio::Waker;
 use quorra_net::host::ConnectionId;
 use quorra_net::tls::Filter;
-use rustix::net::sockopt;
 
 use super::socket::Socket;
 use crate::client::{self, Carrier};
+use crate::os;
+use crate::threads;
 use crate::tls::{self, ClientTls};
 use crate::urls::{Scheme, Url};
 
@@ -83,7 +84,7 @@ impl Dialer {
             let _gone = sender.send(Attempt { id, url: target, result });
             let _gone = waker.wake();
         };
-        let thread = std::thread::Builder::new().name("dialer".into()).spawn(attempt);
+        let thread = threads::spawn("dialer", attempt);
         if let Err(error) = thread {
             let failed = Attempt { id, url, result: Err(error) };
             self.sender.send(failed).expect("the receiver is a field beside the sender");
@@ -119,7 +120,7 @@ fn connect(
             let deadline = Instant::now() + timeout.min(CONNECT_TIME_MAX);
             let stream =
                 client::connect_tcp(source, &url, Some(deadline)).map_err(io::Error::other)?;
-            sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS_MAX)?;
+            os::limit_unacknowledged(&stream, UNACKNOWLEDGED_MS_MAX)?;
             Carrier::Tcp(stream)
         }
         Scheme::Unix | Scheme::Unixs => Carrier::Unix(UnixStream::connect(&url.address)?),

@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,7 @@ use super::guest::{Guest, Newcomer, Progress};
 use super::listeners::{ACCEPTED_MAX, Listening, Secure};
 use super::rejections::Rejections;
 use super::socket::Socket;
+use crate::threads;
 use crate::tls::origin;
 
 /// How long a handshake may take.
@@ -53,6 +55,16 @@ const FIRST_LISTENER: usize = usize::MAX - 1;
 #[derive(Debug)]
 pub(super) struct Handshakes {
     newcomers: Receiver<Newcomer>,
+    /// Ends the threads once they are woken.
+    is_closed: Arc<AtomicBool>,
+    wakers: Vec<Arc<Waker>>,
+}
+
+impl Drop for Handshakes {
+    fn drop(&mut self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.wakers.iter().for_each(|waker| drop(waker.wake()));
+    }
 }
 
 impl Handshakes {
@@ -66,13 +78,16 @@ impl Handshakes {
         let (sender, newcomers) = sync_channel(NEWCOMERS_MAX);
         let (peers, clients): (Vec<_>, Vec<_>) =
             listeners.into_iter().partition(|listening| listening.kind() == Listener::Peer);
+        let mut handshakes = Self { newcomers, is_closed: Arc::default(), wakers: Vec::new() };
         for (name, listeners) in [("tls-peers", peers), ("tls-clients", clients)] {
             if !listeners.is_empty() {
                 let porch = Porch::new(listeners, under_way_max, sender.clone(), waker.clone())?;
-                std::thread::Builder::new().name(name.into()).spawn(move || porch.run())?;
+                handshakes.wakers.push(Arc::clone(&porch.waker));
+                let is_closed = Arc::clone(&handshakes.is_closed);
+                threads::spawn(name, move || porch.run(&is_closed))?;
             }
         }
-        Ok(Self { newcomers })
+        Ok(handshakes)
     }
 
     /// The next connection to take over. A turn may take all there are: a handshake takes longer
@@ -140,9 +155,9 @@ impl Porch {
         })
     }
 
-    fn run(mut self) {
+    fn run(mut self, is_closed: &AtomicBool) {
         let mut events = Events::with_capacity(EVENTS_MAX);
-        loop {
+        while !is_closed.load(Ordering::Acquire) {
             let timeout = self.timeout(Instant::now());
             match self.poll.poll(&mut events, timeout) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => {
@@ -303,7 +318,7 @@ impl Porch {
             let _gone = sender.send((token, origin::check(address, &names)));
             let _gone = waker.wake();
         };
-        if let Err(error) = std::thread::Builder::new().name("origin".into()).spawn(check) {
+        if let Err(error) = threads::spawn("origin", check) {
             self.refuse(token, &format!("cannot look up the DNS names of the peer: {error}"));
             self.forget(token);
         }

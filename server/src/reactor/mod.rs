@@ -18,8 +18,10 @@ mod listeners;
 mod meter;
 mod operator;
 mod rejections;
+mod remote;
 mod revocations;
 mod socket;
+mod supervisor;
 mod systemd;
 mod waiter;
 
@@ -39,7 +41,6 @@ use quorra_net::id_map::IdMap;
 use quorra_net::statistics::SetAsideState;
 use quorra_net::tls::Expiry;
 use quorra_net::turn::{self, Driver, Ready};
-use signal_hook::consts::SIGTERM;
 
 use crate::clock::Clock;
 use crate::disk::{Completion, Disk, Done};
@@ -56,7 +57,9 @@ use guest::Newcomer;
 use listeners::ACCEPTED_MAX;
 pub use listeners::{Listening, Network, Secure};
 use meter::Meter;
+pub(crate) use remote::{Remote, Stage};
 use revocations::Revocations;
+use supervisor::Stop;
 pub use waiter::Waiter;
 use waiter::{SIGNALS, TIMER, WAKER};
 
@@ -204,6 +207,7 @@ impl<M: Machine> Reactor<M> {
     pub fn run(mut self) -> io::Result<Ended> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         self.meter.begin(self.clock.monotonic());
+        self.waiter.supervisor.running();
         loop {
             self.waiter.wait(&mut events, self.meter.ended(), self.deadline())?;
             let now = self.clock.now();
@@ -262,14 +266,12 @@ impl<M: Machine> Reactor<M> {
 
     /// The first signal asks the host to stop, the second ends the process.
     fn take_signals(&mut self, now: Now) -> Option<Ended> {
-        // Asking costs a system call; most turns were not told of a signal.
         let signalled = std::mem::take(&mut self.signalled);
-        let signals = signalled.then(|| self.waiter.signals.pending());
-        for signal in signals.into_iter().flatten() {
-            if self.stop_before.is_some() {
+        if let Some(stop) = self.waiter.supervisor.take_stop(signalled, self.stop_before.is_some())
+        {
+            if matches!(stop, Stop::Immediate) {
                 return Some(Ended::Interrupted);
             }
-            operator::stopping(if signal == SIGTERM { "SIGTERM" } else { "SIGINT" });
             let upload = Duration::from_secs(if self.backs_up() { BACKUP_STOP_SECONDS } else { 0 });
             self.stop_before = Some(now.monotonic + STOP_TIME_MAX + upload);
             self.host.input(now, Input::Stop);
@@ -404,10 +406,10 @@ impl<M: Machine> Reactor<M> {
                     self.pending.extend(done.map(|result| Pending::Job(id, result)));
                 }
                 Action::Notice(notice) => operator::notice(notice),
-                Action::Ready => operator::ready(),
+                Action::Ready => self.waiter.supervisor.ready(),
                 Action::Log(level, line) => operator::log(level, &line),
                 Action::Event(event) => operator::event(&event),
-                Action::LogLevel(level) => operator::set_log_level(level),
+                Action::LogLevel(level) => self.waiter.supervisor.set_log_level(level),
                 Action::Measure => self.pending.push(Pending::Measured(Box::new(self.measure()))),
                 Action::Trace(spans) => {
                     if let Some(exporter) = &self.exporter {

@@ -1,12 +1,10 @@
-//! What the operator and the service manager are told.
+//! What the operator is told.
 
 use quorra_core::disk::{DiskFailure, Lane};
 use quorra_core::raft::Notice;
 use quorra_core::replica::StopReason;
 use quorra_net::host::{Level, LogEvent};
 use serde_json::Value;
-
-use super::systemd::notify;
 
 /// A line of the host's own.
 pub(super) fn log(level: Level, line: &str) {
@@ -15,6 +13,9 @@ pub(super) fn log(level: Level, line: &str) {
 
 /// The same with fields.
 pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
+    if level_of(*level) > log::max_level() {
+        return;
+    }
     let fields = fields.iter().map(|(name, value)| match value {
         Value::String(text) => (*name, text.as_str().into()),
         Value::Bool(flag) => (*name, (*flag).into()),
@@ -25,6 +26,7 @@ pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
     log::logger().log(
         &log::Record::builder()
             .level(level_of(*level))
+            .target(module_path!())
             .file_static(Some(file!()))
             .line(Some(line!()))
             .args(format_args!("{message}"))
@@ -114,13 +116,11 @@ pub(super) fn ready() {
     // Testcontainers and start scripts wait for these lines of etcd.
     log::info!(service = "", status = "SERVING"; "grpc service status changed");
     log::info!("ready to serve client requests");
-    notify("READY=1");
 }
 
 /// The member goes.
 pub(super) fn stopping(signal: &str) {
     log::info!(signal; "stopping, and transferring leadership first if this member is the leader");
-    notify("STOPPING=1");
 }
 
 /// Why the member ends, in one line.

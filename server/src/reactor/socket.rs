@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
-use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
-use socket2::SockRef;
+use rustix::net::{RecvFlags, recv, sockopt};
+
+use crate::os;
 
 /// How long a connection is silent before the system asks, and how often it asks then (etcd).
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +33,7 @@ impl Socket {
         let _gone = stream
             .set_nodelay(true)
             .and_then(|()| keep_alive(&stream))
-            .and_then(|()| SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX));
+            .and_then(|()| os::limit_unsent(&stream, UNSENT_BYTES_MAX));
         Self::Tcp(stream)
     }
 
@@ -77,7 +78,7 @@ impl Read for Socket {
 
 impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(send(&*self, bytes, SendFlags::NOSIGNAL)?)
+        os::send(&*self, bytes)
     }
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
@@ -94,6 +95,8 @@ impl Write for Socket {
 
 #[cfg(test)]
 mod tests {
+    use socket2::SockRef;
+
     use super::*;
 
     /// Watchers that did not read were written four megabytes each, while those who did had to wait.

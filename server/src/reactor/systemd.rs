@@ -2,9 +2,10 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use crate::os;
 
 /// Sends a state such as `READY=1` to `NOTIFY_SOCKET`, if that variable is set.
 pub(super) fn notify(state: &str) {
@@ -22,13 +23,13 @@ pub(super) fn notify(state: &str) {
 /// `socket` is a path, or `@` followed by a name in the abstract namespace.
 fn send(socket: &OsStr, state: &str) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => os::abstract_address(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(format!("{state}\n").as_bytes(), &address).map(drop)
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(portable)))]
 mod tests {
     use super::*;
     use crate::data_dir::tests::Scratch;
@@ -40,7 +41,7 @@ mod tests {
         let (name, path) =
             (format!("quorra-notify-{}", std::process::id()), scratch.0.join("socket"));
         for (variable, address) in [
-            (format!("@{name}").into(), SocketAddr::from_abstract_name(&name)),
+            (format!("@{name}").into(), os::abstract_address(name.as_bytes())),
             (path.clone().into_os_string(), SocketAddr::from_pathname(&path)),
         ] {
             let manager = UnixDatagram::bind_addr(&address.expect("a short name")).expect("unused");

@@ -5,15 +5,16 @@
 //! at most [`GRAIN`] after it.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 
-use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
 use quorra_core::time::{Duration, Instant};
-use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook_mio::v1_0::Signals;
+
+use super::remote::Remote;
+use super::supervisor::Supervisor;
+use crate::os::PollTimer;
 
 pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);
@@ -26,8 +27,8 @@ const GRAIN: Duration = Duration::from_millis(1);
 pub struct Waiter {
     pub(super) poll: Poll,
     pub(super) waker: Arc<Waker>,
-    pub(super) signals: Signals,
-    timer: OwnedFd,
+    pub(super) supervisor: Supervisor,
+    timer: PollTimer,
     /// The deadline that the timer is set for; none once it has ended a wait.
     timer_set: Option<Instant>,
 }
@@ -36,12 +37,21 @@ impl Waiter {
     /// From here on signals are held for the reactor.
     pub fn new() -> io::Result<Self> {
         let poll = Poll::new()?;
-        let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
         poll.registry().register(&mut signals, SIGNALS, Interest::READABLE)?;
-        let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        poll.registry().register(&mut SourceFd(&timer.as_raw_fd()), TIMER, Interest::READABLE)?;
-        Ok(Self { poll, waker, signals, timer, timer_set: None })
+        Self::with(poll, Supervisor::Process(signals))
+    }
+
+    /// Leaves signals alone, and takes requests from `remote` instead.
+    pub(crate) fn embedded(remote: &Arc<Remote>) -> io::Result<Self> {
+        Self::with(Poll::new()?, Supervisor::Program(Arc::clone(remote)))
+            .inspect(|waiter| remote.attach(&waiter.waker))
+    }
+
+    fn with(poll: Poll, supervisor: Supervisor) -> io::Result<Self> {
+        let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
+        let timer = PollTimer::new(&poll, TIMER)?;
+        Ok(Self { poll, waker, supervisor, timer, timer_set: None })
     }
 
     /// Waits for events, but not beyond the deadline.
@@ -53,17 +63,15 @@ impl Waiter {
     ) -> io::Result<()> {
         let is_due = deadline <= now;
         if !is_due && self.timer_set.is_none_or(|set| deadline < set) {
-            let it_value = deadline.since(now).max(GRAIN).try_into().map_err(io::Error::other)?;
-            let once = Itimerspec { it_value, it_interval: Timespec::default() };
-            time::timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
+            self.timer.set(deadline.since(now).max(GRAIN))?;
             self.timer_set = Some(deadline);
         }
-        match self.poll.poll(events, is_due.then_some(Duration::ZERO)) {
+        let timeout = if is_due { Some(Duration::ZERO) } else { self.timer.timeout() };
+        match self.poll.poll(events, timeout) {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
             _ => {}
         }
-        // It need not be read: setting it again forgets that it has expired.
-        self.timer_set.take_if(|_| events.iter().any(|event| event.token() == TIMER));
+        self.timer_set.take_if(|_| self.timer.has_expired(events));
         Ok(())
     }
 
@@ -87,7 +95,7 @@ mod tests {
         let mut events = Events::with_capacity(4);
         let [now, deadline] = [now, deadline].map(|time| Instant(time * 1_000_000));
         waiter.wait(&mut events, now, deadline).expect("it waits");
-        events.iter().any(|event| event.token() == TIMER)
+        waiter.timer.has_expired(&events)
     }
 
     #[test]

@@ -6,18 +6,18 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, ErrorKind, IoSliceMut};
+use std::io::{self, ErrorKind};
 use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread::Builder;
 
 use bytes::Bytes;
 use memmap2::MmapMut;
-use rustix::fs::{Advice, Mode, OFlags, fadvise};
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
+use crate::os;
+use crate::threads;
 
 /// Recovery reads a checkpoint in pieces of this size, so each of them is one chunk.
 pub(super) const CHUNK_BYTES: u64 = 4 << 20;
@@ -67,9 +67,9 @@ impl FileStream {
         for first in (start..file_bytes).step_by(CHUNK_BYTES as usize).take(THREADS as usize) {
             let (source, spares) = (Arc::clone(&source), Arc::clone(spares));
             let (done, chunks) = sync_channel(1);
-            Builder::new().name("file-stream".into()).spawn(move || {
+            threads::spawn("file-stream", move || {
                 let mut offsets = (first..file_bytes).step_by((THREADS * CHUNK_BYTES) as usize);
-                offsets.try_for_each(|offset| done.send(source.chunk(offset, &spares)))
+                _ = offsets.try_for_each(|offset| done.send(source.chunk(offset, &spares)));
             })?;
             coming.push_back(chunks);
         }
@@ -119,16 +119,15 @@ impl Source {
     fn open(path: &Path) -> io::Result<Self> {
         let cached = File::open(path)?;
         // The kernel's own read-ahead would make every chunk look cached.
-        let _only_advice = fadvise(&cached, 0, None, Advice::Random);
-        let direct = rustix::fs::open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty());
-        Ok(Self { bytes: cached.metadata()?.len(), cached, direct: direct.ok().map(File::from) })
+        os::advise_random(&cached);
+        Ok(Self { bytes: cached.metadata()?.len(), cached, direct: os::open_direct(path).ok() })
     }
 
     fn chunk(&self, offset: u64, spares: &Spares) -> io::Result<Bytes> {
         let length = CHUNK_BYTES.min(self.bytes - offset) as usize;
         let spare = spares.lock().ok().and_then(|mut all| all.pop_if(|it| it.len() == length));
         let mut buffer = spare.map_or_else(|| MmapMut::map_anon(length), Ok)?;
-        let _only_advice = buffer.advise(memmap2::Advice::HugePage);
+        os::advise_huge_pages(&buffer);
         if self.read_past_cache(&mut buffer, offset).is_err() {
             self.cached.read_exact_at(&mut buffer, offset)?;
         }
@@ -138,11 +137,10 @@ impl Source {
     /// Fails if the chunk seems to be cached, and for the end of a file that is not aligned.
     fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let length = buffer.len() as u64;
-        let (middle, flags) = (offset + length / 2, ReadWriteFlags::NOWAIT);
-        let probe = preadv2(&self.cached, &mut [IoSliceMut::new(&mut [0])], middle, flags);
-        let direct = self.direct.as_ref().filter(|_| probe == Err(Errno::AGAIN));
+        let direct =
+            self.direct.as_ref().filter(|_| os::is_uncached(&self.cached, offset + length / 2));
         direct.ok_or(ErrorKind::Unsupported)?.read_exact_at(buffer, offset)?;
         // After a failed sync the cache can differ from the disk. Later reads must see what this one saw.
-        Ok(fadvise(&self.cached, offset, NonZeroU64::new(length), Advice::DontNeed)?)
+        os::drop_cached(&self.cached, offset, NonZeroU64::new(length))
     }
 }

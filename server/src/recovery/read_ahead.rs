@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Weak};
-use std::thread::Builder;
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskRead, File};
 
 use super::file_stream::{CHUNK_BYTES, FileStream, Spares};
 use crate::data_dir::Paths;
+use crate::threads;
 
 /// A piece that is still in use after this many more was kept by the store.
 const KEPT_AFTER_PIECES: usize = 4;
@@ -45,7 +45,7 @@ impl ReadAhead {
     pub(super) fn start(paths: &Paths) -> io::Result<Self> {
         let ((requests, queue), (done, results)) = (channel(), channel());
         let paths = paths.clone();
-        Builder::new().name("read-ahead".into()).spawn(move || {
+        threads::spawn("read-ahead", move || {
             let (mut open, spares) = (None, Spares::default());
             for (read, buffer) in queue {
                 _ = done.send(read_piece(&paths, &spares, &mut open, read, buffer));
@@ -109,8 +109,6 @@ fn read_piece(
 
 #[cfg(test)]
 mod tests {
-    use rustix::fs::{Advice, fadvise};
-
     use super::*;
     use crate::data_dir::tests::Scratch;
 
@@ -129,7 +127,7 @@ mod tests {
             let handle = std::fs::File::open(&path).expect("it exists");
             if !is_cached {
                 handle.sync_all().expect("the disk works");
-                fadvise(&handle, 0, None, Advice::DontNeed).expect("it is a file");
+                crate::os::drop_cached(&handle, 0, None).expect("it is a file");
             }
             let (mut reader, mut kept) = (ReadAhead::start(&paths).expect("a thread"), Vec::new());
             for (offset, length) in aligned.clone().chain(others) {

@@ -3,12 +3,12 @@
 
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread;
 use std::time::Duration;
 
 use quorra_net::statistics::SetAsideState;
 
 use crate::data_dir::{Paths, SetAside};
+use crate::threads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,10 +31,12 @@ pub(crate) fn watch(
                 wake();
                 known = states;
             }
-            thread::sleep(INTERVAL);
+            if !threads::sleep(INTERVAL) {
+                return;
+            }
         }
     };
-    thread::Builder::new().name("set-aside".into()).spawn(watch)?;
+    threads::spawn("set-aside", watch)?;
     Ok(receiver)
 }
 

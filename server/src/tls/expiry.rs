@@ -6,12 +6,12 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver};
-use std::thread;
 use std::time::Duration;
 
 use quorra_net::tls::{Expiry, not_after};
 
 use super::{Settings, files};
+use crate::threads;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -19,9 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) fn watch_expiry(sides: Vec<Settings>) -> io::Result<Option<Receiver<Expiry>>> {
     let Some(mut first) = earliest(&sides) else { return Ok(None) };
     let (sender, receiver) = mpsc::sync_channel(1);
-    thread::Builder::new().name("expiry".into()).spawn(move || {
-        while sender.send(first.clone()).is_ok() {
-            thread::sleep(INTERVAL);
+    threads::spawn("expiry", move || {
+        while sender.send(first.clone()).is_ok() && threads::sleep(INTERVAL) {
             first = earliest(&sides).unwrap_or(first);
         }
     })?;

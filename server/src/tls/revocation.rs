@@ -4,16 +4,17 @@
 //! even if no handshake reloads it.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
-use std::{io, thread};
 
 use quorra_net::tls::Filter;
 
 use super::{files, x509};
 use crate::reloading::Reloading;
+use crate::threads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -36,9 +37,8 @@ impl RevocationList {
         let file = file.map_err(io::Error::other)?;
         let ((sender, changes), serials) = (mpsc::channel(), file.current());
         let mut known = serials.clone();
-        thread::Builder::new().name("crl".into()).spawn(move || {
-            loop {
-                thread::sleep(INTERVAL);
+        threads::spawn("crl", move || {
+            while threads::sleep(INTERVAL) {
                 let before = std::mem::replace(&mut known, file.current());
                 if known != before {
                     if sender.send(known.clone()).is_err() {

@@ -42,6 +42,7 @@ mod relay;
 mod released_data;
 mod restore_advice;
 mod secrets;
+mod service;
 mod skipped;
 mod snapshots;
 mod start_up;

@@ -64,7 +64,9 @@ struct Client {
 
 impl Client {
     fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-        self.runtime.block_on(request).map_err(|error| match Failure::within(&error) {
+        let result = self.runtime.block_on(crate::threads::unless_ended(request));
+        let result = result.ok_or_else(|| io::Error::other("the member has stopped"))?;
+        result.map_err(|error| match Failure::within(&error) {
             Some(failure) => io::Error::new(failure.kind, failure.text.clone()),
             None => io::Error::other(response::excerpt(&error.to_string())),
         })

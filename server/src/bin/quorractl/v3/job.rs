@@ -8,9 +8,9 @@ use std::fs;
 use std::io::{self, Write};
 use std::time::Duration;
 
+pub(super) use quorra::os::adopt_orphans;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, set_child_subreaper,
-    waitid, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, waitid, waitpid,
 };
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
@@ -26,11 +26,6 @@ struct Process {
 
 pub(super) fn pid_of(child: &Child) -> Option<Pid> {
     Pid::from_raw(child.id()?.cast_signed())
-}
-
-/// From now on, a descendant whose parent exits becomes a child of this process, and is still found.
-pub(super) fn adopt_orphans() {
-    let _unsupported = set_child_subreaper(Some(getpid()));
 }
 
 /// Collects the adopted processes that have exited.

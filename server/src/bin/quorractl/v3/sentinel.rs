@@ -9,18 +9,15 @@
 //! environment and close their files.
 
 use std::cell::RefCell;
-use std::io::ErrorKind::{NotFound, PermissionDenied};
+use std::io::ErrorKind::{NotFound, PermissionDenied, Unsupported};
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, fs};
 
-use nix::sys::signal::{SigEvent, SigevNotify, Signal};
-use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
-use nix::time::ClockId;
-use rustix::fs::{Mode, OFlags, open};
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
+use quorra::os::{self, KillTimer};
+use rustix::process::Pid;
 
 use super::{job, watchdog};
 use crate::failure::{Failure, Outcome};
@@ -39,14 +36,13 @@ const SEARCHES: usize = 10;
 pub(super) struct Sentinel {
     /// None on a host without `/bin/sh` or `/proc`.
     shell: Option<Child>,
-    timer: RefCell<Timer>,
+    timer: RefCell<KillTimer>,
 }
 
 impl Sentinel {
     /// Marks this process, and so the command that it starts afterwards.
     pub(super) fn start() -> Result<Self, String> {
-        let kill = SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 };
-        let timer = Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))
+        let timer = KillTimer::new()
             .map_err(|error| format!("cannot create a timer ({error}). Raise ulimit -i"))?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", SCRIPT, "sentinel"]).args(watchdog::loader_argument());
@@ -54,10 +50,9 @@ impl Sentinel {
         shell.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
         shell.env("ROLE", ROLE).env("MARK", set_mark().to_string());
         shell.process_group(0).stdin(Stdio::piped());
-        let own = open("/proc/self/exe", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-        let shell = match own.map_err(io::Error::from).and_then(|own| shell.stdout(own).spawn()) {
+        let shell = match os::open_own_binary().and_then(|own| shell.stdout(own).spawn()) {
             Ok(shell) => Some(shell),
-            Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => {
+            Err(error) if matches!(error.kind(), NotFound | PermissionDenied | Unsupported) => {
                 let text = "without /proc or /bin/sh, quorractl cannot always stop the command";
                 let _closed = writeln!(io::stderr(), "Warning: {text} if the lock is lost.");
                 None
@@ -81,8 +76,7 @@ impl Sentinel {
     /// The kernel kills this process after `time`, even if it is stopped, unless this is called again.
     pub(super) fn take_over_after(&self, time: Duration) {
         if self.shell.is_some() {
-            let expiration = Expiration::OneShot(time.into());
-            let _is_valid = self.timer.borrow_mut().set(expiration, TimerSetTimeFlags::empty());
+            let _is_valid = self.timer.borrow_mut().set(time);
         }
     }
 }
@@ -99,8 +93,7 @@ fn set_mark() -> u64 {
     let time = watchdog::clock();
     let mark = MARK_MIN | u64::from(std::process::id()) << 32 | u64::from(time.subsec_nanos());
     // Under a hard limit, only the command and its descendants are found.
-    let _exceeds_hard_limit =
-        setrlimit(Resource::Locks, Rlimit { current: Some(mark), ..getrlimit(Resource::Locks) });
+    let _exceeds_hard_limit = os::set_lock_limit(mark);
     mark
 }
 

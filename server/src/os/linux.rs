@@ -1,0 +1,174 @@
+//! The Linux side.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use memmap2::MmapMut;
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
+use nix::sys::signal::{SIGKILL, SigEvent, SigevNotify};
+use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+use nix::time::ClockId;
+use rustix::fs::{self, Advice, FallocateFlags, MemfdFlags, Mode, OFlags};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::net::{SendFlags, sockopt};
+use rustix::process::{self, Resource, Rlimit, Signal};
+use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+use socket2::{SockRef, Socket};
+
+/// Hints that the file is read from front to back.
+pub(crate) fn advise_sequential(file: &File) {
+    let _only_advice = fs::fadvise(file, 0, None, Advice::Sequential);
+}
+
+/// Turns the kernel's read-ahead off.
+pub(crate) fn advise_random(file: &File) {
+    let _only_advice = fs::fadvise(file, 0, None, Advice::Random);
+}
+
+pub(crate) fn advise_huge_pages(buffer: &MmapMut) {
+    let _only_advice = buffer.advise(memmap2::Advice::HugePage);
+}
+
+/// Drops a range from the page cache. Without a length, it reaches to the end of the file.
+pub(crate) fn drop_cached(file: &File, offset: u64, length: Option<NonZeroU64>) -> io::Result<()> {
+    Ok(fs::fadvise(file, offset, length, Advice::DontNeed)?)
+}
+
+/// Whether the byte at `offset` is known to be missing from the page cache.
+pub(crate) fn is_uncached(file: &File, offset: u64) -> bool {
+    let probe = preadv2(file, &mut [IoSliceMut::new(&mut [0])], offset, ReadWriteFlags::NOWAIT);
+    probe == Err(Errno::AGAIN)
+}
+
+/// Opens a file for reads that bypass the page cache.
+pub(crate) fn open_direct(path: &Path) -> io::Result<File> {
+    Ok(fs::open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+/// Allocates space that reads as zeros, without writing it.
+pub(crate) fn allocate(file: &File, offset: u64, length: u64) -> io::Result<()> {
+    Ok(fs::fallocate(file, FallocateFlags::empty(), offset, length)?)
+}
+
+/// A private file that disappears when it is dropped. It is kept in memory.
+pub(crate) struct ScratchFile(File);
+
+impl ScratchFile {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self(fs::memfd_create("scratch", MemfdFlags::CLOEXEC)?.into()))
+    }
+
+    pub(crate) fn file(&mut self) -> &mut File {
+        &mut self.0
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
+
+/// Limits the bytes that a TCP socket buffers beyond the receiver's window.
+pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_notsent_lowat(bytes)
+}
+
+/// Makes a TCP connection fail when sent data stays unacknowledged for so long.
+pub(crate) fn limit_unacknowledged(socket: &impl AsFd, milliseconds: u32) -> io::Result<()> {
+    Ok(sockopt::set_tcp_user_timeout(socket, milliseconds)?)
+}
+
+/// Sends without raising SIGPIPE.
+pub(crate) fn send(socket: &impl AsFd, bytes: &[u8]) -> io::Result<usize> {
+    Ok(rustix::net::send(socket, bytes, SendFlags::NOSIGNAL)?)
+}
+
+/// Returns a bound socket if it can stay open while a listener with `SO_REUSEADDR` uses its port.
+pub(crate) fn keep_bound(socket: Socket) -> Option<Socket> {
+    Some(socket)
+}
+
+pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}
+
+/// Ends a poll at a time that stays set from one poll to the next.
+pub(crate) struct PollTimer(OwnedFd, Token);
+
+impl PollTimer {
+    pub(crate) fn new(poll: &Poll, token: Token) -> io::Result<Self> {
+        let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
+        poll.registry().register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        Ok(Self(timer, token))
+    }
+
+    pub(crate) fn set(&self, after: Duration) -> io::Result<()> {
+        let it_value = after.try_into().map_err(io::Error::other)?;
+        let once = Itimerspec { it_value, it_interval: Timespec::default() };
+        time::timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
+        Ok(())
+    }
+
+    /// The timeout that the next poll needs.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The descriptor need not be read, because setting it again clears the expiry.
+    pub(crate) fn has_expired(&self, events: &Events) -> bool {
+        events.iter().any(|event| event.token() == self.1)
+    }
+}
+
+/// The highest soft limit of open files that can be set.
+pub(crate) fn open_files_max(limit: Rlimit) -> Option<u64> {
+    limit.maximum
+}
+
+/// Affects only the calling thread.
+pub(crate) fn lower_thread_priority(niceness: i32) {
+    let _denied = process::setpriority_process(None, niceness);
+}
+
+/// This process gets the signal when its parent dies, even after it has executed another program.
+pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
+    Ok(process::set_parent_process_death_signal(Some(signal))?)
+}
+
+/// From now on, a descendant whose parent exits becomes a child of this process.
+pub fn adopt_orphans() {
+    let _unsupported = process::set_child_subreaper(Some(process::getpid()));
+}
+
+/// Opens the running binary, so that it can be executed after an upgrade has replaced it.
+pub fn open_own_binary() -> io::Result<OwnedFd> {
+    Ok(fs::open("/proc/self/exe", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// Sets the soft `RLIMIT_LOCKS`, which has no effect, but which children inherit.
+pub fn set_lock_limit(value: u64) -> io::Result<()> {
+    let limit = Rlimit { current: Some(value), ..process::getrlimit(Resource::Locks) };
+    Ok(process::setrlimit(Resource::Locks, limit)?)
+}
+
+/// Makes the kernel kill this process, even if it is stopped.
+pub struct KillTimer(Timer);
+
+impl KillTimer {
+    /// Creates a timer that is not set.
+    pub fn new() -> io::Result<Self> {
+        let kill = SigevNotify::SigevSignal { signal: SIGKILL, si_value: 0 };
+        Ok(Self(Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))?))
+    }
+
+    /// Replaces the time that is left.
+    pub fn set(&mut self, after: Duration) -> io::Result<()> {
+        Ok(self.0.set(Expiration::OneShot(after.into()), TimerSetTimeFlags::empty())?)
+    }
+}

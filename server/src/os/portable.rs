@@ -1,0 +1,157 @@
+//! The side for other Unix systems. `linux.rs` describes each item.
+//!
+//! Hints do nothing. A call fails as unsupported only where its caller has a fallback or reports it.
+
+use std::cell::Cell;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::SocketAddr;
+use std::os::unix::process::{CommandExt, parent_id};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use memmap2::MmapMut;
+use mio::{Events, Poll, Token};
+use rustix::process::{Rlimit, Signal};
+use socket2::{SockRef, Socket};
+use tempfile::NamedTempFile;
+
+/// macOS reports no hard limit of open files, but may refuse a soft limit above this.
+const OPEN_MAX: u64 = 10_240;
+/// Sends signal `$3` to process `$2` once process `$1` is gone.
+const PARENT_WATCH: &str = r#"while kill -0 "$2"; do
+  kill -0 "$1" || { kill "-$3" "$2"; exit; }; sleep 1
+done &"#;
+
+pub(crate) fn advise_sequential(_: &File) {}
+
+pub(crate) fn advise_random(_: &File) {}
+
+pub(crate) fn advise_huge_pages(_: &MmapMut) {}
+
+pub(crate) fn drop_cached(_: &File, _offset: u64, _length: Option<NonZeroU64>) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn is_uncached(_: &File, _offset: u64) -> bool {
+    false
+}
+
+pub(crate) fn open_direct(_: &Path) -> io::Result<File> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn allocate(_: &File, _offset: u64, _length: u64) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// It lies in `$TMPDIR`, and only its owner can read it.
+pub(crate) struct ScratchFile(NamedTempFile);
+
+impl ScratchFile {
+    pub(crate) fn new() -> io::Result<Self> {
+        NamedTempFile::new().map(Self)
+    }
+
+    pub(crate) fn file(&mut self) -> &mut File {
+        self.0.as_file_mut()
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.0.path().into()
+    }
+}
+
+/// The send buffer also holds the bytes in flight, and some systems double its size.
+pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    SockRef::from(socket).set_send_buffer_size(bytes as usize / 2)
+}
+
+/// The system's own retransmission timeout applies.
+pub(crate) fn limit_unacknowledged(_: &impl AsFd, _milliseconds: u32) -> io::Result<()> {
+    Ok(())
+}
+
+/// Rust programs ignore SIGPIPE by default.
+pub(crate) fn send(socket: &impl AsFd, bytes: &[u8]) -> io::Result<usize> {
+    SockRef::from(socket).send(bytes)
+}
+
+/// With BSD sockets, `SO_REUSEADDR` does not allow a second bind to the same address.
+pub(crate) fn keep_bound(_: Socket) -> Option<Socket> {
+    None
+}
+
+pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// A deadline, from which each poll gets its timeout.
+pub(crate) struct PollTimer(Cell<Option<Instant>>);
+
+impl PollTimer {
+    pub(crate) fn new(_: &Poll, _: Token) -> io::Result<Self> {
+        Ok(Self(Cell::new(None)))
+    }
+
+    pub(crate) fn set(&self, after: Duration) -> io::Result<()> {
+        self.0.set(Instant::now().checked_add(after));
+        Ok(())
+    }
+
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.0.get().map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    pub(crate) fn has_expired(&self, _: &Events) -> bool {
+        self.timeout() == Some(Duration::ZERO)
+    }
+}
+
+pub(crate) fn open_files_max(limit: Rlimit) -> Option<u64> {
+    limit.current.map(|current| current.max(limit.maximum.unwrap_or(OPEN_MAX)))
+}
+
+/// `setpriority` would affect the whole process.
+pub(crate) fn lower_thread_priority(_niceness: i32) {}
+
+/// A background shell polls for the parent, because no thread survives `exec`.
+pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
+    let numbers = [parent_id(), std::process::id(), signal.as_raw().cast_unsigned()];
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", PARENT_WATCH, "parent-watch"]).args(numbers.map(|it| it.to_string()));
+    shell.env_clear().current_dir("/").process_group(0);
+    shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().map(drop)
+}
+
+/// Does nothing: orphans become children of the init process.
+pub fn adopt_orphans() {}
+
+/// Fails as unsupported.
+pub fn open_own_binary() -> io::Result<OwnedFd> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// Fails as unsupported.
+pub fn set_lock_limit(_value: u64) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// A timer that cannot be set, because macOS has no POSIX timers.
+pub struct KillTimer(());
+
+impl KillTimer {
+    /// Creates a timer that is not set.
+    pub fn new() -> io::Result<Self> {
+        Ok(Self(()))
+    }
+
+    /// Fails as unsupported.
+    #[allow(clippy::needless_pass_by_ref_mut, reason = "the Linux side has this signature")]
+    pub fn set(&mut self, _after: Duration) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
