@@ -1,0 +1,59 @@
+# .ci/run checks every change. .ci/full runs weekly and on request, with one job for each of its steps.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  plan:
+    runs-on: ubuntu-latest
+    outputs:
+      commands: ${{ steps.list.outputs.commands }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: |
+          echo .ci/run >commands
+          case $GITHUB_EVENT_NAME in
+            schedule | workflow_dispatch) .ci/full --list | sed 's|^|.ci/full |' >>commands ;;
+          esac
+          echo "commands=$(jq -Rnc '[inputs]' commands)" >>"$GITHUB_OUTPUT"
+
+  check:
+    name: ${{ matrix.command }}
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(needs.plan.outputs.commands) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    container:
+      # Debian 12 has etcd 3.4. The tests create namespaces and mounts, and need an init that reaps orphans.
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
+      - if: matrix.command != '.ci/run'
+        run: apt-get update && apt-get install -y age etcd-client etcd-server iproute2 musl-tools python3-yaml
+      - if: matrix.command == '.ci/full etcd'
+        uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - if: matrix.command == '.ci/full chart'
+        uses: mamba-org/setup-micromamba@v2
+      - run: ${{ matrix.command }}
