@@ -153,7 +153,7 @@ scene__security__rotate_or_revoke_a_certificate() {
   on infra1 "$PWD/broken/install" 2>&1 | grep "holds a second copy"
   on infra1 cmp /etc/quorra/peer.key "$PWD/cluster/members/infra1/peer.key"
 }
-scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false; }
+scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false ETCD_LISTEN_METRICS_URLS=http://0.0.0.0:2381; }
 scene__backup() { shared_disk; secure_cluster; }
 scene__upgrade() { secure_cluster; }
 
