@@ -126,6 +126,14 @@ groups:
           summary: "{{ $labels.instance }} drops audit records."
           description: Free space for its --audit-log, or check the program that reads it.
 
+      - alert: QuorraCertificateExpiring
+        expr: (quorra_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days, or has expired."
+          description: Run "quorractl doctor", which names the file, and renew it.
+
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info
         labels: {severity: warning}

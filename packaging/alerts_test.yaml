@@ -38,6 +38,9 @@ tests:
       - {series: 'quorra_backup_can_take_over{job="q", instance="b"}', values: 0x70}
       - {series: 'quorra_backup_damaged{job="q", instance="b"}', values: 1x70}
       - {series: 'quorra_audit_dropped_total{job="q", instance="b"}', values: 0+1x70}
+      - {series: 'quorra_certificate_expiry_timestamp_seconds{job="q", instance="a"}', values: 0x70}
+      - {series: 'quorra_certificate_expiry_timestamp_seconds{job="q", instance="b"}', values: 1200000x70}
+      - {series: 'quorra_certificate_expiry_timestamp_seconds{job="q", instance="c"}', values: 1300000x70}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 70m
@@ -52,6 +55,7 @@ tests:
           - {labels: '{alertname="QuorraSelfRepair", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraBackupMemberUnable", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraBackupDamaged"}', value: 1}
+          - {labels: '{alertname="QuorraCertificateExpiring", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraMemberRestarting", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraFileDescriptorsNearLimit", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraAuditRecordsDropped", instance="b"}', value: 1}

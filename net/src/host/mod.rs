@@ -262,6 +262,13 @@ impl Host {
         self
     }
 
+    /// Provides the settings that `quorractl doctor` compares between members.
+    #[must_use]
+    pub fn with_protections(mut self, protections: crate::statistics::Protections) -> Self {
+        self.statistics.protections = protections;
+        self
+    }
+
     /// Says whether `--enable-v2` only has its default value. Then the v2 API is not served if the
     /// data came from an etcd that v3 authentication protected.
     #[must_use]

@@ -276,6 +276,8 @@ messages! {
         3 verdict: String,
         /// Most severe first.
         4 findings: Vec<Finding>,
+        /// The member's settings that protect data or access, as "flag=summary". They should be equal on all members.
+        60 protections: Vec<String>,
     }
 
     Finding {

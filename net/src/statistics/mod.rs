@@ -6,6 +6,7 @@
 
 mod histogram;
 mod peer;
+mod protections;
 mod rate;
 mod requests;
 mod ring;
@@ -34,6 +35,7 @@ use quorra_core::time::{Duration, Instant, WallTime};
 use crate::tls::Expiry;
 pub use histogram::Histogram;
 pub use peer::{Latency, Peer};
+pub use protections::Protections;
 pub use rate::Rate;
 pub use requests::{
     Calls, Counter, KeysCount, KeysMethod, METHODS_MAX, Probe, REFUSALS, Requests, Versions,
@@ -68,6 +70,8 @@ pub struct Statistics {
     pub commit: &'static str,
     /// The settings from flags, variables or the config file, without secrets.
     pub settings: Vec<String>,
+    /// Those that protect data or access.
+    pub protections: Protections,
     /// When the host was made.
     pub started: WallTime,
     /// Who leads, or led last.

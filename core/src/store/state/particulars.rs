@@ -127,6 +127,14 @@ impl State {
         Some(History { id, parent: lineage.map(|it| it.parent) })
     }
 
+    /// The parent, if this history was restored from its continuous backup. A snapshot file names no
+    /// log entry.
+    #[must_use]
+    pub fn backed_up_parent(&self) -> Option<crate::history::Fork> {
+        let lineage = self.particulars.lineage.filter(|it| it.forced.is_none())?;
+        Some(lineage.parent).filter(|parent| parent.index.0 > 0)
+    }
+
     /// Where the cluster is backed up, and with which key. None below format level 3.
     #[must_use]
     pub fn backup_record(&self) -> Option<&backup::Record> {

@@ -1,4 +1,4 @@
-//! Limits of clients, and the audit log.
+//! Limits of clients, the audit log, and certificates.
 
 use super::families::Families;
 use crate::api::View;
@@ -14,4 +14,7 @@ pub(super) fn put(families: &mut Families, view: View<'_>) {
     families.counter("quorra_audit_records_total", help, queued);
     let help = "The total number of audit records that were dropped because the queue was full.";
     families.counter("quorra_audit_dropped_total", help, dropped);
+    let help = "The Unix time at which the first of the member's certificates or CA bundles expires. 0 without TLS.";
+    let expiry = view.statistics.expiry.as_ref().map_or(0, |it| it.at.0 / 1_000_000_000);
+    families.gauge("quorra_certificate_expiry_timestamp_seconds", help, expiry as f64);
 }

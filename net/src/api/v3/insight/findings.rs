@@ -3,6 +3,7 @@
 
 mod access;
 mod backup;
+mod checklist;
 mod disk;
 mod histories;
 mod loading;
@@ -93,6 +94,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(operations::import_watch(view));
     found.extend(operations::import_second_writer(view));
     advice(&standing, view, &mut found);
+    found.extend(checklist::all(view));
     found.sort_by_key(|finding| finding.level);
     let found = found.into_iter().map(|finding| {
         let Finding { id, level, about, what, mut evidence, follows, mend } = finding;
@@ -110,7 +112,14 @@ fn findings(view: View<'_>) -> FindingsResponse {
     });
     let (level, verdict, _) = verdict(&standing, view);
     let member = view.replica.id().to_string();
-    FindingsResponse { member, level: level.into(), verdict, findings: found.collect() }
+    let protections = view.statistics.protections.current();
+    FindingsResponse {
+        member,
+        level: level.into(),
+        verdict,
+        findings: found.collect(),
+        protections,
+    }
 }
 
 fn of_cluster(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
