@@ -198,9 +198,9 @@ fn a_switch_or_a_tilde_is_not_silently_taken_for_a_path() {
     for value in ["false", "Off", "no"] {
         assert_eq!(quiet(&format!("--audit-log={value}")).audit, None);
     }
-    for value in ["true", "on", "~/audit"] {
-        let refusal = read(&format!("--audit-log={value}")).expect_err(value);
-        assert!(refusal.message.contains(&format!("write ./{value}")), "{}", refusal.message);
+    for value in ["true", "on", "~/audit", "~me/audit"] {
+        let audit = warned(&format!("--audit-log={value}"), "Give the full path").audit;
+        assert_eq!(audit.map(|it| it.output), Some(crate::logging::Output::File(value.into())));
         assert!(quiet(&format!("--audit-log=./{value}")).audit.is_some());
     }
     warned("--data-dir=~/data", "~ is not expanded");

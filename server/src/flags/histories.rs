@@ -1,10 +1,12 @@
-//! `--join-history` and `--overrule-history`.
+//! `--join-history`, `--overrule-history` and `--force-new-cluster-on`.
 
 use std::fmt;
 
 use quorra_core::history::HistoryId;
 
 use super::values::Values;
+use super::{Config, Given};
+use crate::data_dir::{Contents, Paths};
 use crate::urls::Url;
 
 const ID_DIGITS: usize = 32;
@@ -58,6 +60,24 @@ impl Histories {
         let join_at = url.map(|url| Url::parse(url.trim())).transpose().map_err(Error::Url)?;
         Ok(Self { join, join_at, overrule })
     }
+}
+
+/// Whether `--force-new-cluster-on` names this member, and it has data. A wrong name must not turn an
+/// empty member into the cluster.
+pub(super) fn is_chosen_survivor(
+    given: &Given,
+    config: &Config,
+    warnings: &mut Vec<String>,
+) -> bool {
+    if given.get("force-new-cluster-on").is_none_or(|it| it.is_empty() || *it != config.name) {
+        return false;
+    }
+    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let is_empty = matches!(Contents::of(&config.data_dir, &paths), Ok(Contents::Empty));
+    if is_empty {
+        warnings.push("--force-new-cluster-on is ignored, because this member has no data. Name one that has.".into());
+    }
+    !is_empty
 }
 
 fn id(flag: &'static str, text: &str) -> Result<HistoryId, Error> {

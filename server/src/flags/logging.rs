@@ -61,10 +61,12 @@ pub(super) fn audit(
 ) -> Result<Option<AuditSettings>, String> {
     let path = values.text("audit-log");
     let word = path.to_ascii_lowercase();
-    if matches!(word.as_str(), "true" | "on" | "yes" | "1" | "enabled") || path.starts_with('~') {
-        return Err(format!(
-            "--audit-log={path} is invalid: expected the full path of a file, stdout or off. If that \
-             is the file's name, write ./{path}"
+    // A path below `~/` gets the same warning as in every other flag.
+    let has_tilde = path.starts_with('~') && !path.starts_with("~/");
+    if matches!(word.as_str(), "true" | "on" | "yes" | "1" | "enabled") || has_tilde {
+        warnings.push(format!(
+            "--audit-log={path} names a file in the working directory. Give the full path of a file, \
+             stdout or off. If that is the file's name, write ./{path}"
         ));
     }
     if matches!(word.as_str(), "" | "false" | "off" | "no" | "0" | "disabled" | "none") {

@@ -5,6 +5,7 @@
 //! what can be read and makes no sense is exit code 1 with one line.
 
 mod addresses;
+mod backup_key;
 #[cfg(test)]
 mod compatibility_tests;
 mod config;
@@ -113,8 +114,12 @@ pub fn read(
         given.insert(flag.name, combined(flag, values.map(String::as_str).collect()));
     }
     let mut warnings = Vec::new();
-    let environment: Vec<_> =
-        environment.into_iter().filter(|(name, value)| is_ours(name, value)).collect();
+    let (environment, mut foreign): (Vec<_>, Vec<_>) =
+        environment.into_iter().partition(|(name, value)| is_ours(name, value));
+    foreign.retain(|(name, value)| !value.is_empty() && backup_key::is_misspelling(name));
+    let flags = given.iter().filter(|it| !it.1.is_empty()).map(|it| format!("--{}", it.0));
+    let names =
+        Vec::from_iter(flags.chain(environment.iter().chain(&foreign).map(|it| it.0.clone())));
     let file = config_file(&given, &environment);
     let source = match &file {
         Some(path) => {
@@ -134,10 +139,18 @@ pub fn read(
         &mut warnings,
     );
     check_support(&given, &mut warnings)?;
+    backup_key::check(&given, &names).map_err(|error| UsageError::verifying(&error.to_string()))?;
     warn_of_spellings(&given, &mut warnings);
-    let config = Config::read(&given, source, &mut warnings)
+    let mut config = Config::read(&given, source, &mut warnings)
         .map_err(|reason| UsageError::verifying(&reason))?;
+    config.force_new_cluster |= histories::is_chosen_survivor(&given, &config, &mut warnings);
     Ok(Asked::Member(Box::new(Config { file: file.map(Into::into), ..config }), warnings))
+}
+
+/// A flag's key in a config file, after its sections and a dot for each.
+#[must_use]
+pub fn config_file_key(flag: &str) -> String {
+    file::keys::nested_path(flag).unwrap_or_else(|| flag.into())
 }
 
 /// The value of a flag that may have been repeated. The last one counts, with etcd's exceptions:

@@ -1,6 +1,6 @@
 //! The flags of continuous backup and of a live import.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorra_core::backup::{Policy, Retention};
@@ -53,7 +53,8 @@ pub(super) fn backup(
         warn_of_unused(values, "backup-", "backup-to", warnings);
         return Ok(None);
     }
-    let location = Location::parse(&url).map_err(|reason| format!("--backup-to: {reason}"))?;
+    let location = Location::parse(without_stray_text(&url, warnings))
+        .map_err(|reason| format!("--backup-to: {reason}"))?;
     if matches!(&location, Location::Directory(path) if path.is_relative()) {
         warnings.push(format!(
             "--backup-to={location} is a local directory below the working directory. For a \
@@ -89,6 +90,25 @@ pub(super) fn backup(
         verify_interval: interval("backup-verify-every")?,
         allows_plaintext: values.boolean("backup-allow-plaintext"),
     }))
+}
+
+/// Drops white space around a directory and a comment after it, which env files leave in a value. A
+/// target that may already hold backups under the odd name is kept.
+fn without_stray_text<'a>(url: &'a str, warnings: &mut Vec<String>) -> &'a str {
+    let mut comments = url.match_indices(['#', ';']).map(|(at, _)| &url[..at]);
+    let head = comments.find(|it| it.ends_with(char::is_whitespace)).unwrap_or(url);
+    let clean = head.trim();
+    let Some(location) = Location::parse(clean).ok().filter(|_| clean != url) else { return url };
+    let odd = &url[..url[head.len()..].find('/').map_or(url.len(), |at| head.len() + at)];
+    let is_kept = match location {
+        Location::Directory(_) => Path::new(odd.trim_start_matches("file://")).exists(),
+        _ => Location::parse(url).is_ok(),
+    };
+    let effect = if is_kept { "counts as part of the target's name" } else { "is ignored" };
+    warnings.push(format!(
+        "--backup-to has white space or a comment beside {location}, which {effect}."
+    ));
+    if is_kept { url } else { clean }
 }
 
 fn retention(text: &str) -> Option<Retention> {

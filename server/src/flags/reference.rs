@@ -29,6 +29,7 @@ document is read. A key is the name of a flag, in any letter case, unless the ta
 A duration that is a bare number is in nanoseconds.
 
 An unknown key causes a warning. In a transport-security section it is an error, unless its value is empty or false.
+An ignored key or variable that resembles `backup-key-file` is an error if the backup would be stored in plaintext.
 If a key is repeated, the last value counts.
 ";
 

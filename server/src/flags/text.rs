@@ -27,7 +27,10 @@ pub fn environment(
     given: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<(String, String)>, UsageError> {
     let text = |(name, value): (OsString, OsString)| {
-        let name = name.into_string().ok().filter(|name| name.starts_with("ETCD_"))?;
+        let name = name
+            .into_string()
+            .ok()
+            .filter(|name| name.starts_with("ETCD_") || super::backup_key::is_misspelling(name))?;
         Some(match value.into_string() {
             Ok(value) => Ok((name, value)),
             Err(value) if !table::all().any(|flag| flag.variable() == name) => {

@@ -18,6 +18,10 @@ pub(super) fn add(
             warnings.push(format!("unrecognized environment variable {variable}"));
             continue;
         };
+        // Ignoring a `yes` would drop a protection against the loss of data.
+        if flag.name == "bootstrap-requires-all-members" && !given.contains_key(flag.name) {
+            value = super::file::boolean(value.trim()).map_or(value, |it| it.to_string());
+        }
         let problem = flag.check_outside_command_line(&value).err();
         let mut problem =
             problem.map(|reason| format!("invalid value {value:?} for {variable}: {reason}"));

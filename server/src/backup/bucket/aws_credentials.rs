@@ -61,7 +61,7 @@ impl AwsSource {
         if !is_sendable([&*role, &session, &file(name, &token_file)?].concat().trim()) {
             return Err(format!("AWS_ROLE_ARN or the token in {name} is malformed"));
         }
-        let sts = config.setting(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
+        let sts = config.endpoint("sts").map_err(|error| error.to_string())?;
         let sts = sts.map_or_else(|| config.default_endpoint("sts"), Ok)?;
         let sts = secure_url("AWS_ENDPOINT_URL_STS", &sts)?;
         Ok(Some(Self::WebIdentity { sts, token_file, role, session }))

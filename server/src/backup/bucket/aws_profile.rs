@@ -4,7 +4,13 @@ use std::collections::BTreeMap;
 
 use super::environment::{file, label, variable};
 
-/// The section `AWS_PROFILE` of one file.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the AWS profile names [services {0}], which is missing or empty. Add it to the config file"
+)]
+pub(super) struct MissingServices(String);
+
+/// The section `AWS_PROFILE` of one file, and the `services` section that it names.
 #[derive(Default)]
 pub(super) struct Profile(BTreeMap<String, String>);
 
@@ -25,7 +31,13 @@ impl Profile {
                 .and_then(|home| std::fs::read_to_string(format!("{home}/.aws/{name}")).ok())
                 .unwrap_or_default(),
         };
-        Ok(Self(parse(&text, variable(&["AWS_PROFILE"]).as_deref().unwrap_or("default"))))
+        let name = variable(&["AWS_PROFILE"]);
+        let mut profile = parse(&text, name.as_deref().unwrap_or("default"));
+        if let Some(name) = profile.get("services") {
+            let services = parse(&text, &format!("services {name}"));
+            profile.extend(services.into_iter().map(|(key, it)| (format!("services.{key}"), it)));
+        }
+        Ok(Self(profile))
     }
 
     pub(super) fn get(&self, key: &str) -> Option<String> {
@@ -35,6 +47,18 @@ impl Profile {
     /// The first of these variables, or else the profile's key.
     pub(super) fn setting(&self, variables: &[&str], key: &str) -> Option<String> {
         variable(variables).or_else(|| self.get(key))
+    }
+
+    /// The configured URL of a service, in the order of AWS's tools.
+    pub(super) fn endpoint(&self, service: &str) -> Result<Option<String>, MissingServices> {
+        let own = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
+        let key = format!("services.{service}.endpoint_url");
+        match (self.setting(&[&own, "AWS_ENDPOINT_URL"], &key), self.get("services")) {
+            (None, Some(name)) if !self.0.keys().any(|key| key.starts_with("services.")) => {
+                Err(MissingServices(name))
+            }
+            (url, _) => Ok(url.or_else(|| self.get("endpoint_url"))),
+        }
     }
 
     pub(super) fn region(&self) -> Result<String, String> {
@@ -50,15 +74,35 @@ impl Profile {
     }
 }
 
+/// The keys of a section. One that is indented below `SERVICE =` is `SERVICE.KEY`. Those of `s3` also
+/// count as the section's own.
 fn parse(text: &str, name: &str) -> BTreeMap<String, String> {
     let (mut profile, mut is_wanted) = (BTreeMap::new(), false);
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    let mut service: Option<(usize, String)> = None;
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let (indent, line) = (line.len() - line.trim_start().len(), line.trim());
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_wanted = section.strip_prefix("profile ").unwrap_or(section).trim() == name;
-        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_wanted)
-            && let Some(value) = value.split_whitespace().next()
+            let section =
+                Vec::from_iter(section.split_whitespace()).join(" ").replace(['"', '\''], "");
+            is_wanted = section.strip_prefix("profile ").unwrap_or(&section) == name;
+            service = None;
+        } else if let Some((key, value)) = line.split_once(['=', ':'])
+            && is_wanted
+            && !line.starts_with(['#', ';'])
         {
-            profile.insert(key.trim().to_ascii_lowercase(), value.into());
+            let key = key.trim().to_ascii_lowercase();
+            service = service.filter(|(outer, _)| indent > *outer);
+            let Some(value) = value.split_whitespace().next().filter(|it| !["#", ";"].contains(it))
+            else {
+                service.get_or_insert((indent, key));
+                continue;
+            };
+            if let Some((_, service)) = &service {
+                profile.insert(format!("{service}.{key}"), value.into());
+            }
+            if service.as_ref().is_none_or(|(_, service)| service.starts_with("s3")) {
+                profile.insert(key, value.into());
+            }
         }
     }
     profile
@@ -67,6 +111,16 @@ fn parse(text: &str, name: &str) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nested_keys_belong_to_their_service() {
+        let text = "[default]\nendpoint_url: http://all\nsts =\n  endpoint_url = http://sts\nregion: a\n\
+                    s3 =\n  addressing_style = path\n[services own]\ns3 =\n\tendpoint_url = http://s3";
+        let profile = parse(text, "default");
+        let values = ["endpoint_url", "region", "addressing_style"].map(|key| &profile[key]);
+        assert_eq!(values, ["http://all", "a", "path"]);
+        assert_eq!(parse(text, "services own")["s3.endpoint_url"], "http://s3");
+    }
 
     #[test]
     fn a_profile_is_read_as_people_write_it() {

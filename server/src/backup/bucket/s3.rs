@@ -34,7 +34,7 @@ pub(super) fn builder(
     config: &Profile,
     prefers_checksums: bool,
 ) -> Result<AmazonS3Builder, String> {
-    let custom = config.setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url");
+    let custom = config.endpoint("s3").map_err(|error| error.to_string())?;
     let is_virtual =
         match config.setting(&["AWS_S3_ADDRESSING_STYLE"], "addressing_style").as_deref() {
             Some("virtual") => true,

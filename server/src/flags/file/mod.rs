@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io::Read;
 
 use super::table::{Flag, Kind};
-use super::{Given, syntax, variables};
+use super::{Given, backup_key, syntax, variables};
 use keys::Key;
 use yaml::{Entry, Node};
 
@@ -57,9 +57,15 @@ fn settings(text: &str, warnings: &mut Vec<String>) -> Result<Given, String> {
              before this line if the rest of the file should apply."
         ));
     }
-    let mut reader = Reader { settings: BTreeMap::new(), warnings };
+    let mut reader = Reader { settings: BTreeMap::new(), ignored: Vec::new(), warnings };
     reader.section("", &document.root, document.line)?;
-    Ok(reader.settings.into_iter().map(|(name, setting)| (name, setting.value)).collect())
+    let given = reader.settings.into_iter().map(|(name, setting)| (name, setting.value)).collect();
+    let unread =
+        text.lines().skip(document.next_document.map_or(usize::MAX, |it| it.saturating_sub(1)));
+    let keys = unread.filter_map(|line| Some(line.split_once(':')?.0.trim()));
+    reader.ignored.extend(keys.filter(|key| !key.starts_with('#')).map(String::from));
+    backup_key::check(&given, &reader.ignored).map_err(|error| error.to_string())?;
+    Ok(given)
 }
 
 /// A flag's value, and where the file sets it.
@@ -71,6 +77,8 @@ struct Setting {
 
 struct Reader<'a> {
     settings: BTreeMap<&'static str, Setting>,
+    /// The unknown keys that have a value.
+    ignored: Vec<String>,
     warnings: &'a mut Vec<String>,
 }
 
@@ -143,6 +151,13 @@ impl Reader<'_> {
             return Err(format!(
                 "{problem}. Ignoring it could weaken TLS, so correct the key or remove it"
             ));
+        }
+        if let Node::Map(entries) = &*entry.value {
+            let keys =
+                entries.iter().take(100).map(|it| format!("{:.100}.{:.100}", entry.key, it.key));
+            self.ignored.extend(keys);
+        } else if !is_empty_or_false(&entry.value) {
+            self.ignored.push(format!("{:.100}", entry.key));
         }
         self.warnings.push(format!("{problem} is ignored."));
         Ok(())
@@ -219,7 +234,7 @@ fn plain(kind: Kind, text: &str) -> String {
 }
 
 /// A boolean in Go's spelling or in that of YAML 1.1, which etcd reads.
-fn boolean(word: &str) -> Option<bool> {
+pub(super) fn boolean(word: &str) -> Option<bool> {
     match word.to_ascii_lowercase().as_str() {
         "y" | "yes" | "on" => Some(true),
         "n" | "no" | "off" => Some(false),

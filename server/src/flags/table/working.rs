@@ -196,6 +196,9 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Restart as a one-member cluster with this member's data, removing all other members. Use \
          it for one start only, after quorum is lost for good. It is ignored if a quorum of the other \
          members responds with intact data."),
+    (CLUSTERING, "force-new-cluster-on", "NAME", Text, "",
+        "Act as with --force-new-cluster if this member has that --name, and has data. This is for \
+         members that share their settings, such as the pods of a StatefulSet."),
     (CLUSTERING, "join-history", "ID[@URL]", Text, "",
         "If this member's history has yielded, move its data aside, and join the history with this ID \
          at this peer URL. On a restored member that waits, confirm that history. The log and \
