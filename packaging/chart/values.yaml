@@ -62,6 +62,9 @@ serviceAccount:
 #   "existing"  It never bootstraps a cluster.
 clusterState: ""
 
+# After lost quorum: the name of the surviving pod. At its next start it removes all other members. Clear it afterwards.
+forceNewClusterOn: ""
+
 # Further settings of the members, as environment variables. For example, ETCD_AUTO_COMPACTION_RETENTION: 1h.
 env:
   # The v2 API has its own users, so the root password does not protect it.

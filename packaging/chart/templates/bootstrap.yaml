@@ -21,7 +21,10 @@
 {{- end }}
 {{- end }}
 {{- end }}
-# Only a member without data reads these. They are outside the pod template, so that scaling restarts no member.
+{{- if and .Values.backup.restoreAtPoint .Values.backup.restoreAtTime }}
+{{- fail "set only one of backup.restoreAtPoint and backup.restoreAtTime" }}
+{{- end }}
+# These are outside the pod template, so that changing them restarts no member.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -34,4 +37,10 @@ data:
   {{- if ne .Values.clusterState "new" }}
   # A member that has not answered may hold the data, so an empty one waits for it.
   ETCD_BOOTSTRAP_REQUIRES_ALL_MEMBERS: "true"
+  {{- end }}
+  {{- with .Values.forceNewClusterOn }}
+  {{- if not (regexMatch (printf "^%s-[0-%d]$" $name (sub (int $.Values.replicas) 1)) .) }}
+  {{- fail (printf "forceNewClusterOn must be the name of one pod, such as %s-0" $name) }}
+  {{- end }}
+  ETCD_FORCE_NEW_CLUSTER_ON: {{ quote . }}
   {{- end }}
