@@ -66,19 +66,24 @@ cluster() {
 shared_disk() { mkdir -p "$STAGE/mnt/backups"; mount --bind "$STAGE/mnt" /mnt; }
 
 # secure_cluster [SETTING...]: what the security page sets up, on the hosts of MEMBERS or else on all.
+# INIT_FLAGS go to `init`.
 secure_cluster() {
   local host members=()
   hosts
   for host in ${MEMBERS:-${HOSTS[*]}}; do members+=("$host=10.0.0.${host#infra}"); done
-  quorractl init "${members[@]}"
+  quorractl init "${members[@]}" "${INIT_FLAGS[@]}"
+  printf '%s\n' "$@" >>cluster/settings.env
+  quorractl settings sync
   for host in "${members[@]%=*}"; do
-    printf '%s\n' "$@" >>"cluster/members/$host/quorra.env"
     on "$host" "$PWD/cluster/members/$host/install"
   done
   retry ctl endpoint health
   retry ctl auth enable --create-root --user root --password-file cluster/root.password
   ctl put greeting hello
 }
+
+# install_all [ARGUMENT...]: runs each member's install script on its host.
+install_all() { for host in "${HOSTS[@]}"; do on "$host" "$PWD/cluster/members/$host/install" "$@"; done; }
 
 # single_member UNIT: `cluster` on infra1 alone.
 single_member() {
@@ -155,13 +160,64 @@ scene__security__rotate_or_revoke_a_certificate() {
 }
 scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false ETCD_LISTEN_METRICS_URLS=http://0.0.0.0:2381; }
 scene__backup() { shared_disk; secure_cluster; }
-scene__upgrade() { secure_cluster; }
-
-scene__restore() {
-  shared_disk
-  secure_cluster ETCD_BACKUP_TO=file:///mnt/backups/production
+# A restore on hosts that have survived, to a time, and with settings that have lost the backup.
+scene__backup__back_up_a_stopped_member() {
+  local install=$PWD/cluster/members/infra1/install time output
+  time=$(date -u +%FT%T.%NZ)
   ctl del greeting
   ctl backup now
+  on infra1 "$install" --restore --dry-run --at-time "$time" | grep "would restore revision 2"
+  output=$(! on infra1 "$install" --restore 2>&1)
+  each sh -c "${output##*on every host: }"
+  on infra1 "$install" --restore absent.db 2>&1 | grep "Moved the old data back"
+  sed -i /BACKUP_TO/d cluster/settings.env
+  output=$(! on infra1 "$install" 2>&1)
+  sh -c "$(cut -d '"' -f 2 <<<"$output")"
+  output=$(install_all --restore file:///mnt/backups/production --at-time "$time" 2>&1) || { echo "$output"; false; }
+  [[ $output == *"Removed ETCD_BACKUP_TO"*"Moved the old data to"*"is not backed up"* ]]
+  retry ctl endpoint health
+  ctl get greeting | grep hello
+  ctl doctor | grep "^INFO .*(restored-without-backup)"
+}
+scene__upgrade() { secure_cluster; }
+
+# A cluster with an encrypted backup, an audit log and a revoked certificate grows to three members, and loses all hosts.
+scene__restore() {
+  local INIT_FLAGS=(--backup-to file:///mnt/backups/production --backup-key-file key --audit-log /var/lib/audit/log)
+  shared_disk
+  age-keygen -o key
+  MEMBERS="infra1 infra2" secure_cluster ETCD_AUTO_PROMOTE=true
+  quorractl cert member infra3=10.0.0.3
+  until ctl member add infra3 --learner --peer-urls https://10.0.0.3:2380 >added; do sleep 1; done
+  grep ^ETCD_ added >>cluster/members/infra3/quorra.env
+  ctl user add app --no-password
+  ctl user grant-role app root
+  quorractl cert client app
+  ctl --cert cluster/clients/app.crt --key cluster/clients/app.key get greeting
+  cp -r cluster/members/infra1 stale
+  quorractl cert revoke app
+  install_all
+  on infra1 "$PWD/stale/install" 2>&1 | grep "revokes certificates that this copy does not"
+  retry ctl --endpoints "$ENDPOINTS" endpoint health
+  retry ctl backup now
+  for host in "${HOSTS[@]}"; do kill -KILL "$(cat "$STAGE/$host/quorra.pid")"; done
+  for host in "${HOSTS[@]}"; do retry test ! -e "$STAGE/$host/quorra.pid"; done
+  each rm -r /etc/quorra /etc/default/quorra /etc/systemd /var/lib/quorra /var/lib/audit
+}
+# After the runbook, all three are in force on every member.
+scene__restore__bring_back_a_prefix() {
+  local host at
+  for host in "${HOSTS[@]}"; do
+    at=--endpoints=10.0.0.${host#infra}:2379
+    ctl "$at" get greeting | grep hello
+    ctl "$at" --cert cluster/clients/app.crt --key cluster/clients/app.key get greeting 2>&1 | grep -i "tls\|revoked"
+    ctl "$at" put "audited-on-$host" yes
+    retry on "$host" grep "audited-on-$host" /var/lib/audit/log
+    on "$host" grep -x 'ReadWritePaths="-/mnt/backups"' /etc/systemd/system/quorra.service.d/paths.conf
+  done
+  ctl --endpoints "$ENDPOINTS" backup now
+  quorractl restore /mnt/backups/production --dry-run --backup-key-file key | grep "with 4 v3 keys"
+  ! grep -r audited-on /mnt/backups
 }
 scene__import() { hosts; cluster etcd; }
 

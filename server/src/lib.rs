@@ -46,6 +46,7 @@ pub mod peer_secret;
 mod ports;
 pub mod process;
 pub mod program;
+mod protections;
 pub mod proxy;
 pub mod reactor;
 mod recovery;

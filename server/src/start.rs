@@ -255,6 +255,7 @@ fn run(
         .with_slow_log(config.slow_thresholds)
         .with_commit(crate::COMMIT)
         .with_settings(config.given.clone())
+        .with_protections(crate::protections::watch(config).map_err(|error| error.to_string())?)
         .with_implicit_v2(!config.v2_is_explicit)
         .with_unused_directory(unused_etcd_directory(config));
     let host = match config.audit.as_ref().zip(audit.as_ref()) {

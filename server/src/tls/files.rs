@@ -46,7 +46,7 @@ pub(super) fn has_damaged_certificate(path: &Path) -> bool {
 }
 
 /// The chain of a PEM file, the own certificate first.
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     labelled(path, &["CERTIFICATE"])
 }
 
@@ -81,7 +81,7 @@ pub(super) fn authorities(path: &Path) -> Result<Vec<Certificate>, String> {
 
 /// The serial numbers that the CRLs of a PEM or DER file revoke. As in etcd, the file itself is
 /// trusted: the issuer, signature and dates of a CRL are not checked.
-pub(super) fn revoked_serials(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
+pub(crate) fn revoked_serials(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
     let file = read(path)?;
     let lists = match file.first() {
         Some(&SEQUENCE) => vec![Some(file)],

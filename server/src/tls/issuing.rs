@@ -1,16 +1,18 @@
 //! A private CA, for `quorractl init`, `quorractl cert` and `quorra dev --tls`. Keys are ECDSA P-256.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    PublicKeyData, RevokedCertParams,
 };
 use time::{Duration, OffsetDateTime};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
-use super::files;
+use super::{CertificateError, files};
 use crate::entropy::random_hex;
 
 const CA_DAYS: u16 = 3653;
@@ -92,6 +94,34 @@ impl Ca {
         let names = old.subject_alternative_name().map_err(failed)?;
         let hosts = names.iter().flat_map(|it| &it.value.general_names).filter_map(host);
         self.sign(parameters(common_name(old.subject()), &Vec::from_iter(hosts), days)?, &key)
+    }
+
+    /// The longest validity that a new certificate can have.
+    #[must_use]
+    pub fn days_left(&self) -> u16 {
+        let left = self.expires - OffsetDateTime::now_utc() - Duration::MINUTE;
+        left.whole_days().try_into().unwrap_or(0)
+    }
+
+    /// Signs a CRL with these serial numbers, in PEM. It is valid for as long as the CA.
+    pub fn crl(&self, serials: &BTreeSet<Vec<u8>>) -> Result<String, CertificateError> {
+        let now = OffsetDateTime::now_utc();
+        let revoked = serials.iter().map(|serial| RevokedCertParams {
+            serial_number: serial.clone().into(),
+            revocation_time: now - BACKDATING,
+            reason_code: None,
+            invalidity_date: None,
+        });
+        let list = CertificateRevocationListParams {
+            this_update: now - BACKDATING,
+            next_update: self.expires,
+            crl_number: now.unix_timestamp_nanos().to_be_bytes().to_vec().into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let signed = list.signed_by(&self.issuer).and_then(|list| list.pem());
+        signed.map_err(|error| CertificateError(format!("cannot sign a CRL: {error}")))
     }
 
     fn sign(&self, mut parameters: CertificateParams, key: &KeyPair) -> Result<String, String> {

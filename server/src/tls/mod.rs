@@ -16,9 +16,10 @@
 mod authority;
 mod client;
 mod expiry;
-mod files;
+pub(crate) mod files;
 #[doc(hidden)]
 pub mod fuzzing;
+mod inventory;
 mod issuing;
 pub(crate) mod origin;
 pub(crate) mod pem;
@@ -35,6 +36,7 @@ mod x509;
 
 pub use client::{ClientSession, ClientTls, ClientTlsOptions};
 pub(crate) use expiry::watch_expiry;
+pub use inventory::{CertificateError, CertificateSummary, revoked_serials};
 pub use issuing::{Ca, Issued};
 pub use protocol::{Protocol, Version};
 pub(crate) use reason::{REASON_BYTES_MAX, readable, reason, shortened};

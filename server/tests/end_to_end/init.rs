@@ -29,7 +29,7 @@ pub(crate) fn files(directory: &Path) -> BTreeMap<String, String> {
 }
 
 /// Runs a script in which `ctl` is quorractl, and returns its output.
-fn shell(directory: &Directory, script: &str) -> Result<String, String> {
+pub(crate) fn shell(directory: &Directory, script: &str) -> Result<String, String> {
     let script = format!("exec 2>&1; ctl() {{ \"$0\" \"$@\"; }}; {script}");
     let mut command = Command::new("sh");
     command.args(["-ec", &script, &binaries::quorractl()]).current_dir(directory.path());
@@ -38,7 +38,7 @@ fn shell(directory: &Directory, script: &str) -> Result<String, String> {
     if output.status.success() { Ok(text) } else { Err(text) }
 }
 
-fn three_ports_in_a_row() -> Vec<Url> {
+pub(crate) fn three_ports_in_a_row() -> Vec<Url> {
     wait_for("free ports", || Some(free_urls(3)).filter(|it| it[0].port() + 2 == it[2].port()))
 }
 
@@ -102,7 +102,7 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
         assert!(error.contains("tls: "), "{line}: {error}");
     }
 
-    let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("cert-expiry");
+    let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("(cert-expiry)");
     wait_for("the warning", || warns().then_some(()));
     admin("ctl cert renew root no 007 a.b").expect("all exist");
     assert_eq!(put("clients/a.b").as_deref(), Ok("OK\n"));

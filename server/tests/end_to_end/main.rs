@@ -43,6 +43,7 @@ mod released_data;
 mod restore_advice;
 mod secrets;
 mod service;
+mod shared_settings;
 mod skipped;
 mod snapshots;
 mod start_up;

@@ -49,7 +49,7 @@ pub(crate) fn tls(
 }
 
 /// A file that a flag names, or its variable under the name of either etcdctl.
-fn file(flags: &Flags<'_>, flag: &str, variable: &str) -> Option<PathBuf> {
+pub(crate) fn file(flags: &Flags<'_>, flag: &str, variable: &str) -> Option<PathBuf> {
     flags.text_or(flag, &[&flag.to_ascii_uppercase(), variable]).map(PathBuf::from)
 }
 

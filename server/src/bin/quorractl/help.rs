@@ -64,7 +64,7 @@ pub(crate) fn is_own(subcommand: &Command, api: Api) -> bool {
     let is_operation = api == Api::V3
         && ["backup", "catalog", "config", "import", "limit", "restore", "upgrade"].contains(&name);
     is_operation
-        || ["cert", "init"].contains(&name)
+        || ["cert", "init", "settings"].contains(&name)
         || insight::commands(api).iter().any(|own| own.get_name() == name)
 }
 

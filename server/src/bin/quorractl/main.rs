@@ -16,6 +16,7 @@ mod help;
 mod insight;
 mod new_files;
 mod order;
+mod ownership;
 mod password;
 #[cfg(test)]
 mod reference;
@@ -226,7 +227,7 @@ fn perform(
     match verb {
         "completion" => completion::run(&flags, self::command(api), out),
         "options" => Ok(write!(out, "{}", help::global_options())?),
-        "init" | "cert" => setup::run(&path, &flags, out),
+        "init" | "cert" | "settings" => setup::run(&path, &flags, out),
         "cluster-health" => v2::run(&path, &flags, out),
         _ => insight::run(api, verb, &flags, out).unwrap_or_else(|| match api {
             Api::V2 => v2::run(&path, &flags, out),

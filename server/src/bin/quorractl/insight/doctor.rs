@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::source::{Source, list, number, text};
 use super::survey::{ANSWER_TIME, Answers, Survey};
-use super::{ERROR, WARNING, stopped, wants_json};
+use super::{ERROR, WARNING, checklist, stopped, wants_json};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, valued, verb};
 use crate::go;
@@ -50,7 +50,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let told = match (flags.arguments().as_slice(), flags.text("data-dir")) {
         (["explain", ids @ ..], _) => return explain(ids, is_json, out),
         ([], Some(directory)) => stopped::findings(directory, flags.text("wal-dir"))?,
-        ([], None) => examine(&Source::open(flags, out)?)?,
+        ([], None) => examine_with_client(flags, out)?,
         _ => return Err(Failure::usage("doctor takes no arguments other than: explain [ID]")),
     };
     match is_json {
@@ -61,6 +61,33 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         None | Some(0) => Ok(()),
         Some(code) => Err(Failure { code, message: String::new() }),
     }
+}
+
+/// Also checks this client's certificate, which may be why no member responds.
+fn examine_with_client(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Value, Failure> {
+    let report = Source::open(flags, out).and_then(|source| examine(&source));
+    let Some(own) = checklist::of_own_certificate(flags) else { return report };
+    let report = report.map_err(|mut failure| {
+        failure.message += &format!("{}. {}\n", text(&own["what"]), text(&own["evidence"]));
+        failure
+    })?;
+    let findings = [list(&report["findings"]), &[own]].concat();
+    Ok(conclude(report, findings))
+}
+
+/// Completes a report. If the exit code is not 0, its first line does not say "Healthy".
+fn conclude(mut report: Value, mut findings: Vec<Value>) -> Value {
+    findings.sort_by_key(|finding| Reverse(severity(finding)));
+    if let Some(worst) = findings.first().filter(|it| severity(it) > 0)
+        && let Some(rest) = text(&report["verdict"]).strip_prefix("Healthy: ")
+    {
+        report["verdict"] = format!("Needs attention: {}. {rest}", text(&worst["what"])).into();
+    }
+    if let Some(fields) = report.as_object_mut() {
+        fields.remove("protections");
+    }
+    report["findings"] = findings.into();
+    report
 }
 
 /// Asks every member, and every endpoint that was given.
@@ -104,9 +131,8 @@ pub(super) fn examine(source: &Source) -> Result<Value, Failure> {
         report["verdict"] = "Split brain: the endpoints belong to different clusters.".into();
         report["level"] = "bad".into();
     }
-    findings.sort_by_key(|finding| Reverse(severity(finding)));
-    report["findings"] = findings.into();
-    Ok(report)
+    findings.extend(checklist::of_settings(&answers.told, &findings));
+    Ok(conclude(report, findings))
 }
 
 /// With authentication, the finding names no keys. The import's status has them, and only `root` may read it.
@@ -201,15 +227,22 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         best["verdict"] = format!("Two histories: {}.", text(&dispute["what"])).into();
         best["level"] = "bad".into();
     }
+    // If the members miss them too and are healthy, they are learners, and this host is not the cause.
+    let are_learners = silent.iter().all(|(name, _)| {
+        let mut about = list(&best["findings"]).iter().filter(|it| it["about"] == *name);
+        about.any(|it| it["id"] == "member-down" || it["id"] == "learner-stuck")
+    });
     best["findings"] = findings.into();
     if !silent.is_empty() && best["level"] == "good" {
         let (answering, all, said) =
             (told.len(), told.len() + silent.len(), text(&best["verdict"]));
-        best["verdict"] = format!(
-            "Partly unreachable: this host reaches only {answering} of {all} members. \
+        if !are_learners {
+            best["verdict"] = format!(
+                "Partly unreachable: this host reaches only {answering} of {all} members. \
                      They report: {said}"
-        )
-        .into();
+            )
+            .into();
+        }
         best["level"] = "warn".into();
     }
     best

@@ -4,6 +4,7 @@
 //! endpoint that answers or, for `doctor` and `top`, of every member.
 
 mod bundle;
+mod checklist;
 mod doctor;
 mod find;
 mod history;

@@ -8,13 +8,17 @@ use clap::Command;
 use quorra::atomic_file::AtomicFile;
 use quorra::entropy::random_hex;
 use quorra::shell::quote;
-use quorra::tls::Ca;
+use quorra::tls::{Ca, CertificateSummary};
 use serde_json::json;
 
-use super::directory::{Directory, SAN_FILE, Side, checked_name};
+use super::directory::{Directory, SAN_FILE, SETTINGS_FILE, Side, checked_name};
+use super::error::Error;
+use super::inventory;
 use super::member::{self, Member, Signer};
+use super::settings::{OwnSettings, Update};
+use super::shared::{self, Shared};
 use crate::flags::{Flags, boolean, verb};
-use crate::new_files::{NewFiles, PUBLIC};
+use crate::new_files::{NewFiles, PRIVATE, PUBLIC};
 
 const IF_IT_EXISTS: &str = "To extend its validity, use \"quorractl cert renew\". For a new key or \
                             address, move the old files away first";
@@ -32,13 +36,19 @@ pub(super) fn command() -> Command {
         .arg(super::san_flag()),
         verb(
             "cert renew",
-            "Replace the certificates of these members and clients, keeping their keys and names.",
+            "Replace the certificates of these members and clients, keeping their keys and names. Without --days, \
+             one that was issued for more than a year keeps that validity.",
             "NAME...",
-        ),
+        )
+        .arg(boolean("all", "Renew all members and clients that are not revoked.")),
     ];
+    let list = "List the certificates, when they expire, and whether they are revoked.";
+    let revoke = "Add all certificates with the keys of these members, clients or certificate files to the CRLs.";
+    let others = [verb("cert list", list, ""), verb("cert revoke", revoke, "NAME|FILE...")];
     Command::new("cert")
-        .about("Issue and renew certificates with the CAs that init has written.")
+        .about("Issue, list, renew and revoke certificates with the CAs that init has written.")
         .subcommands(subcommands.map(|it| it.args(super::common_flags())))
+        .subcommands(others.map(|it| it.arg(super::dir_flag())))
 }
 
 pub(super) fn client(
@@ -98,8 +108,18 @@ pub(super) fn member(
         ("initial-cluster-token", json!(read("cluster-token")?.trim())),
         ("initial-cluster-state", json!("existing")),
     ];
-    member.add_settings(&mut files, directory, &initial);
+    let mut members = OwnSettings::read_all(directory)?;
+    members.push(member.settings(directory, &initial));
+    let mut update = Update::plan(&members, &Shared::read(directory)?)?;
+    let home = directory.member(&member.name);
+    for (path, mode, content) in update.files.extract_if(.., |it| it.0.starts_with(&home)) {
+        files.add(path, mode, content);
+    }
+    if !directory.has_shared_settings() {
+        files.add(directory.join(SETTINGS_FILE), PRIVATE, shared::DEFAULTS);
+    }
     files.write(IF_IT_EXISTS)?;
+    update.write()?;
     Ok(format!(
         "Wrote {}. Before you start the member, run:\n  quorractl member add {} --learner --peer-urls {}\n\
          Append the ETCD_ lines of its output to quorra.env, or set initial-cluster in quorra.yaml.",
@@ -114,7 +134,10 @@ pub(super) fn member(
 pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result<String, String> {
     let suffix = random_hex(4).map_err(|error| error.to_string())?;
     let (mut files, mut renames) = (NewFiles::default(), Vec::new());
-    for name in BTreeSet::from_iter(flags.arguments()) {
+    let all = if flags.is_set("all") { inventory::entries(directory)? } else { Vec::new() };
+    let all = all.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
+    let mut report = String::new();
+    for name in BTreeSet::from_iter(all.chain(flags.arguments())) {
         let mut found = Vec::new();
         if directory.member(checked_name(name)?).exists() {
             found.extend(Side::BOTH.map(|side| (side, directory.member_certificate(name, side))));
@@ -122,13 +145,27 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
         found
             .extend(Some((Side::Client, directory.client(name))).filter(|(_, path)| path.exists()));
         if found.is_empty() {
-            return Err(format!(
-                "{} has no member or client named {name}. Check the name and --dir",
-                directory.quoted("")
-            ));
+            return Err(Error::NoSuchName(directory.quoted(""), name.into()).into());
         }
         for (side, path) in found {
-            let renewed = ca(directory, side)?.renew(&path, days)?;
+            let (ca, old) =
+                (ca(directory, side)?, CertificateSummary::read(&path).map_err(Error::from)?);
+            if inventory::revoked(directory, side)?.contains(&old.serial) {
+                if flags.arguments().contains(&name) {
+                    return Err(format!(
+                        "{} is revoked, and a renewal would make its key valid again. Move the old files away, and issue new ones",
+                        path.display()
+                    ));
+                }
+                report += &format!("Skipped {}, which is revoked.\n", path.display());
+                continue;
+            }
+            let previous = (old.expires - old.begins).whole_days().try_into().unwrap_or(days);
+            let days = match flags.given_number("days") {
+                Some(_) => days,
+                None => days.max(previous).min(ca.days_left()).max(1),
+            };
+            let renewed = ca.renew(&path, days)?;
             AtomicFile::remove_abandoned(&path);
             let temporary = AtomicFile::create(&path, PUBLIC)
                 .and_then(|new| new.file().write_all(renewed.as_bytes()).map(|()| new))
@@ -142,15 +179,15 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
         }
     }
     if renames.is_empty() {
-        return Err("cert renew needs the names of members or clients".into());
+        return Err("cert renew needs the names of members or clients, or --all".into());
     }
     files.write("Repeat the command")?;
-    let mut report = String::new();
     for (temporary, path) in renames {
         temporary
             .publish()
             .map_err(|error| format!("cannot replace {}: {error}", path.display()))?;
-        report += &format!("Renewed {}.\n", path.display());
+        let expires = CertificateSummary::read(&path).map_err(Error::from)?.expires.date();
+        report += &format!("Renewed {}. It expires on {expires}.\n", path.display());
     }
     Ok(format!(
         "{report}Copy the new files to where they are used. Members need no restart.\n\
@@ -159,7 +196,7 @@ pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Resu
     ))
 }
 
-fn ca(directory: &Directory, side: Side) -> Result<Ca, String> {
+pub(super) fn ca(directory: &Directory, side: Side) -> Result<Ca, String> {
     let path = directory.join(side.ca_file());
     Ca::read(&path).map_err(|reason| match path.exists() {
         true => reason,

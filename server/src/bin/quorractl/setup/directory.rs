@@ -1,8 +1,17 @@
 //! The layout of the directory that `init` writes and `cert` extends.
 
+use std::fs::{self, DirBuilder, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use quorra::atomic_file::AtomicFile;
 use quorra::shell::quote;
+
+use super::error::Error;
+
+/// The settings that all members share.
+pub(super) const SETTINGS_FILE: &str = "settings.env";
 
 /// The hosts of `init --san`, one in each line. Later members' certificates get them too.
 pub(super) const SAN_FILE: &str = "san";
@@ -21,6 +30,20 @@ impl Side {
         match self {
             Self::Client => "ca.crt",
             Self::Peer => "peer-ca.crt",
+        }
+    }
+
+    pub(super) fn crl_file(self) -> &'static str {
+        match self {
+            Self::Client => "ca.crl",
+            Self::Peer => "peer-ca.crl",
+        }
+    }
+
+    pub(super) fn crl_variable(self) -> &'static str {
+        match self {
+            Self::Client => "ETCD_CLIENT_CRL_FILE",
+            Self::Peer => "ETCD_PEER_CRL_FILE",
         }
     }
 
@@ -44,6 +67,35 @@ impl Directory {
             )),
             _ => Ok(Self(path.into())),
         }
+    }
+
+    /// Waits for other commands, so that none undoes another's revocation. None if the directory does
+    /// not exist yet, or its file system cannot lock it.
+    pub(super) fn lock(&self) -> Option<File> {
+        File::open(&self.0).ok().filter(|directory| directory.lock().is_ok())
+    }
+
+    /// Sorted.
+    pub(super) fn member_names(&self) -> Result<Vec<String>, Error> {
+        if !self.join("cluster-token").exists() {
+            return Err(Error::NoCluster(self.quoted("")));
+        }
+        let path = self.join("members");
+        let entries: Vec<fs::DirEntry> = match fs::read_dir(&path).and_then(Iterator::collect) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(|error| Error::Read(path, error))?,
+        };
+        let members = entries.iter().filter(|entry| entry.path().is_dir());
+        let mut names = Vec::from_iter(members.map(|it| it.file_name().display().to_string()));
+        names.retain(|name| checked_name(name).is_ok());
+        names.sort();
+        Ok(names)
+    }
+
+    /// Whether the shared settings exist, or have existed.
+    pub(super) fn has_shared_settings(&self) -> bool {
+        let is_synced = |name: &String| self.member(name).join("member-list").exists();
+        self.join(SETTINGS_FILE).exists() || self.member_names().iter().flatten().any(is_synced)
     }
 
     pub(super) fn join(&self, name: &str) -> PathBuf {
@@ -72,6 +124,18 @@ impl Directory {
         let relative = certificate.strip_prefix(&self.0).expect("it lies in this directory");
         self.join("replaced").join(relative).with_extension(format!("{suffix}.crt"))
     }
+}
+
+/// Creates or replaces a file with one rename.
+pub(super) fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), Error> {
+    let write = || {
+        DirBuilder::new().recursive(true).mode(0o700).create(path.with_file_name(""))?;
+        AtomicFile::remove_abandoned(path);
+        let new = AtomicFile::create(path, mode)?;
+        new.file().write_all(content)?;
+        new.publish()
+    };
+    write().map_err(|error| Error::Write(path.into(), error))
 }
 
 /// A name becomes part of paths, of settings that a shell reads, and of a common name of 64 bytes.

@@ -1,6 +1,7 @@
 //! `init`: all files of a new cluster.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use clap::Command;
 use quorra::entropy::random_hex;
@@ -8,9 +9,13 @@ use quorra::shell::quote;
 use quorra::tls::Ca;
 use serde_json::json;
 
-use super::directory::{Directory, SAN_FILE, Side};
+use super::directory::{Directory, SAN_FILE, SETTINGS_FILE, Side};
+use super::env_file;
+use super::error::Error;
 use super::member::{Member, Signer};
-use crate::flags::{Flags, verb};
+use super::settings::Update;
+use super::shared::{self, BACKUP_KEY, Files, Shared};
+use crate::flags::{Flags, valued, verb};
 use crate::new_files::{NewFiles, PRIVATE};
 
 const NOTES: &str = "\
@@ -31,15 +36,34 @@ pub(super) fn command() -> Command {
     )
     .args(super::common_flags())
     .arg(super::san_flag())
+    .arg(
+        valued("backup-to", "Target of the continuous backup, which all members can reach.")
+            .value_name("URL"),
+    )
+    .arg(
+        valued(
+            "backup-key-file",
+            "File of age-keygen that encrypts the backup. It is copied to the members.",
+        )
+        .value_name("FILE"),
+    )
+    .arg(
+        valued("audit-log", "File on each member's host for its audit log, or stdout.")
+            .value_name("PATH"),
+    )
     .after_help(NOTES)
 }
 
 pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result<String, String> {
     let (members, further_hosts) = (members(flags)?, &super::further_hosts(flags)?);
     let mut files = NewFiles::default();
+    let (mut settings, mut named) = shared_settings(flags)?;
     for side in Side::BOTH {
         let (ca, own) = &Ca::create(if side == Side::Peer { "peer CA" } else { "client CA" })?;
         files.add_pair(directory.join(side.ca_file()), own);
+        // With an empty CRL from the start, a revocation needs no restart.
+        named.insert(side.crl_file().into(), ca.crl(&BTreeSet::new()).map_err(Error::from)?.into());
+        settings += &env_file::line(side.crl_variable(), side.crl_file());
         let signer = Signer { side, ca, ca_pem: &own.certificate, further_hosts, days };
         for member in &members {
             member.add_certificates(&mut files, directory, &signer)?;
@@ -56,9 +80,15 @@ pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result
         ("initial-cluster-token", json!(token)),
         ("bootstrap-requires-all-members", json!(true)),
     ];
-    for member in &members {
-        member.add_settings(&mut files, directory, &initial);
+    let shared = Shared::parse(directory, settings.as_bytes(), &named)?;
+    let own = Vec::from_iter(members.iter().map(|member| member.settings(directory, &initial)));
+    for (path, mode, content) in Update::plan(&own, &shared)?.files {
+        files.add(path, mode, content);
     }
+    for (name, content) in named {
+        files.add(directory.join(&name), PRIVATE, content);
+    }
+    files.add(directory.join(SETTINGS_FILE), PRIVATE, settings);
     if !further_hosts.is_empty() {
         files.add(directory.join(SAN_FILE), PRIVATE, further_hosts.join("\n") + "\n");
     }
@@ -72,6 +102,25 @@ pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result
         }
     })?;
     Ok(next_steps(directory, &members))
+}
+
+/// The text of the shared settings, and the files that it names.
+fn shared_settings(flags: &Flags<'_>) -> Result<(String, Files), Error> {
+    const KEY_FILE: &str = "backup.key";
+    let (mut text, mut named) = (shared::DEFAULTS.to_owned(), Files::new());
+    for flag in ["backup-to", "audit-log", "backup-key-file"] {
+        let Some(mut value) = flags.given_text(flag) else { continue };
+        if value.is_empty() || value.contains(char::is_control) {
+            return Err(Error::Invalid(format!("--{flag} is empty, or has a control character")));
+        }
+        let variable = env_file::variable(flag);
+        if variable == BACKUP_KEY {
+            named.insert(KEY_FILE.into(), shared::read_file(BACKUP_KEY, Path::new(value))?);
+            value = KEY_FILE;
+        }
+        text += &env_file::line(&variable, value);
+    }
+    Ok((text, named))
 }
 
 fn members(flags: &Flags<'_>) -> Result<Vec<Member>, String> {
@@ -112,7 +161,8 @@ fn next_steps(directory: &Directory, members: &[Member]) -> String {
         }
     };
     format!(
-        "Wrote {}. It holds the keys of the CAs, so keep it private and off the members.\n\n\
+        "Wrote {}. It holds the keys of the CAs, so keep it private and off the members.\n\
+         The settings of all members are in its {SETTINGS_FILE}.\n\n\
          1. {start} {}, run:\n     quorra --config-file quorra.yaml\n\
          2. Enable authentication:\n     . {}\n     \
          quorractl auth enable --create-root --user root --password-file {}",

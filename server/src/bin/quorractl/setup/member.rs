@@ -8,7 +8,9 @@ use rustls::pki_types::DnsName;
 use serde_json::{Value, json};
 
 use super::directory::{Directory, Side, checked_name};
-use crate::new_files::{NewFiles, PRIVATE, PUBLIC};
+use super::env_file;
+use super::settings::OwnSettings;
+use crate::new_files::{NewFiles, PUBLIC};
 
 /// Offsets from the client port.
 const PEER: u16 = 1;
@@ -43,9 +45,9 @@ impl Member {
         let entries = fs::read_dir(directory.join("members")).into_iter().flatten().flatten();
         entries.filter_map(|entry| {
             let settings = fs::read_to_string(entry.path().join("quorra.env")).ok()?;
-            let value = |start| settings.lines().rev().find_map(|line| line.strip_prefix(start));
-            let address = value("ETCD_ADVERTISE_CLIENT_URLS=https://")?;
-            Self::parse(&format!("{}={address}", value("ETCD_NAME=")?)).ok()
+            let value = |name| env_file::value(&settings, name);
+            let (name, url) = (value("ETCD_NAME")?, value("ETCD_ADVERTISE_CLIENT_URLS")?);
+            Self::parse(&format!("{name}={}", url.strip_prefix("https://")?)).ok()
         })
     }
 
@@ -118,14 +120,8 @@ impl Member {
         Ok(())
     }
 
-    /// Adds the settings in both forms, and the script that installs them. `initial` has the settings
-    /// for the first start.
-    pub(super) fn add_settings(
-        &self,
-        files: &mut NewFiles,
-        directory: &Directory,
-        initial: &[(&str, Value)],
-    ) {
+    /// The settings in both forms. `initial` has those for the first start.
+    pub(super) fn settings(&self, directory: &Directory, initial: &[(&str, Value)]) -> OwnSettings {
         let listen = |scheme, offset| json!(url(scheme, self.listen_host(), self.port + offset));
         let settings = [
             ("name", json!(self.name)),
@@ -134,9 +130,6 @@ impl Member {
             ("listen-peer-urls", listen("https", PEER)),
             ("initial-advertise-peer-urls", json!(self.peer_url())),
             ("listen-metrics-urls", listen("http", METRICS)),
-            ("auto-compaction-mode", json!("periodic")),
-            ("auto-compaction-retention", json!("8h")),
-            ("enable-v2", json!(false)),
         ];
         let mut env =
             String::from("# Settings of quorra.service. To list all, run: quorra --help\n");
@@ -161,10 +154,7 @@ impl Member {
                 yaml += &format!("  {flag}: {file}\n");
             }
         }
-        let own = directory.member(&self.name);
-        files.add(own.join("quorra.env"), PRIVATE, env);
-        files.add(own.join("quorra.yaml"), PRIVATE, yaml);
-        files.add(own.join("install"), 0o755, include_str!("install.sh"));
+        OwnSettings { home: directory.member(&self.name), env, yaml }
     }
 }
 
@@ -177,10 +167,9 @@ pub(super) struct Signer<'a> {
     pub(super) days: u16,
 }
 
-/// Names and hosts have been checked, so no value needs quotes.
 fn variable(flag: &str, value: &Value) -> String {
     let value = value.as_str().map_or_else(|| value.to_string(), String::from);
-    format!("ETCD_{}={value}\n", flag.to_uppercase().replace('-', "_"))
+    env_file::line(&env_file::variable(flag), &value)
 }
 
 fn url(scheme: &str, host: &str, port: u16) -> String {

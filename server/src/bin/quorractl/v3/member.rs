@@ -52,7 +52,7 @@ pub(super) fn command() -> Command {
             ]),
             verb("member remove", "Remove a member.", "ID"),
             verb("member update", "Change the peer URLs of a member.", "ID").arg(peer_urls()),
-            verb("member promote", "Promote a learner to a voting member.", "ID"),
+            verb("member promote", "Promote a learner to a voting member.", "ID|NAME"),
         ])
         .subcommands(super::replace::commands())
 }
@@ -161,12 +161,19 @@ pub(super) fn checked(text: &str) -> Result<Vec<String>, Failure> {
 
 /// Changes the member that the only argument names.
 fn change(verb: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let id = go::parse_uint(only(flags, "member ID is not provided")?, 16);
-    let id = id.map_err(|reason| {
+    let argument = only(flags, "member ID is not provided")?;
+    let id = go::parse_uint(argument, 16).map_err(|reason| {
         failed(BAD_ARGUMENTS, format!("bad member ID arg ({reason}), expecting ID in Hex"))
-    })?;
+    });
+    // Only `promote` also takes a name.
+    let id = if verb == "promote" { id } else { Ok(id?) };
     let urls = if verb == "update" { peer_urls(flags)? } else { "" };
     let client = Client::open(flags, out)?;
+    let id = id.or_else(|failure| {
+        let mut named = listed(&client, false)?.members;
+        named.retain(|it| it.name == argument && !argument.is_empty());
+        if let [member] = &named[..] { Ok(member.id) } else { Err(failure) }
+    })?;
     let (done, answer) = match verb {
         "remove" => {
             let request = MemberRemoveRequest { id };

@@ -124,7 +124,7 @@ point.name.map(|name| format!(" The point is {name}.")).unwrap_or_default(),
             quorra::redact_urls(&config.initial_cluster),
             match is_dry {
                 true => "The ID also depends on the member list and the cluster token.",
-                false => "Every member's restore must print this ID.",
+                false => "Members with another ID cannot join it.",
             },
         ),
     };
@@ -133,6 +133,9 @@ point.name.map(|name| format!(" The point is {name}.")).unwrap_or_default(),
         let written = member.write(&config);
         show("");
         written.map_err(|reason| failed(ERROR, reason))?;
+        for directory in config.wal_dir.iter().chain([&config.data_dir]) {
+            crate::ownership::settle(directory)?;
+        }
     }
     Ok(writeln!(out, "{report}")?)
 }

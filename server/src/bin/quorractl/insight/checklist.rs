@@ -1,0 +1,73 @@
+//! The findings about a cluster's setup that no single member can report.
+
+use std::collections::BTreeMap;
+
+use quorra::tls::CertificateSummary;
+use serde_json::{Value, json};
+use time::{Duration, OffsetDateTime};
+
+use super::source::{list, text};
+use crate::connect;
+use crate::flags::Flags;
+
+const NOTICE: Duration = Duration::days(14);
+
+/// `reports` has each member's name and `Findings` response. `known` are the findings so far.
+pub(super) fn of_settings(reports: &[(String, Value)], known: &[Value]) -> Vec<Value> {
+    // The members by flag and summary. One of an earlier version reports none, and is not compared.
+    let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for (name, report) in reports {
+        let pairs = list(&report["protections"]).iter().filter_map(|it| text(it).split_once('='));
+        for (flag, summary) in pairs {
+            settings.entry(flag).or_default().entry(summary).or_default().push(name);
+        }
+    }
+    let differing = settings.iter().filter(|(_, groups)| groups.len() > 1).map(|(flag, groups)| {
+        let groups = groups.iter().map(|(it, names)| format!("{it} on {}", names.join(", ")));
+        format!("--{flag}: {}.", Vec::from_iter(groups).join("; "))
+    });
+    let (evidence, mut findings) = (Vec::from_iter(differing).join(" "), Vec::new());
+    if !evidence.is_empty() {
+        findings.push(json!({
+            "id": "settings-differ", "level": "warn",
+            "what": "Members differ in settings that protect data or access", "evidence": evidence,
+            "follows": "A protection holds only on the members that have it. Give all the same settings and files.",
+            "mend": "",
+        }));
+    }
+    let without_backup = settings.get("backup-to").and_then(|groups| groups.get("unset"));
+    let is_reported = known.iter().any(|it| text(&it["id"]).contains("backup"));
+    if without_backup.is_some_and(|names| names.len() == reports.len()) && !is_reported {
+        findings.push(json!({
+            "id": "no-backup", "level": "note", "what": "The cluster has no continuous backup",
+            "evidence": "No member that responds has --backup-to.",
+            "follows": "Unless you save snapshots, the data cannot be restored after a loss.", "mend": "",
+        }));
+    }
+    findings
+}
+
+/// Checks `--cert` and `--cacert`. A chain expires with its first certificate, a CA bundle with its last.
+pub(super) fn of_own_certificate(flags: &Flags<'_>) -> Option<Value> {
+    let read = |flag, variable| {
+        let path = connect::file(flags, flag, variable)?;
+        let mut all = CertificateSummary::read_all(&path).ok()?;
+        all.sort_by_key(|it| it.expires);
+        Some((path, if flag == "cert" { all.swap_remove(0) } else { all.pop()? }))
+    };
+    let both = read("cert", "CERT_FILE").into_iter().chain(read("cacert", "CA_FILE"));
+    let (path, certificate) = both.min_by_key(|(_, it)| it.expires)?;
+    let (level, verb) = match certificate.expires - OffsetDateTime::now_utc() {
+        left if left > NOTICE => return None,
+        left if left.is_negative() => ("warn", "expired"),
+        // A short-lived certificate is not yet due for renewal.
+        left if left * 3 > certificate.expires - certificate.begins => ("note", "expires"),
+        _ => ("warn", "expires"),
+    };
+    Some(json!({
+        "id": "client-cert-expiry", "level": level,
+        "what": format!("A certificate of this client {verb} on {}", certificate.expires.date()),
+        "evidence": format!("The certificate file is {}.", path.display()),
+        "follows": "No client can connect with it once it has expired. Renew it.", "mend": "",
+    }))
+}

@@ -1,0 +1,34 @@
+//! A member that runs as its own user cannot open the files that root has restored for it.
+
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::Path;
+
+use quorra::shell::quote;
+use walkdir::WalkDir;
+
+/// Gives the contents of a restored directory to its owner. If root has created the directory within
+/// another user's, it is not certain who should read the data, so this only prints the command.
+pub(crate) fn settle(directory: &Path) -> io::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let (own, parent) = (directory.metadata()?, directory.join("..").metadata()?);
+    let change_owner = || -> io::Result<()> {
+        let mut entries = WalkDir::new(directory).contents_first(true).into_iter();
+        entries.try_for_each(|entry| lchown(entry?.path(), Some(own.uid()), Some(own.gid())))
+    };
+    let owner = match (own.uid(), parent.uid()) {
+        (0, 0) => return Ok(()),
+        (0, _) => &parent,
+        _ if change_owner().is_ok() => return Ok(()),
+        _ => &own,
+    };
+    eprintln!(
+        "The files belong to root. Unless the member runs as root, run: chown -R {}:{} {}",
+        owner.uid(),
+        owner.gid(),
+        quote(&directory.to_string_lossy())
+    );
+    Ok(())
+}
