@@ -2,18 +2,24 @@
 //!
 //! The result is the newest intact checkpoint, plus the committed entries that follow it without a
 //! gap. So it is a state that the cluster really had, and never a mixture of several.
+//! Where there is no such state, [`salvage_partial`] uses the intact parts of a damaged checkpoint.
+
+mod gaps;
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::gaps::Gaps;
 use crate::disk::{DiskRead, File};
 use crate::identity::MemberId;
 use crate::plant::Bug;
 use crate::raft::{Entry, Index, Position};
 use crate::replica::{RecoveryError, Remembered};
 use crate::store::State;
-use crate::store::checkpoint::Loader;
+use crate::store::checkpoint::{Loader, partial};
+use crate::store::command::Command;
+use crate::store::v2::auth::PasswordHash;
 use crate::wal::{Found, Scan, Tail};
 
 const READ_BYTES: u64 = 4 << 20;
@@ -35,6 +41,8 @@ pub struct Salvaged {
     pub is_end_lost: bool,
     /// The first damaged place of each file.
     pub damage: Vec<Tail>,
+    /// What the state lacks, if it comes from a damaged checkpoint.
+    pub gaps: Option<Gaps>,
     /// The intact entries after `at`, which the member did not know to be committed.
     unconfirmed: Vec<Entry>,
 }
@@ -48,7 +56,7 @@ impl Salvaged {
     pub fn apply_unconfirmed(&mut self) -> Result<u64, RecoveryError> {
         let entries = core::mem::take(&mut self.unconfirmed);
         for entry in &entries {
-            self.at = apply(&mut self.state, entry)?;
+            self.at = apply(&mut self.state, self.gaps.as_mut(), entry)?;
         }
         Ok(entries.len() as u64)
     }
@@ -63,6 +71,52 @@ pub fn salvage(
     slice_keys: usize,
     mut read: impl FnMut(DiskRead) -> Option<Bytes>,
 ) -> Result<Salvaged, RecoveryError> {
+    recover(found, slice_keys, &mut read, None)
+}
+
+/// Salvages the intact parts of the newest checkpoint, and the entries after it, including the unconfirmed
+/// ones, whose number it also returns. None if that checkpoint is intact, or nothing is left of it.
+///
+/// An API whose users may be lost gets authentication with only the user `root`, and this password.
+///
+/// # Errors
+/// If the files were written by a newer version.
+pub fn salvage_partial(
+    found: &[Found],
+    slice_keys: usize,
+    root: &PasswordHash,
+    mut read: impl FnMut(DiskRead) -> Option<Bytes>,
+) -> Result<Option<(Salvaged, u64)>, RecoveryError> {
+    let checkpoints = found.iter().filter_map(|found| match found.file {
+        File::Checkpoint(index) => Some((Index(index), found.file, found.length)),
+        _ => None,
+    });
+    let start = checkpoints.max().and_then(|(index, file, length)| {
+        let mut bytes = Vec::new();
+        for offset in (0..length).step_by(READ_BYTES as usize) {
+            let wanted = DiskRead { file, offset, length: READ_BYTES.min(length - offset) };
+            bytes.extend_from_slice(&read_or_zeros(wanted, &mut read));
+        }
+        partial::load(&bytes.into(), index, slice_keys)
+    });
+    if start.is_none() {
+        return Ok(None);
+    }
+    let mut salvaged = recover(found, slice_keys, &mut read, start)?;
+    let unconfirmed = salvaged.apply_unconfirmed()?;
+    if let Some(gaps) = &salvaged.gaps {
+        partial::lock(&mut salvaged.state, gaps, root);
+    }
+    Ok(Some((salvaged, unconfirmed)))
+}
+
+/// Begins with `partial` if that is given, and else with the newest intact checkpoint.
+fn recover(
+    found: &[Found],
+    slice_keys: usize,
+    mut read: &mut dyn FnMut(DiskRead) -> Option<Bytes>,
+    partial: Option<(Position, State, Gaps)>,
+) -> Result<Salvaged, RecoveryError> {
     let has_mark = found.iter().any(|found| found.file == File::Mark);
     let note = has_mark.then(|| Remembered::decode(&read(Remembered::READ)?)).flatten();
     let read = &mut |wanted| read_or_zeros(wanted, &mut read);
@@ -74,17 +128,21 @@ pub fn salvage(
     let mut newest_first = checkpoints.iter().rev();
     let loaded = newest_first
         .find_map(|file| load(*file, slice_keys, read).map_err(|at| damage.push(at)).ok());
-    let (start, mut state) =
-        loaded.unwrap_or_else(|| (Position::default(), State::new(slice_keys)));
+    let (start, mut state, mut gaps) = match (partial, loaded) {
+        (Some((start, state, gaps)), _) => (start, state, Some(gaps)),
+        (None, Some((start, state))) => (start, state, None),
+        (None, None) => (Position::default(), State::new(slice_keys), None),
+    };
+    let has_header = start.index > Index(0) && (gaps.is_none() || start.term.0 > 0);
 
     let mut applied = Ok(start);
     let scan = Scan::run(found, start, read, &mut |entry| {
-        applied = applied.and_then(|_| apply(&mut state, entry));
+        applied = applied.and_then(|_| apply(&mut state, gaps.as_mut(), entry));
     })?;
     let mut at = applied?;
     let cluster = scan.identity.map(|it| it.cluster).or_else(|| Some(note?.details?.cluster));
     match cluster {
-        Some(cluster) if start.index == Index(0) => state.found_cluster(cluster),
+        Some(cluster) if !has_header => state.found_cluster(cluster),
         Some(cluster) if state.membership().cluster != cluster => {
             return Err(RecoveryError::Foreign(File::Checkpoint(start.index.0)));
         }
@@ -116,13 +174,23 @@ pub fn salvage(
         last,
         is_end_lost: is_cut || scan.has_remains,
         damage,
+        gaps,
         unconfirmed: if is_alone || is_current { scan.held.into() } else { Vec::new() },
     })
 }
 
-fn apply(state: &mut State, entry: &Entry) -> Result<Position, RecoveryError> {
-    state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
-    state.finish_work();
+fn apply(
+    state: &mut State,
+    gaps: Option<&mut Gaps>,
+    entry: &Entry,
+) -> Result<Position, RecoveryError> {
+    let is_skipped = gaps.is_some_and(|gaps| {
+        Command::decode(entry.payload.clone()).is_ok_and(|it| !gaps.admits(&it.body, state))
+    });
+    if !is_skipped {
+        state.apply(entry).map_err(|_| RecoveryError::UnknownCommand(entry.index))?;
+        state.finish_work();
+    }
     Ok(Position { term: entry.term, index: entry.index })
 }
 

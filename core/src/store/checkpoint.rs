@@ -14,7 +14,9 @@
 //! **The invariant**: what is written can be read. A chunk's size is looked at behind every item,
 //! so that it exceeds what is wanted by one item at most; `limits` says how large that may be.
 
+mod chunk_search;
 mod loading;
+pub(crate) mod partial;
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;

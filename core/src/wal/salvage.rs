@@ -163,7 +163,8 @@ impl Scan {
             let (term, index) = (self.released.term, self.released.index);
             let end = self.held.back().map_or(index, |last| last.index);
             if entry.index == index {
-                self.is_astray = entry.term != term;
+                // The term of a checkpoint without its header is not known.
+                self.is_astray = entry.term != term && term.0 != 0;
             } else if entry.index.0.checked_sub(1) == Some(end.0) && !self.is_astray {
                 self.held.push_back(entry);
             }

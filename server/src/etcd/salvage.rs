@@ -4,18 +4,26 @@ use std::io::Write;
 use std::path::Path;
 
 use quorra_core::limits::SLICE_KEYS;
-use quorra_core::raft::Index;
-use quorra_core::salvage::{self, Salvaged};
+use quorra_core::raft::{Index, Position};
+use quorra_core::salvage::{self, Gaps, Salvaged};
+use quorra_core::store::v2::auth::PasswordHash;
+use quorra_core::store::v3::Interval;
 
 use super::export::write_snapshot;
 use crate::data_dir::SetAside;
 use crate::inspection::{self, Inspected};
+
+/// The length of a generated password, and the cost of its hash.
+const PASSWORD_LENGTH: usize = 24;
+const BCRYPT_COST: u32 = 10;
 
 /// One set of files, and what it yields.
 struct Candidate {
     files: SetAside,
     salvaged: Salvaged,
     unconfirmed_entries: u64,
+    /// The password of `root` in an API whose users are lost.
+    password: String,
 }
 
 /// Writes a snapshot of the newest intact state, and returns the lines that say what it lacks.
@@ -58,13 +66,13 @@ pub fn salvage(
             (last, is_end_lost) = (candidate.salvaged.last, candidate.salvaged.is_end_lost);
         }
         notes.extend(candidate.damage());
-        if best.as_ref().is_none_or(|best| best.salvaged.at <= candidate.salvaged.at) {
+        if best.as_ref().is_none_or(|best| best.rank() <= candidate.rank()) {
             best = Some(candidate);
         }
     }
-    let Some(best) = best.filter(|it| !it.salvaged.state.membership().members.is_empty()) else {
+    let Some(best) = best.filter(|it| has_data(&it.salvaged)) else {
         notes.push(format!(
-            "Nothing can be salvaged from {}: it has neither an intact snapshot nor the beginning \
+            "Nothing can be salvaged from {}: it has neither a part of a snapshot nor the beginning \
              of the WAL. Try another member's data directory, or restore a backup",
             root.display()
         ));
@@ -82,10 +90,32 @@ impl Candidate {
         let failed = |error| format!("{}: {error}", files.directory.display());
         let mut salvaged = salvage::salvage(&files.found()?, SLICE_KEYS, |read| files.read(read))
             .map_err(failed)?;
-        let voters = salvaged.state.configuration().voters;
-        let is_sole_voter = salvaged.member.is_some_and(|own| voters == [own].into());
-        let applied = salvaged.apply_unconfirmed().map_err(failed)?;
-        Ok(Self { files, salvaged, unconfirmed_entries: if is_sole_voter { 0 } else { applied } })
+        let is_sole_voter = |salvaged: &Salvaged| {
+            salvaged.member.is_some_and(|own| salvaged.state.configuration().voters == [own].into())
+        };
+        let mut is_confirmed = is_sole_voter(&salvaged);
+        let mut applied = salvaged.apply_unconfirmed().map_err(failed)?;
+        let mut password = String::new();
+        if !has_data(&salvaged) && !salvaged.damage.is_empty() {
+            password = crate::entropy::random_hex(PASSWORD_LENGTH).map_err(|it| it.to_string())?;
+            let hash =
+                bcrypt::hash_with_result(&password, BCRYPT_COST).map_err(|it| it.to_string())?;
+            let hash = PasswordHash(hash.format_for_version(bcrypt::Version::TwoA));
+            let partial = salvage::salvage_partial(&files.found()?, SLICE_KEYS, &hash, |read| {
+                files.read(read)
+            });
+            if let Some(partial) = partial.map_err(failed)? {
+                (salvaged, applied) = partial;
+                is_confirmed = is_sole_voter(&salvaged);
+            }
+        }
+        let unconfirmed_entries = if is_confirmed { 0 } else { applied };
+        Ok(Self { files, salvaged, unconfirmed_entries, password })
+    }
+
+    /// The newest state wins, and then a complete one.
+    fn rank(&self) -> (Position, bool) {
+        (self.salvaged.at, self.salvaged.gaps.is_none())
     }
 
     fn damage(&self) -> impl Iterator<Item = String> {
@@ -116,13 +146,71 @@ impl Candidate {
             (true, false) => format!("Missing: {known}."),
             (true, true) => format!("Missing: {known}, and any later ones: the WAL's end is lost."),
             (false, true) => format!("Missing: any entries after {index}: the WAL's end is lost."),
+            (false, false) if self.salvaged.gaps.is_some() => {
+                "The WAL after the snapshot is complete.".into()
+            }
             (false, false) => "Missing: nothing that these files are known to have held.".into(),
         });
-        if state.membership().members.len() > 1 {
+        if let Some(gaps) = &self.salvaged.gaps {
+            lines.extend(describe_gaps(gaps, &self.password));
+        } else if state.membership().members.len() > 1 {
             let advice = "Another member may have more. Salvage each, and restore the snapshot \
                           with the highest term, and then the highest Raft index.";
             lines.push(advice.into());
         }
         lines
     }
+}
+
+fn has_data(salvaged: &Salvaged) -> bool {
+    salvaged.gaps.is_some() || !salvaged.state.membership().members.is_empty()
+}
+
+fn describe_keys(keys: &Interval) -> String {
+    let quoted = |key: &[u8]| format!("\"{}\"", key.escape_ascii());
+    match keys {
+        Interval::Key(key) => format!("the v3 key {}", quoted(key)),
+        Interval::From(start) => format!("the v3 keys from {} to the end", quoted(start)),
+        Interval::Between(start, end) => {
+            format!("the v3 keys from {} up to, but not including, {}", quoted(start), quoted(end))
+        }
+    }
+}
+
+fn describe_gaps(gaps: &Gaps, password: &str) -> Vec<String> {
+    let partial = "Warning: only the intact parts of the snapshot file were used, without older \
+                   revisions. Prefer a backup, or a complete state of another member.";
+    let mut lines = vec![partial.to_owned()];
+    let missing = gaps.missing.iter().map(describe_keys);
+    lines.extend(missing.map(|keys| format!("Missing: {keys}, unless put after the snapshot.")));
+    if gaps.skipped > 0 {
+        lines.push(format!("Missing: later writes that depend on lost data ({}).", gaps.skipped));
+    }
+    let outdated = gaps.outdated.iter().cloned().map(Interval::Key);
+    let outdated = outdated.chain(gaps.outdated_ranges.iter().cloned());
+    lines.extend(outdated.map(|keys| format!("May be outdated: {}.", describe_keys(&keys))));
+    lines.extend(gaps.exact_until.map(|last| {
+        format!(
+            "Revisions after {last} may be lower than they were. Use \"quorractl restore\", which \
+             raises the revision."
+        )
+    }));
+    if gaps.lacks_leases {
+        let ttl = Gaps::LEASE_TTL;
+        lines
+            .push(format!("Missing: perhaps leases. A lost lease with keys has a TTL of {ttl} s."));
+    }
+    if gaps.lacks_v2_keys {
+        let which = if gaps.lacks_v2_users { "any" } else { "some" };
+        lines.push(format!("Missing: {which} v2 keys that the snapshot had."));
+    }
+    let apis = [("v3", gaps.lacks_v3_users), ("v2", gaps.lacks_v2_users)];
+    lines.extend(apis.iter().filter(|(_, is_lost)| *is_lost).map(|(api, _)| {
+        format!(
+            "Missing: any {api} users and roles, so writes that they had denied may have been \
+             applied. The export has {api} authentication enabled. To add users or disable it, log \
+             in with --user root:{password}"
+        )
+    }));
+    lines
 }

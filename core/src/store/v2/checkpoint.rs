@@ -185,6 +185,20 @@ impl Loader {
         Ok(())
     }
 
+    /// Whether all users and roles were read: something has followed them, or nothing ever changed.
+    pub(in crate::store) fn has_all_users(&self) -> bool {
+        self.tree.is_some() && (self.last_slot.is_some() || self.index == 0)
+    }
+
+    /// The store without its past events, although items may be missing.
+    pub(in crate::store) fn finish_partial(self) -> Result<Store, DecodeError> {
+        let mut history = History::default();
+        if self.index > 0 {
+            history.load(self.index, None);
+        }
+        Self { history, last_slot: Some(self.index), ..self }.finish()
+    }
+
     /// The store.
     ///
     /// # Errors

@@ -46,6 +46,7 @@ mod decision;
 mod difference;
 mod estimate;
 mod evaluation;
+pub(super) mod fragment;
 mod hashed;
 mod hashing;
 mod history;
