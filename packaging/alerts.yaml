@@ -119,6 +119,29 @@ groups:
           summary: "Parts of the backup of {{ $labels.job }} are damaged, missing or unreadable."
           description: Run "quorractl doctor" and "quorractl backup verify".
 
+      - alert: QuorraImportSwitchStuck
+        expr: max by (job) (quorra_import_switching) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The import of {{ $labels.job }} may have fenced etcd, and has not switched."
+          description: Neither cluster may be accepting writes. Run "quorractl import status".
+
+      - alert: QuorraImportFenceUnverified
+        expr: max by (job) (quorra_import_fence_unverified) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot check the fence of the etcd that it has imported."
+          description: Run "quorractl import status". If etcd is stopped for good, end the watch.
+
+      - alert: QuorraImportWritesSlipped
+        expr: max by (job) (quorra_import_slipped_revisions) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd has accepted writes since {{ $labels.job }} imported it."
+          description: Run "quorractl import status", which lists the keys.
+
       - alert: QuorraAuditRecordsDropped
         expr: increase(quorra_audit_dropped_total[10m]) > 0
         labels: {severity: warning}

@@ -36,6 +36,9 @@ tests:
       - {series: 'quorra_damaged_files{job="q", instance="b"}', values: 3x70}
       - {series: 'quorra_backup_expected{job="q", instance="b"}', values: 1x70}
       - {series: 'quorra_backup_can_take_over{job="q", instance="b"}', values: 0x70}
+      - {series: 'quorra_import_switching{job="q", instance="b"}', values: 1x70}
+      - {series: 'quorra_import_fence_unverified{job="q", instance="b"}', values: 1x70}
+      - {series: 'quorra_import_slipped_revisions{job="q", instance="b"}', values: 1x70}
       - {series: 'quorra_backup_damaged{job="q", instance="b"}', values: 1x70}
       - {series: 'quorra_audit_dropped_total{job="q", instance="b"}', values: 0+1x70}
       - {series: 'quorra_certificate_expiry_timestamp_seconds{job="q", instance="a"}', values: 0x70}
@@ -54,6 +57,9 @@ tests:
           - {labels: '{alertname="QuorraMixedVersions"}', value: 1}
           - {labels: '{alertname="QuorraSelfRepair", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraBackupMemberUnable", instance="b"}', value: 1}
+          - {labels: '{alertname="QuorraImportSwitchStuck"}', value: 1}
+          - {labels: '{alertname="QuorraImportFenceUnverified"}', value: 1}
+          - {labels: '{alertname="QuorraImportWritesSlipped"}', value: 1}
           - {labels: '{alertname="QuorraBackupDamaged"}', value: 1}
           - {labels: '{alertname="QuorraCertificateExpiring", instance="b"}', value: 1}
           - {labels: '{alertname="QuorraMemberRestarting", instance="b"}', value: 1}

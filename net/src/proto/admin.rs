@@ -153,5 +153,9 @@ messages! {
         19 leases_suspended: bool,
         /// The source also has a CORRUPT alarm that is not this import's.
         20 other_fence: bool,
+        /// Every member of the source refuses connections.
+        21 source_stopped: bool,
+        /// While the source is watched, the longest TTL of the imported leases that have keys: 0 if there are none, absent if unknown.
+        22 longest_lease_ttl: Option<u64>,
     }
 }

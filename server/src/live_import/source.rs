@@ -1,7 +1,8 @@
 //! The calls, downloads and clock that the driver of an import uses.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -128,6 +129,18 @@ impl Environment for Client {
         if let Err(error) = std::fs::remove_file(&path) {
             log::warn!("cannot delete {}, which is no longer needed: {error}", path.display());
         }
+    }
+
+    async fn refuses_connections(&self) -> bool {
+        let endpoints = self.failover.endpoints.clone();
+        let is_closed = |address: &SocketAddr| {
+            let opened = TcpStream::connect_timeout(address, PROBE_TIMEOUT);
+            opened.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        };
+        let refuses = move |endpoint: &Endpoint| {
+            endpoint.url.resolve().is_ok_and(|all| !all.is_empty() && all.iter().all(is_closed))
+        };
+        spawn_blocking(move || endpoints.iter().all(refuses)).await.unwrap_or(false)
     }
 
     async fn watchers(&self, limit: Duration) -> Option<u64> {

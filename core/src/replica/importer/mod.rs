@@ -73,6 +73,8 @@ impl ImportReport {
 pub struct ImportInspection {
     /// Some keys at the report's revision.
     pub sample: Vec<Witness>,
+    /// The sum of [`content_hash`](crate::store::v3::Pair::content_hash) over all keys.
+    pub keys_hash: u64,
     /// The users and roles.
     pub users: Users,
     /// The last applied entry.
@@ -167,6 +169,14 @@ impl Replica {
     #[must_use]
     pub fn is_importing(&self) -> bool {
         self.state().is_importing() || self.awaits_import()
+    }
+
+    /// Whether this member has `--import-from`, but its finished import has no watch, as after a restore.
+    #[must_use]
+    pub fn has_lost_import_watch(&self) -> bool {
+        self.importer.as_ref().is_some_and(|importer| importer.has_driver)
+            && self.state().live_import().is_some_and(|import| import.phase == Phase::Finished)
+            && self.state().source_watch().is_none()
     }
 
     /// Why an import keeps this member from serving linearizable reads, if it does.
@@ -294,6 +304,7 @@ impl Replica {
         let (id, steps) = (self.jobs.next_id(), progress.steps);
         let inspect = || ImportInspection {
             sample: state.import_sample(),
+            keys_hash: state.v3().keys_hash(),
             users: Users::of(state.v3_auth()),
             applied: self.machine.applied().index,
             checkpoint,

@@ -63,6 +63,15 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// The value of [`Self::unverified`] for a source that has stopped. It is stored, so it must not change.
+    pub const SOURCE_STOPPED: &str = "every member of the source refuses connections";
+
+    /// Whether nothing listens at any member's address. A source that is only unreachable may be running.
+    #[must_use]
+    pub fn is_source_stopped(&self) -> bool {
+        self.unverified == Self::SOURCE_STOPPED
+    }
+
     /// Whether a cluster with this revision, and with this Raft index after it, cannot have the source's
     /// log. Every revision takes an entry, and a restore keeps or raises the revision but begins a new log.
     #[must_use]
@@ -159,6 +168,15 @@ impl State {
         self.watches_source()
             && !self.is_importing()
             && self.source_watch().is_some_and(|watch| watch.contact != Contact::Lost)
+    }
+
+    /// The longest TTL of the imported leases that have keys, in seconds, or zero if there is none. None if
+    /// the cluster has more than `limit` leases.
+    #[must_use]
+    pub fn longest_imported_ttl(&self, limit: usize) -> Option<u64> {
+        let v3 = Some(self.v3()).filter(|v3| v3.leases_len() <= limit)?;
+        let used = v3.leases(None).filter(|(id, _)| v3.attached_from(*id, &[]).is_some());
+        Some(used.filter_map(|(id, _)| self.imported_lease_ttl(id)).max().unwrap_or(0))
     }
 
     /// The TTL of a lease that was not granted in this cluster.

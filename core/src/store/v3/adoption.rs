@@ -54,6 +54,13 @@ impl Pair {
         self.key.len() + self.value.len() + 64
     }
 
+    /// What it adds to the hash of all live keys.
+    #[must_use]
+    pub fn content_hash(&self) -> u64 {
+        let Self { key, value, create_revision, mod_revision, version, lease, .. } = self;
+        Record::new(*create_revision, *mod_revision, *version, *lease, key, value).hash()
+    }
+
     fn fields(&self) -> Result<Fields<'_>, &'static str> {
         let Self { key, value, create_revision, mod_revision, version, lease, .. } = self;
         if key.is_empty() || *version < 1 || !(1..=*mod_revision).contains(create_revision) {
@@ -67,6 +74,11 @@ impl Store {
     /// Whether nothing reads the history in slices, so that its past may be changed.
     pub(in crate::store) fn is_at_rest(&self) -> bool {
         !(self.is_written_down || self.has_work() || self.is_compacting())
+    }
+
+    /// The sum of [`Pair::content_hash`] over the live keys. An import leaves no removal pending.
+    pub(crate) fn keys_hash(&self) -> u64 {
+        self.content.live_hash
     }
 
     /// An empty store that was compacted at its revision, unless that is 1.

@@ -1,9 +1,11 @@
 //! Continuous backup and a live import.
 
+use quorra_core::store::live_import::Phase;
 use quorra_core::time::WallTime;
 
 use super::families::Families;
 use crate::api::View;
+use crate::api::v3::unverified_fence;
 
 pub(super) fn put(families: &mut Families, view: View<'_>) {
     let status = view.replica.backups().map(|(_, status)| status.clone()).unwrap_or_default();
@@ -26,6 +28,25 @@ pub(super) fn put(families: &mut Families, view: View<'_>) {
     put_cluster_backup(families, view);
     let help = "1 while writes are rejected because a live import is not finished, else 0.";
     families.gauge("quorra_importing", help, view.replica.is_importing().into());
+    put_fence(families, view);
+}
+
+fn put_fence(families: &mut Families, view: View<'_>) {
+    let state = view.replica.state();
+    let help = "1 while an import may have fenced its source and has not switched, so that neither \
+                accepts writes, else 0.";
+    let phase = state.live_import().map(|import| import.phase);
+    let is_switching = matches!(phase, Some(Phase::Finishing | Phase::Releasing));
+    families.gauge("quorra_import_switching", help, is_switching.into());
+    let help =
+        "1 if the source of an import should be watched, but its fence cannot be checked, else 0.";
+    let is_due = state.watches_source() || view.replica.has_lost_import_watch();
+    let is_unverified = is_due && !unverified_fence(view).is_empty();
+    families.gauge("quorra_import_fence_unverified", help, is_unverified.into());
+    let help = "The revisions that the watched source of an import has made since the switch.";
+    let watch = state.source_watch().filter(|_| state.watches_source());
+    let slipped = watch.map_or(0, |watch| watch.observed.slipped_revisions);
+    families.gauge("quorra_import_slipped_revisions", help, slipped as f64);
 }
 
 /// What every member knows about the backup.
@@ -46,6 +67,8 @@ fn put_cluster_backup(families: &mut Families, view: View<'_>) {
     let help = "1 if kept pieces are damaged or missing, or cannot be verified, else 0.";
     let is_damaged = !progress.losses.is_empty() || progress.check_failure.is_some();
     families.gauge("quorra_backup_damaged", help, is_damaged.into());
+    let help = "1 if retention could not delete some files in its last run, else 0.";
+    families.gauge("quorra_backup_prune_failing", help, progress.prune_failure.is_some().into());
 }
 
 fn seconds(time: Option<WallTime>) -> f64 {

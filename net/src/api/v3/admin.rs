@@ -11,6 +11,9 @@ use crate::api::View;
 use crate::grpc::{Code, Status};
 use crate::proto::admin::{ImportRequest, ImportResponse};
 
+/// With more leases, a status does not look for the longest TTL.
+const SCANNED_LEASES_MAX: usize = 10_000;
+
 pub(super) const METHODS: &[Method] = &[
     changes("Backup", &Unary(super::backup::backup)).at(&["/quorra/backup"]),
     changes("Import", &Unary(import)).at(&["/quorra/import"]),
@@ -70,7 +73,7 @@ fn check_no_renewals(view: View<'_>) -> Result<(), Status> {
 }
 
 /// Why the fence of an import that is over is not known to be as it should. Empty if it is.
-fn unverified(view: View<'_>) -> String {
+pub(in crate::api) fn unverified(view: View<'_>) -> String {
     let state = view.replica.state();
     let is_open =
         |phase, attempts| phase == Phase::Finished || phase == Phase::Aborted && attempts > 0;
@@ -119,6 +122,11 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     warnings.retain(|warning| !warning.is_empty());
     ImportResponse {
         id: watch.id,
+        source_stopped: state.watches_source() && seen.is_source_stopped(),
+        longest_lease_ttl: state
+            .watches_source()
+            .then(|| state.longest_imported_ttl(SCANNED_LEASES_MAX))
+            .flatten(),
         watching: state.watches_source(),
         unverified,
         slipped_revisions: seen.slipped_revisions,

@@ -37,6 +37,7 @@ mod unary;
 mod upgrade;
 mod watch;
 
+pub(super) use admin::unverified as unverified_fence;
 pub(crate) use errors::rejects_credentials;
 pub(super) use format::Format;
 pub(crate) use insight::{Top, series_for_peer};

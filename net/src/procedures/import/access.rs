@@ -7,7 +7,7 @@ use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
 use super::concurrency::within;
-use super::{CallError, Connection, Environment, Source};
+use super::{CallError, Connection, Environment, Source, Stop};
 
 /// The least time between two downloads.
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub(super) struct Access<'a, E: Environment> {
     download_due: &'a mut Instant,
 }
 
-fn failed(error: &CallError) -> String {
+fn failed(error: &CallError) -> Stop {
     error.describe("download the source's snapshot")
 }
 
@@ -58,7 +58,7 @@ impl<'a, E: Environment> Access<'a, E> {
     }
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
-    pub(super) async fn follow(&mut self) -> Result<Option<Users>, String> {
+    pub(super) async fn follow(&mut self) -> Result<Option<Users>, Stop> {
         let env = self.source.env();
         let downloaded = self.take_download().await;
         let is_recent = |at| env.now() < at + LISTING_INTERVAL;
@@ -85,9 +85,11 @@ impl<'a, E: Environment> Access<'a, E> {
         Ok(self.replace(users))
     }
 
-    async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, String> {
+    async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, Stop> {
         let listing = self.source.listing(is_enabled).await?;
-        users.following(&listing).map_err(|rule| format!("cannot copy the source's users: {rule}"))
+        users
+            .following(&listing)
+            .map_err(|rule| format!("cannot copy the source's users: {rule}").into())
     }
 
     async fn take_download(&mut self) -> Option<Users> {
@@ -95,13 +97,13 @@ impl<'a, E: Environment> Access<'a, E> {
         let outcome = within(env, Duration::ZERO, download).await?;
         let due = env.now() + env.now().since(*began).saturating_mul(PAUSE_FACTOR);
         (self.download, *self.download_due) = (None, due.max(*self.download_due));
-        outcome.inspect_err(|error| env.log(true, &failed(error))).ok()
+        outcome.inspect_err(|error| env.log(true, &failed(error).into_reason())).ok()
     }
 
     /// Reads everything, passwords included. Returns the users if they have changed.
     ///
     /// Before the fence this only spares the download behind it, which etcd 3.4 always needs.
-    pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, String> {
+    pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, Stop> {
         self.download = None;
         let (is_enabled, revision) = self.source.auth_status().await?;
         if revision.is_none() && !is_fenced {

@@ -27,7 +27,7 @@ pub(super) struct Changes<'a, E: Environment> {
 }
 
 impl<'a, E: Environment> Changes<'a, E> {
-    pub(super) async fn open(source: &'a Source<'a, E>, start: i64) -> Result<Self, String> {
+    pub(super) async fn open(source: &'a Source<'a, E>, start: i64) -> Result<Self, Stop> {
         let events = source.watch(Bytes::from_static(&[0]), start).await?;
         let (pending, fragments) = Default::default();
         Ok(Self { start, source_revision: start - 1, source, events, pending, fragments })

@@ -17,11 +17,13 @@ pub(super) struct Link<'a, E, M> {
     /// The job that has not been answered yet.
     job: Option<JobId>,
     report: Option<Box<ImportReport>>,
+    /// Whether `--import-from` was last seen to name every member of the source. It outlives a session.
+    pub(super) names_all_members: bool,
 }
 
 impl<'a, E: Environment, M: Member> Link<'a, E, M> {
     pub(super) fn new(env: &'a E, member: M) -> Self {
-        Self { env, member, job: None, report: None }
+        Self { env, member, job: None, report: None, names_all_members: false }
     }
 
     /// Waits until the member wants an answer. False if the member has stopped.

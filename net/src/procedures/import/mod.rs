@@ -6,6 +6,8 @@
 //! | module | job |
 //! | --- | --- |
 //! | `session` | loads, follows and finishes |
+//! | `comparison` | compares the copy with the source |
+//! | `endpoints` | compares `--import-from` with the members' client URLs |
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
 //! | `access` | makes users and roles follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
@@ -26,7 +28,9 @@
 
 mod access;
 mod changes;
+mod comparison;
 mod concurrency;
+mod endpoints;
 mod link;
 mod old_copy;
 mod session;
@@ -71,6 +75,11 @@ pub trait Environment {
     fn discard_copy(&self, revision: i64);
     /// The number of watchers on all endpoints. None unless they all report it within `limit`.
     fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
+
+    /// Whether every endpoint refuses connections, so that nothing listens there. Silence does not count.
+    fn refuses_connections(&self) -> impl Future<Output = bool> {
+        async { false }
+    }
 }
 
 /// One endpoint of the source. After its first successful call it never connects again, so the process
@@ -133,8 +142,19 @@ enum Stop {
     Interrupted,
     /// The source cannot be used at the moment.
     Failed(String),
+    /// The source has rejected the import's user.
+    Denied(String),
     /// The copy has to be loaded again.
     Outdated(String),
+}
+
+impl Stop {
+    fn into_reason(self) -> String {
+        match self {
+            Self::Interrupted => "the leader or the phase has changed".into(),
+            Self::Failed(reason) | Self::Denied(reason) | Self::Outdated(reason) => reason,
+        }
+    }
 }
 
 impl From<String> for Stop {

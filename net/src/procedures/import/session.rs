@@ -15,10 +15,11 @@ use quorra_core::time::{Duration, Instant};
 
 use super::access::Access;
 use super::changes::Changes;
+use super::comparison::{Comparisons, Fingerprint};
 use super::concurrency::{both, race};
+use super::endpoints::Endpoints;
 use super::link::Link;
 use super::old_copy;
-use super::source::GIVE_PASSWORD;
 use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
 
 /// How long the source's events are awaited before the phase is looked at again.
@@ -38,16 +39,18 @@ pub(super) async fn run<E: Environment, M: Member>(
     link: &mut Link<'_, E, M>,
     passwords_due: &mut Instant,
 ) -> Result<(), Stop> {
-    let (reason, is_outdated) = match attempt(env, link, passwords_due).await {
+    let stop = match attempt(env, link, passwords_due).await {
         outcome @ (Ok(()) | Err(Stop::Interrupted)) => return outcome,
-        Err(Stop::Failed(reason)) => (reason, false),
-        Err(Stop::Outdated(reason)) => (reason, true),
+        Err(stop) => stop,
     };
+    let (is_denied, is_outdated) =
+        (matches!(stop, Stop::Denied(_)), matches!(stop, Stop::Outdated(_)));
+    let reason = stop.into_reason();
     if link.report().progress.problem != reason {
         env.log(true, &format!("the import has failed, and is retried: {reason}"));
     }
     // Authentication was enabled, or the password was changed. Others may have lost their access too.
-    if reason.ends_with(GIVE_PASSWORD) {
+    if is_denied {
         link.record(|seen| seen.are_users_unknown = true).await?;
     }
     match link.phase() {
@@ -66,7 +69,7 @@ async fn attempt<E: Environment, M: Member>(
     link: &mut Link<'_, E, M>,
     passwords_due: &mut Instant,
 ) -> Result<(), Stop> {
-    let source = Source::connect(env, Some(link.report())).await?;
+    let source = Source::open(env, Some(link.report())).await?;
     let fences = link.report().fences();
     if link.phase() == Phase::Releasing {
         source.release(fences.current()).await?;
@@ -79,9 +82,17 @@ async fn attempt<E: Environment, M: Member>(
         && report.progress.phase != Phase::Finishing;
     let session = async {
         let access = Access::new(&source, link.inspect().await?.users, passwords_due);
-        Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
-            .run()
-            .await
+        Session {
+            env,
+            source: &source,
+            link,
+            access,
+            leases: BTreeMap::new(),
+            is_proven: false,
+            differs: false,
+        }
+        .run()
+        .await
     };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
@@ -110,6 +121,8 @@ struct Session<'a, 'l, E: Environment, M> {
     leases: BTreeMap<LeaseId, u64>,
     /// Whether this connection's source was compared with the copy at its very revision, or has given it.
     is_proven: bool,
+    /// A comparison has found that the source has other keys than the copy.
+    differs: bool,
 }
 
 fn damaged(error: impl Display) -> Stop {
@@ -161,8 +174,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             self.link.record(|seen| seen.is_replaced = true).await?;
             return Err(gone_back(revision, self.link.report()));
         }
-        let is_replaced =
-            seen.is_replaced || seen.rules_out(revision, self.source.status().await?.raft_index);
+        let is_replaced = seen.is_replaced
+            || seen.rules_out(revision, self.source.read_status().await?.raft_index);
         let (lineage, is_exact) = self.source.lineage(copied, &sample).await?;
         self.is_proven |= is_exact || sample.is_empty();
         // An older backup also has the old keys. Only the newest changes show that it lacks nothing.
@@ -182,7 +195,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// Records how long the source's log is, by which a restored source is recognized.
     async fn record_position(&mut self) -> Result<(), Stop> {
         let position =
-            (self.source.status().await?.raft_index, self.source.header().await?.revision);
+            (self.source.read_status().await?.raft_index, self.source.header().await?.revision);
         self.link.record(|seen| (seen.raft_index, seen.revision) = position).await
     }
 
@@ -191,14 +204,19 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
         // In the phase `Loading`, a complete copy is one whose hash differed from the source's.
-        let is_continued = self.is_proven && self.link.phase() == Phase::Following;
+        let differs = std::mem::take(&mut self.differs);
+        let is_continued = self.is_proven && !differs && self.link.phase() == Phase::Following;
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
+        let mut warnings = vec![connection.left_behind()];
+        warnings
+            .extend(Endpoints::of(source).await?.warning().inspect(|it| self.env.log(true, it)));
+        warnings.retain(|warning| !warning.is_empty());
         let origin = Origin {
             endpoints: self.env.endpoints().join(","),
             cluster: header.cluster_id,
-            warning: connection.left_behind(),
+            warning: warnings.join(". Also, "),
         };
         let changes = Changes::open(source, header.revision + 1).await?;
         let snapshot = connection.snapshot().await;
@@ -246,7 +264,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         self.env.log(false, "the import has loaded the snapshot, and follows the source");
         match changes.start > feed.revision + 1 {
-            true => Ok(Changes::open(source, feed.revision + 1).await?),
+            true => Changes::open(source, feed.revision + 1).await,
             false => Ok(changes),
         }
     }
@@ -389,7 +407,13 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn follow(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
         let (mut check_due, mut leases_due) = (self.env.now(), self.env.now());
         let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
+        let mut comparisons = Comparisons::new(self.source);
         while self.link.phase() == Phase::Following {
+            if let Some(difference) = comparisons.advance(self.link).await? {
+                self.env.log(true, &format!("the import differs from its source: {difference}"));
+                self.differs = true;
+                return Err(Stop::Outdated(difference));
+            }
             if self.env.now() >= check_due {
                 self.copy_compaction(changes).await?;
                 let users = self.access.follow().await?;
@@ -424,6 +448,10 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     }
 
     async fn finish(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        // A difference that is found now costs the source's clients nothing.
+        self.copy_compaction(changes).await?;
+        Fingerprint::of(self.link).await?.check(self.source).await?;
+        self.link.names_all_members = Endpoints::of(self.source).await?.name_all_members();
         let users = self.access.complete(false).await?;
         self.copy_users(users, changes).await?;
         // An ID may have been granted again with another TTL.
@@ -451,7 +479,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         self.check_fence(fences, revision).await?;
         self.copy(changes, Duration::ZERO).await?;
-        self.env.log(false, "the import has the same HashKV as the source");
+        self.env.log(false, "the import has the same data as the source");
         let pause_millis =
             u64::try_from(self.env.now().since(fenced).as_millis()).unwrap_or(u64::MAX);
         self.link.step(Step::Switch { pause_millis }).await
@@ -479,7 +507,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let copying = async {
             self.copy_until(changes, revision).await?;
             self.copy_leases().await?;
-            self.hash().await
+            Fingerprint::of(self.link).await
         };
         // An error of the source must not interrupt a turn with the member.
         let (theirs, own) = both(async { Ok(source.hash().await) }, copying).await?;
@@ -487,26 +515,20 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let own = match theirs.compact_revision > self.link.report().compact_revision {
             true => {
                 self.compact(theirs.compact_revision).await?;
-                self.hash().await?
+                Fingerprint::of(self.link).await?
             }
             false => own,
         };
-        let theirs =
-            (theirs.hash, theirs.header.unwrap_or_default().revision, theirs.compact_revision);
-        if theirs.1 != revision || own.1 != revision {
+        if theirs.header.unwrap_or_default().revision != revision
+            || own.history.revision != revision
+        {
             return Err(Stop::Failed("the source accepts writes although it was fenced".into()));
         }
-        match own == theirs {
+        let is_same = (theirs.hash, theirs.compact_revision)
+            == (own.history.hash, own.history.compact_revision);
+        match is_same || own.check_keys(source).await? {
             true => Ok(revision),
-            false => Err(Stop::Outdated(format!(
-                "HashKV differs: (hash, revision, compacted revision) is {theirs:?} at the source, and {own:?} here"
-            ))),
+            false => Err(Stop::Failed("the source was compacted although it was fenced".into())),
         }
-    }
-
-    async fn hash(&mut self) -> Result<(u32, i64, i64), Stop> {
-        self.link.exchange(ImportNext::Hash).await?;
-        let hashed = self.link.report().hash.ok_or(Stop::Interrupted)?;
-        Ok((hashed.hash, hashed.revision, hashed.compact_revision))
     }
 }

@@ -11,7 +11,7 @@ use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
 use super::concurrency::{all, next, within};
-use super::{CallError, Connection, Environment, Events, TIMEOUT};
+use super::{CallError, Connection, Environment, Events, Stop, TIMEOUT};
 use crate::grpc::Code;
 use crate::proto::admin::{ImportRequest, ImportResponse};
 use crate::proto::*;
@@ -20,10 +20,9 @@ use crate::proto::*;
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
-const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
+pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 const COMPACTED: &str = "required revision has been compacted";
-/// Ends the text of each failure in which the source has rejected the import's user.
-pub(super) const GIVE_PASSWORD: &str =
+const GIVE_PASSWORD: &str =
     "Give the password of a user with the role root in --import-password-file";
 /// Parts of an error's text, and what to do about it.
 const ADVICE: [(&[&str], &str); 5] = [
@@ -51,11 +50,19 @@ const ADVICE: [(&[&str], &str); 5] = [
 
 impl CallError {
     /// The error of a call that was made in order to do this, with advice if there is some.
-    pub(super) fn describe(&self, doing: &str) -> String {
+    pub(super) fn describe(&self, doing: &str) -> Stop {
         let reason = &self.text;
-        match ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| reason.contains(sign))) {
+        let advice =
+            ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| reason.contains(sign)));
+        let text = match advice {
             Some((_, advice)) => format!("cannot {doing}: {reason}. {advice}"),
             None => format!("cannot {doing}: {reason}"),
+        };
+        // etcd reports a missing user and a wrong password as invalid arguments. The import's requests
+        // have no other argument that could be invalid.
+        match self.code {
+            Some(Code::PermissionDenied | Code::InvalidArgument) => Stop::Denied(text),
+            _ => Stop::Failed(text),
         }
     }
 
@@ -92,6 +99,10 @@ impl<'a, E: Environment> Source<'a, E> {
     /// # Errors
     /// Why the last endpoint could not be used.
     pub async fn connect(env: &'a E, report: Option<&ImportReport>) -> Result<Self, String> {
+        Self::open(env, report).await.map_err(Stop::into_reason)
+    }
+
+    pub(super) async fn open(env: &'a E, report: Option<&ImportReport>) -> Result<Self, Stop> {
         let attempt = async |index: usize| {
             if index > 0 {
                 env.sleep(HEAD_START * u32::try_from(index.min(5)).unwrap_or_default()).await;
@@ -103,14 +114,16 @@ impl<'a, E: Environment> Source<'a, E> {
                 Some(report) => source.identify(report).await?,
                 None => source.header().await?,
             };
-            Ok::<_, String>(source)
+            Ok::<_, Stop>(source)
         };
         let indexes = 0..env.endpoints().len();
         let mut attempts = Vec::from_iter(indexes.map(|index| (index, Box::pin(attempt(index)))));
-        let mut failure = String::new();
+        let mut failure = Stop::Failed("--import-from has no endpoint".into());
         while let Some((_, outcome)) = next(&mut attempts).await {
             match outcome {
                 Ok(source) => return Ok(source),
+                // A member that is down must not hide that another one has rejected the user.
+                Err(_) if matches!(failure, Stop::Denied(_)) => {}
                 Err(reason) => failure = reason,
             }
         }
@@ -143,24 +156,24 @@ impl<'a, E: Environment> Source<'a, E> {
         doing: &str,
         method: &str,
         request: &impl Message,
-    ) -> Result<A, String> {
+    ) -> Result<A, Stop> {
         self.ask(method, request).await.map_err(|error| error.describe(doing))
     }
 
-    fn check_cluster(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, String> {
+    fn check_cluster(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, Stop> {
         let (header, expected) = (header.unwrap_or_default(), self.cluster);
         if header.cluster_id != expected && expected != 0 {
             return Err(format!(
                 "{} belongs to cluster {:x}, but the import began with cluster {expected:x}. Check --import-from",
                 self.connection.endpoint(),
                 header.cluster_id
-            ));
+            ).into());
         }
         Ok(header)
     }
 
     /// The cluster ID and the revision, from a linearizable read. Fails if another cluster answers.
-    pub(super) async fn header(&self) -> Result<ResponseHeader, String> {
+    pub(super) async fn header(&self) -> Result<ResponseHeader, Stop> {
         let request = RangeRequest { key: LOWEST_KEY, count_only: true, ..RangeRequest::default() };
         let response: RangeResponse = self.call("read the source", "KV/Range", &request).await?;
         self.check_cluster(response.header)
@@ -168,7 +181,7 @@ impl<'a, E: Environment> Source<'a, E> {
 
     /// Like [`Self::header`], but also fails if the importing cluster itself answers. It has the
     /// source's cluster ID if it has the same peer URLs and token.
-    pub(super) async fn identify(&self, report: &ImportReport) -> Result<ResponseHeader, String> {
+    pub(super) async fn identify(&self, report: &ImportReport) -> Result<ResponseHeader, Stop> {
         let header = self.header().await?;
         if header.cluster_id != report.cluster.0 {
             return Ok(header);
@@ -179,7 +192,8 @@ impl<'a, E: Environment> Source<'a, E> {
             Ok(ImportResponse { id, phase, .. }) if id == own && phase != "none" => Err(format!(
                 "{} leads to this cluster, not to the source",
                 self.connection.endpoint()
-            )),
+            )
+            .into()),
             Err(error) if error.code != Some(Code::Unimplemented) => {
                 Err(error.describe("tell the source from this cluster"))
             }
@@ -193,7 +207,7 @@ impl<'a, E: Environment> Source<'a, E> {
         &self,
         revision: i64,
         sample: &[Witness],
-    ) -> Result<(Lineage, bool), String> {
+    ) -> Result<(Lineage, bool), Stop> {
         let read = |revision| {
             all(sample.iter().map(move |Witness { key, .. }| async move {
                 let request = RangeRequest {
@@ -221,11 +235,15 @@ impl<'a, E: Environment> Source<'a, E> {
     /// # Errors
     /// If it does not answer.
     pub async fn status(&self) -> Result<StatusResponse, String> {
+        self.read_status().await.map_err(Stop::into_reason)
+    }
+
+    pub(super) async fn read_status(&self) -> Result<StatusResponse, Stop> {
         self.call("read the source's status", "Maintenance/Status", &StatusRequest {}).await
     }
 
     /// Whether authentication is enabled, and the auth revision. etcd 3.4 does not report that.
-    pub(super) async fn auth_status(&self) -> Result<(bool, Option<u64>), String> {
+    pub(super) async fn auth_status(&self) -> Result<(bool, Option<u64>), Stop> {
         let doing = "read whether the source has authentication enabled";
         match self.ask("Auth/AuthStatus", &AuthStatusRequest {}).await {
             Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
@@ -244,7 +262,7 @@ impl<'a, E: Environment> Source<'a, E> {
     }
 
     /// All users and roles. One that is deleted meanwhile is left out.
-    pub(super) async fn listing(&self, is_enabled: bool) -> Result<Listing, String> {
+    pub(super) async fn listing(&self, is_enabled: bool) -> Result<Listing, Stop> {
         let doing = "list the source's users and roles";
         let AuthUserListResponse { users, .. } =
             self.call(doing, "Auth/UserList", &AuthUserListRequest {}).await?;
@@ -273,24 +291,52 @@ impl<'a, E: Environment> Source<'a, E> {
         Ok(listing)
     }
 
-    pub(super) async fn hash(&self) -> Result<HashKvResponse, String> {
+    pub(super) async fn hash(&self) -> Result<HashKvResponse, Stop> {
         let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
         let response = self.connection.call(method, &request, HASH_TIMEOUT).await;
         response.map_err(|error| error.describe("hash the source"))
     }
 
-    async fn alarm(
+    /// None if the source does not have that revision's history. Members report that as out of range.
+    pub(super) async fn hash_at(&self, revision: i64) -> Result<Option<HashKvResponse>, Stop> {
+        let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision });
+        in_range(self.connection.call(method, &request, HASH_TIMEOUT).await, "hash the source")
+    }
+
+    /// Up to `limit` keys from `key` on. None if the source does not have that revision.
+    pub(super) async fn page(
         &self,
-        doing: &str,
-        action: i32,
-        member_id: u64,
-    ) -> Result<AlarmResponse, String> {
+        key: Bytes,
+        revision: i64,
+        limit: i64,
+    ) -> Result<Option<RangeResponse>, Stop> {
+        let request = RangeRequest {
+            key,
+            range_end: LOWEST_KEY,
+            revision,
+            limit,
+            serializable: true,
+            ..Default::default()
+        };
+        let response = self.connection.call("etcdserverpb.KV/Range", &request, HASH_TIMEOUT).await;
+        in_range(response, "read the source's keys")
+    }
+
+    /// The client URLs that each member advertises.
+    pub(super) async fn client_urls(&self) -> Result<Vec<Vec<String>>, Stop> {
+        let request = MemberListRequest::default();
+        let MemberListResponse { members, .. } =
+            self.call("list the source's members", "Cluster/MemberList", &request).await?;
+        Ok(members.into_iter().map(|member| member.client_urls).collect())
+    }
+
+    async fn alarm(&self, doing: &str, action: i32, member_id: u64) -> Result<AlarmResponse, Stop> {
         let request = AlarmRequest { action, member_id, alarm: AlarmType::CORRUPT };
         self.call(doing, "Maintenance/Alarm", &request).await
     }
 
     /// etcd 3.4 leaves the header of an alarm response empty.
-    fn check_alarm_header(&self, header: Option<ResponseHeader>) -> Result<(), String> {
+    fn check_alarm_header(&self, header: Option<ResponseHeader>) -> Result<(), Stop> {
         match header.filter(|header| header.cluster_id != 0) {
             None => Ok(()),
             header => self.check_cluster(header).map(drop),
@@ -298,7 +344,7 @@ impl<'a, E: Environment> Source<'a, E> {
     }
 
     /// Raises the CORRUPT alarm of this member ID.
-    pub(super) async fn fence(&self, member_id: u64) -> Result<(), String> {
+    pub(super) async fn fence(&self, member_id: u64) -> Result<(), Stop> {
         let response = self.alarm("fence the source", AlarmAction::ACTIVATE, member_id).await?;
         let checked = self.check_alarm_header(response.header);
         // Another cluster has taken the address since it was checked.
@@ -309,12 +355,12 @@ impl<'a, E: Environment> Source<'a, E> {
     }
 
     /// Disarms the CORRUPT alarm of this member ID.
-    pub(super) async fn release(&self, member_id: u64) -> Result<(), String> {
+    pub(super) async fn release(&self, member_id: u64) -> Result<(), Stop> {
         let response = self.alarm("release the source", AlarmAction::DEACTIVATE, member_id).await?;
         self.check_alarm_header(response.header)
     }
 
-    pub(super) async fn alarms(&self, fences: Fences) -> Result<Alarms, String> {
+    pub(super) async fn alarms(&self, fences: Fences) -> Result<Alarms, Stop> {
         let listed = self.alarm("list the source's alarms", AlarmAction::GET, 0).await?;
         self.check_alarm_header(listed.header)?;
         let corrupt = listed.alarms.iter().filter(|it| it.alarm == AlarmType::CORRUPT);
@@ -324,7 +370,7 @@ impl<'a, E: Environment> Source<'a, E> {
     }
 
     /// Removes those of these fences that are raised. Their attempts must be over.
-    pub(super) async fn release_all(&self, fences: Fences) -> Result<(), String> {
+    pub(super) async fn release_all(&self, fences: Fences) -> Result<(), Stop> {
         for fence in self.alarms(fences).await?.own {
             self.release(fence).await?;
             self.env.log(true, "the import has removed a fence that reached the source late");
@@ -333,7 +379,7 @@ impl<'a, E: Environment> Source<'a, E> {
     }
 
     /// Whether writes fail, which a listed alarm does not prove. It revokes a lease that does not exist.
-    pub(super) async fn rejects_writes(&self, fence: u64) -> Result<bool, String> {
+    pub(super) async fn rejects_writes(&self, fence: u64) -> Result<bool, Stop> {
         let request = LeaseRevokeRequest { id: fence.cast_signed() };
         match self.ask::<LeaseRevokeResponse>("Lease/LeaseRevoke", &request).await {
             Err(error) if error.says("corrupt cluster") => Ok(true),
@@ -347,14 +393,14 @@ impl<'a, E: Environment> Source<'a, E> {
         &self,
         range_end: Bytes,
         start_revision: i64,
-    ) -> Result<<E::Connection as Connection>::Events, String> {
+    ) -> Result<<E::Connection as Connection>::Events, Stop> {
         let create =
             WatchCreateRequest { key: LOWEST_KEY, range_end, start_revision, ..Default::default() };
         self.connection.watch(create).await.map_err(|error| error.describe("watch the source"))
     }
 
     /// The compacted revision, if it is above this one. Only a canceled watch reports it cheaply.
-    pub(super) async fn compaction_after(&self, known: i64) -> Result<Option<i64>, String> {
+    pub(super) async fn compaction_after(&self, known: i64) -> Result<Option<i64>, Stop> {
         let (revision, doing) = (known.max(1), "read the source's compacted revision");
         let request =
             RangeRequest { key: LOWEST_KEY, revision, serializable: true, ..Default::default() };
@@ -369,11 +415,11 @@ impl<'a, E: Environment> Source<'a, E> {
                 return Ok(Some(response.compact_revision));
             }
         }
-        Err(format!("cannot {doing}: a watch was not canceled"))
+        Err(format!("cannot {doing}: a watch was not canceled").into())
     }
 
     /// The first keys that exist and were put after this revision.
-    pub(super) async fn keys_put_after(&self, revision: i64) -> Result<Vec<Bytes>, String> {
+    pub(super) async fn keys_put_after(&self, revision: i64) -> Result<Vec<Bytes>, Stop> {
         let request = RangeRequest {
             key: LOWEST_KEY,
             range_end: LOWEST_KEY,
@@ -386,7 +432,7 @@ impl<'a, E: Environment> Source<'a, E> {
         Ok(kvs.into_iter().map(|kv| kv.key).collect())
     }
 
-    pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, String> {
+    pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, Stop> {
         let LeaseLeasesResponse { leases, .. } = self
             .call("list the source's leases", "Lease/LeaseLeases", &LeaseLeasesRequest {})
             .await?;
@@ -397,7 +443,7 @@ impl<'a, E: Environment> Source<'a, E> {
     pub(super) async fn lease_times(
         &self,
         ids: &[LeaseId],
-    ) -> Result<Vec<(LeaseId, u64, i64)>, String> {
+    ) -> Result<Vec<(LeaseId, u64, i64)>, Stop> {
         all(ids.iter().map(async |&id| {
             let request = LeaseTimeToLiveRequest { id: id.0, keys: false };
             let LeaseTimeToLiveResponse { granted_ttl, ttl, .. } =
@@ -405,6 +451,13 @@ impl<'a, E: Environment> Source<'a, E> {
             Ok((id, granted_ttl.max(0).unsigned_abs(), ttl))
         }))
         .await
+    }
+}
+
+fn in_range<A>(response: Result<A, CallError>, doing: &str) -> Result<Option<A>, Stop> {
+    match response {
+        Err(CallError { code: Some(Code::OutOfRange), .. }) => Ok(None),
+        response => response.map(Some).map_err(|error| error.describe(doing)),
     }
 }
 

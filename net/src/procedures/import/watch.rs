@@ -16,7 +16,8 @@ use quorra_core::store::v3::LeaseId;
 use quorra_core::time::{Duration, Instant};
 
 use super::changes::Changes;
-use super::concurrency::AT_ONCE;
+use super::concurrency::{AT_ONCE, within};
+use super::endpoints::Endpoints;
 use super::link::Link;
 use super::{Connection, Environment, Member, Source, Stop};
 
@@ -51,7 +52,7 @@ pub(super) async fn run<E: Environment, M: Member>(
             Err(Stop::Interrupted) => return Err(Stop::Interrupted),
             // Another endpoint may answer.
             Err(_) if was_connected => continue,
-            Err(Stop::Failed(reason) | Stop::Outdated(reason)) => {
+            Err(Stop::Failed(reason) | Stop::Outdated(reason) | Stop::Denied(reason)) => {
                 if watch.seen.unverified.is_empty() {
                     env.log(true, &format!("the fence of the import is unverified: {reason}"));
                 }
@@ -82,7 +83,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
     async fn check(&mut self, connected: &mut Option<Source<'a, E>>) -> Result<(), Stop> {
         let source = match connected.take() {
             Some(source) => source,
-            None => Source::connect(self.env, Some(self.link.report())).await?.with_limit(TIMEOUT),
+            None => self.connect().await?,
         };
         if self.link.phase() == Phase::Aborted {
             source.release_all(self.link.report().fences()).await?;
@@ -98,12 +99,26 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
             self.link.exchange(ImportNext::Answered(left)).await?;
             self.record_slipped_writes(&source, revision).await?;
             if self.metrics_due <= self.env.now() {
+                if let Some(Ok(endpoints)) = within(self.env, BUDGET, Endpoints::of(&source)).await
+                {
+                    self.link.names_all_members = endpoints.name_all_members();
+                }
                 self.seen.watchers = self.env.watchers(BUDGET).await;
                 self.metrics_due = self.env.now() + METRICS_INTERVAL;
             }
         }
         *connected = Some(source);
         Ok(())
+    }
+
+    async fn connect(&self) -> Result<Source<'a, E>, Stop> {
+        // A new leader cannot list the members of a stopped source, and relies on the previous one.
+        let names_all = self.link.names_all_members || self.seen.is_source_stopped();
+        if names_all && within(self.env, BUDGET, self.env.refuses_connections()).await == Some(true)
+        {
+            return Err(Stop::Failed(Observation::SOURCE_STOPPED.into()));
+        }
+        Ok(Source::open(self.env, Some(self.link.report())).await?.with_limit(TIMEOUT))
     }
 
     async fn keep_fence(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
@@ -145,7 +160,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         let revision = source.identify(self.link.report()).await?.revision;
         // This is final, because a replacement's revision and Raft index grow.
         self.seen.is_replaced |= revision < switch_revision
-            || self.seen.rules_out(revision, source.status().await?.raft_index);
+            || self.seen.rules_out(revision, source.read_status().await?.raft_index);
         if !self.seen.is_replaced {
             match source.lineage(switch_revision, sample).await?.0 {
                 Lineage::Same => return Ok(()),

@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
     let finish = "Fence the source, compare both stores, and open this cluster for writes.";
     let abort = "End the import for good, and leave the source writable.";
     let end_watch = "Stop checking the source after finish or abort. Run it when the source is stopped for good.";
-    let force = "End the watch even if clients still renew leases at the source.";
+    let force = "End the watch even if clients may still renew leases at the source.";
     let dry_run = || boolean("dry-run", "Print what would be done, and change nothing.");
     Command::new("import")
         .about("Show, finish or abort a live import from etcd (--import-from).")
@@ -118,6 +118,7 @@ fn report(status: &ImportResponse, is_dry: bool) -> serde_json::Value {
         "slipped_revisions": status.slipped_revisions, "slipped_keys": slipped_keys(status),
         "renewed_leases": status.renewed_leases, "source_watchers": u64::try_from(status.source_watchers).ok(),
         "leases_suspended": status.leases_suspended, "other_fence": status.other_fence,
+        "source_stopped": status.source_stopped,
     })
 }
 
@@ -197,6 +198,9 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
             _ => "status",
         };
         if next == "finish" && !has_asked {
+            if !status.warning.is_empty() {
+                eprintln!("Warning: {}.", go::visible(&status.warning));
+            }
             eprintln!("The source is about to be fenced. {}", way_back(status));
         }
         if let Some(notice) = delay(status, retries)

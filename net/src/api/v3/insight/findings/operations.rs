@@ -40,7 +40,8 @@ pub(super) fn import(view: View<'_>) -> Option<Finding> {
 }
 
 pub(super) fn import_watch(view: View<'_>) -> Option<Finding> {
-    let status = view.replica.state().watches_source().then(|| import_status(view))?;
+    let is_lost = view.replica.has_lost_import_watch();
+    let status = (is_lost || view.replica.state().watches_source()).then(|| import_status(view))?;
     let (level, what, evidence) = match status.unverified.as_str() {
         "" if status.phase == Phase::Aborted.name() => return None,
         "" => (
@@ -64,6 +65,7 @@ pub(super) fn import_watch(view: View<'_>) -> Option<Finding> {
         false => String::new(),
     };
     let follows = match status.phase == Phase::Aborted.name() {
+        _ if is_lost => "Stop the source for good, and remove the --import-* flags.".into(),
         true => "A delayed fence may keep the source from accepting writes.".into(),
         false => {
             format!("{leases}Move the source's clients, stop it for good, and then end the watch.")

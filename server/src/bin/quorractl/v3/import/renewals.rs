@@ -3,11 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorra_net::proto::{
-    LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-};
+use quorra_net::proto::admin::ImportResponse;
 
-use super::{CallError, Client, ERROR, Kind, ask, failed};
+use super::{Client, ERROR, ask, failed};
 use crate::failure::{Failure, Outcome};
 use crate::go;
 use crate::restore_point::show;
@@ -15,64 +13,86 @@ use crate::restore_point::show;
 const POLL: Duration = Duration::from_millis(200);
 /// How long the leader may need to notice a renewal, or that the source has stopped.
 const DETECTION: Duration = Duration::from_secs(4);
-/// Renewals that are further apart are not waited for.
-const PERIOD_MAX: Duration = Duration::from_secs(20);
-/// The TTLs of so many leases decide how long to wait.
-const SAMPLED_LEASES: usize = 100;
+/// A lease with a longer TTL is not waited for.
+const TTL_MAX: Duration = Duration::from_secs(60);
 
-/// Fails if a lease is renewed at the source. One status is not enough: a leader that has just begun to
-/// watch has seen no renewal yet, and it reports those of a stopped source for a moment longer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Stopped,
+    Unreachable,
+    Renewing,
+    Quiet,
+}
+
+impl Source {
+    fn of(status: &ImportResponse) -> Self {
+        match () {
+            () if status.source_stopped => Self::Stopped,
+            () if !status.unverified.is_empty() => Self::Unreachable,
+            () if status.renewed_leases.is_empty() => Self::Quiet,
+            () => Self::Renewing,
+        }
+    }
+}
+
+/// Passes if no imported lease has keys, if the source has stopped, or if it has renewed no lease for a
+/// whole TTL. One status is not enough, because the leader notices each change late.
 pub(super) fn check(client: &Client) -> Outcome {
-    // Leases that cannot be read count as having the longest period.
-    let Some(period) = longest_period(client).unwrap_or(Some(PERIOD_MAX)) else { return Ok(()) };
     show("Checking whether leases are renewed at the source");
-    let outcome = observe(client, period);
+    let obstacle = observe(client);
     show("");
-    outcome
+    let Some(obstacle) = obstacle? else { return Ok(()) };
+    let reason = format!(
+        "{}. Without the watch, leases that are renewed there would expire here, and their locks could \
+         get a second holder. Move the clients and stop the source first. If it is stopped, or to end \
+         the watch anyway, add --force",
+        go::visible(&obstacle)
+    );
+    Err(failed(ERROR, reason))
 }
 
-fn observe(client: &Client, period: Duration) -> Outcome {
-    let [mut unreachable, mut quiet, mut renewed] = [Duration::ZERO; 3];
-    while unreachable < DETECTION {
-        let began = Instant::now();
-        std::thread::sleep(POLL);
+/// Returns why the watch is still needed, if it is.
+fn observe(client: &Client) -> Result<Option<String>, Failure> {
+    let began = Instant::now();
+    let (mut last, mut since) = (None, began);
+    while began.elapsed() < 2 * TTL_MAX {
         let status = ask(client, "status").map_err(Failure::of_admin_call)?;
-        match (status.unverified.is_empty(), status.renewed_leases.is_empty()) {
-            (false, _) => unreachable += began.elapsed(),
-            (true, true) => quiet += began.elapsed(),
-            (true, false) => renewed += began.elapsed(),
+        let source = Source::of(&status);
+        if last.replace(source) != Some(source) {
+            since = Instant::now();
         }
-        if renewed >= DETECTION {
-            let leases = go::visible(&status.renewed_leases.join(", "));
-            let reason = format!(
-                "clients still renew leases at the source: {leases}. Without the watch they would expire \
-                 here, and their locks could get a second holder. Move those clients and stop the source \
-                 first. To end the watch anyway, add --force"
-            );
-            return Err(failed(ERROR, reason));
+        let ttl = status.longest_lease_ttl.map_or(Duration::MAX, Duration::from_secs);
+        let obstacle = match source {
+            _ if !status.watching || ttl.is_zero() && source != Source::Renewing => {
+                return Ok(None);
+            }
+            _ if since.elapsed() < DETECTION => None,
+            Source::Stopped => return Ok(None),
+            // A request to a source that is shutting down may first have to time out.
+            Source::Unreachable if since.elapsed() < 2 * DETECTION => None,
+            Source::Unreachable => {
+                Some(format!("the source may still be running: {}", status.unverified))
+            }
+            Source::Renewing => {
+                let leases = status.renewed_leases.join(", ");
+                Some(format!("clients still renew leases at the source: {leases}"))
+            }
+            Source::Quiet if ttl > TTL_MAX => Some(
+                "the source is running, and it would take too long to rule out renewals".into(),
+            ),
+            Source::Quiet if since.elapsed() < ttl + DETECTION => None,
+            Source::Quiet => {
+                show("");
+                eprintln!(
+                    "Warning: the source is still running. Stop it, so that no client renews a lease there."
+                );
+                return Ok(None);
+            }
+        };
+        if obstacle.is_some() {
+            return Ok(obstacle);
         }
-        if quiet >= period + DETECTION {
-            show("");
-            eprintln!(
-                "Warning: the source is still running. Stop it, so that no client renews a lease there."
-            );
-            break;
-        }
+        std::thread::sleep(POLL);
     }
-    Ok(())
-}
-
-/// How long to wait for a renewal. etcd's clients renew after a third of the TTL. None without leases.
-fn longest_period(client: &Client) -> Result<Option<Duration>, CallError> {
-    let listed: LeaseLeasesResponse =
-        client.call("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}, Kind::Read)?;
-    let mut longest = None;
-    for lease in listed.leases.iter().take(SAMPLED_LEASES) {
-        let request = LeaseTimeToLiveRequest { id: lease.id, keys: false };
-        let found: LeaseTimeToLiveResponse =
-            client.call("etcdserverpb.Lease/LeaseTimeToLive", &request, Kind::Read)?;
-        let period = Duration::from_secs(found.granted_ttl.unsigned_abs()) / 3;
-        longest = longest.max(Some(if period <= PERIOD_MAX { period } else { Duration::ZERO }));
-    }
-    Ok(longest)
+    Ok(Some("the source answers only some of the time".into()))
 }

@@ -1,0 +1,115 @@
+//! Compares the copy with the source at one revision.
+//!
+//! Equal hashes settle that. But etcd's HashKV also counts records that no client can read: the one that
+//! `--bump-revision` leaves, and compacted versions while no key is alive. So if the hashes differ, all
+//! keys are read and compared, with their values, revisions, versions and leases.
+
+use std::pin::Pin;
+
+use quorra_core::replica::ImportNext;
+use quorra_core::store::v3::{Hashed, Pair};
+use quorra_core::time::{Duration, Instant};
+
+use super::concurrency::within;
+use super::link::Link;
+use super::source::{LOWEST_KEY, pair_of};
+use super::{Environment, Member, Source, Stop};
+
+/// The time from the start of a session to its first comparison, and between the later ones.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(600);
+/// Pages grow from the first size to the second, as long as they stay below [`PAGE_BYTES`].
+const PAGE_KEYS: (usize, usize) = (16, 10_000);
+const PAGE_BYTES: usize = 16 << 20;
+
+/// The hashes of the copy at one revision.
+#[derive(Clone, Copy)]
+pub(super) struct Fingerprint {
+    pub(super) history: Hashed,
+    keys: u64,
+}
+
+impl Fingerprint {
+    pub(super) async fn of<E: Environment, M: Member>(
+        link: &mut Link<'_, E, M>,
+    ) -> Result<Self, Stop> {
+        link.exchange(ImportNext::Hash).await?;
+        let history = link.report().hash.ok_or(Stop::Interrupted)?;
+        Ok(Self { history, keys: link.inspect().await?.keys_hash })
+    }
+
+    /// Fails if the source differs. It may go on changing, and nothing is decided if it compacts meanwhile.
+    pub(super) async fn check<E: Environment>(self, source: &Source<'_, E>) -> Result<(), Stop> {
+        let Hashed { hash, revision, compact_revision } = self.history;
+        match source.hash_at(revision).await? {
+            Some(theirs) if theirs.hash == hash || theirs.compact_revision > compact_revision => {
+                Ok(())
+            }
+            _ => self.check_keys(source).await.map(drop),
+        }
+    }
+
+    /// Fails if the source has other keys. False if it no longer has the revision.
+    pub(super) async fn check_keys<E: Environment>(
+        self,
+        source: &Source<'_, E>,
+    ) -> Result<bool, Stop> {
+        let revision = self.history.revision;
+        let (mut from, mut limit, mut sum) = (LOWEST_KEY, PAGE_KEYS.0, 0_u64);
+        loop {
+            let Some(page) = source.page(from, revision, limit as i64).await? else {
+                return Ok(false);
+            };
+            let pairs = Vec::from_iter(page.kvs.into_iter().map(pair_of));
+            sum = pairs.iter().map(Pair::content_hash).fold(sum, u64::wrapping_add);
+            let Some(last) = pairs.last().filter(|_| page.more) else { break };
+            from = [&last.key[..], &[0]].concat().into();
+            let average = pairs.iter().map(Pair::bytes).sum::<usize>() / pairs.len();
+            limit = (PAGE_BYTES / average).min(4 * limit).clamp(PAGE_KEYS.0, PAGE_KEYS.1);
+        }
+        if sum != self.keys {
+            let reason = format!("HashKV differs at revision {revision}, and so do the keys");
+            return Err(Stop::Outdated(reason));
+        }
+        source
+            .env()
+            .log(false, "the import has read all keys of the source, and they equal the copy's");
+        Ok(true)
+    }
+}
+
+type Check<'a> = Pin<Box<dyn Future<Output = Result<(), Stop>> + 'a>>;
+
+/// Compares regularly while the import follows. Copying goes on while the source hashes.
+pub(super) struct Comparisons<'a, E: Environment> {
+    source: &'a Source<'a, E>,
+    due: Instant,
+    running: Option<Check<'a>>,
+}
+
+impl<'a, E: Environment> Comparisons<'a, E> {
+    pub(super) fn new(source: &'a Source<'a, E>) -> Self {
+        Self { source, due: source.env().now() + FIRST_PAUSE, running: None }
+    }
+
+    /// Returns the difference, if a comparison has just found one.
+    pub(super) async fn advance<M: Member>(
+        &mut self,
+        link: &mut Link<'_, E, M>,
+    ) -> Result<Option<String>, Stop> {
+        let env = self.source.env();
+        if self.running.is_none() && self.due <= env.now() {
+            self.running = Some(Box::pin(Fingerprint::of(link).await?.check(self.source)));
+        }
+        let Some(check) = &mut self.running else { return Ok(None) };
+        let Some(outcome) = within(env, Duration::ZERO, check).await else { return Ok(None) };
+        (self.running, self.due) = (None, env.now() + PAUSE);
+        match outcome {
+            Err(Stop::Outdated(difference)) => return Ok(Some(difference)),
+            // `finish` compares again before it fences.
+            Err(stop) => env.log(true, &stop.into_reason()),
+            Ok(()) => {}
+        }
+        Ok(None)
+    }
+}

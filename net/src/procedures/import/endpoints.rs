@@ -1,0 +1,53 @@
+//! Compares `--import-from` with the client URLs that the source's members advertise.
+//!
+//! A load balancer that checks `/health` drops a fenced etcd, and so cuts the import off. And only the
+//! members' own addresses can show that the source has stopped.
+
+use std::net::IpAddr;
+
+use super::{Environment, Source, Stop};
+
+/// See the module.
+pub(super) struct Endpoints {
+    given: Vec<String>,
+    members: Vec<Vec<String>>,
+}
+
+/// The host and the port of a URL. All names of the local host are the same.
+fn address(url: &str) -> (&str, &str) {
+    let authority = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
+    let (host, port) = authority.rsplit_once(':').unwrap_or((authority, ""));
+    let is_unspecified =
+        host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    (
+        if is_unspecified || ["127.0.0.1", "[::1]"].contains(&host) { "localhost" } else { host },
+        port,
+    )
+}
+
+impl Endpoints {
+    pub(super) async fn of<E: Environment>(source: &Source<'_, E>) -> Result<Self, Stop> {
+        Ok(Self { given: source.env().endpoints(), members: source.client_urls().await? })
+    }
+
+    fn is_given(&self, urls: &[String]) -> bool {
+        urls.iter().any(|url| self.given.iter().any(|given| address(given) == address(url)))
+    }
+
+    pub(super) fn name_all_members(&self) -> bool {
+        !self.members.is_empty() && self.members.iter().all(|urls| self.is_given(urls))
+    }
+
+    /// None if some endpoint is a member's own address.
+    pub(super) fn warning(&self) -> Option<String> {
+        let urls = self.members.concat();
+        (!urls.is_empty() && !self.is_given(&urls)).then(|| {
+            format!(
+                "--import-from names no client URL of the source's members. If it is a load balancer \
+                 that checks their health, the fence cuts the import off, and neither cluster accepts \
+                 writes. To prevent or end that, restart this cluster's members with --import-from={}",
+                urls.join(",")
+            )
+        })
+    }
+}
