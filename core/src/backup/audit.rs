@@ -6,11 +6,12 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use super::deletion::prune;
 use super::lineage::Group;
 use super::note::{EXPIRED, Extent, Fact, Label, Note};
-use super::retention::{Plan, Planner};
-use super::work::{list_once, store_note};
-use super::{Catalog, Piece, Retention, Series, Store};
+use super::retention::Planner;
+use super::work::{check, list_once, store_note};
+use super::{Catalog, Fault, Piece, Retention, Series, Store};
 use crate::raft::{Index, Term};
 use crate::time::WallTime;
 
@@ -32,11 +33,26 @@ pub(crate) struct Audit {
     pub(crate) failed: BTreeMap<Piece, String>,
     /// The full backups that the last audit has kept.
     pub(crate) expected: BTreeSet<Piece>,
+    pub(crate) stall: Option<Stall>,
+}
+
+/// Uploads fail, perhaps because the target is full. No new full backup can make up for a damaged one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stall {
+    /// For how many milliseconds the leader had led when it last confirmed that.
+    pub(crate) uptime: u64,
+    /// The full backup that was read and found intact since uploads began to fail.
+    pub(crate) proven: Option<Piece>,
 }
 
 /// What the target holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Audited {
+    /// The series that was audited.
+    pub(crate) series: Option<Series>,
+    pub(crate) stall: Option<Stall>,
+    /// The full backups that the audit has read itself, and why they cannot be restored.
+    pub(crate) damaged: Vec<(Piece, String)>,
     /// Whether the leader's last entry can be restored.
     pub(crate) reaches: bool,
     /// A copy of the cluster has written to the series.
@@ -75,15 +91,34 @@ impl Audit {
         let size = |piece: &Piece| files.get(&piece.to_string()).copied().unwrap_or(0);
         let empty = pieces.iter().filter(|piece| size(piece) == 0);
         self.failed.extend(empty.map(|piece| (*piece, "it is empty".into())));
+        let mut damaged = Vec::new();
+        if let Some(stall) = &mut self.stall {
+            let keys = store.reload_keys()?;
+            let newest_first = catalog.fulls(self.series).rev();
+            for full in newest_first.filter(|full| !self.failed.contains_key(full)) {
+                match (stall.proven != Some(*full)).then(|| check(store, &keys, full)) {
+                    Some(Err(Fault::Unavailable(why))) => {
+                        return Err(format!("cannot read {full}: {why}"));
+                    }
+                    Some(Err(fault)) => damaged.push((*full, fault.to_string())),
+                    _ => {
+                        stall.proven = Some(*full);
+                        break;
+                    }
+                }
+            }
+        }
+        self.failed.extend(damaged.iter().cloned());
         let intact = catalog.without(|piece| self.failed.contains_key(piece));
 
-        // Retention may have chosen between two full backups of one state while the second was stored.
-        let is_gone = |full: &&Piece| catalog.fulls(full.series).all(|other| other.end != full.end);
         let mut found = Audited {
+            series: Some(self.series),
+            stall: self.stall,
+            damaged,
             reaches: intact.reaches(self.series, self.tip)
                 && catalog.floor(self.series) != Some(EXPIRED),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
-            vanished: self.expected.iter().find(is_gone).copied(),
+
             is_contested: catalog.contested_after(self.series).is_some(),
             ..Audited::default()
         };
@@ -91,15 +126,24 @@ impl Audit {
         let mut noted = Vec::from_iter(
             notes.filter(|it| matches!(it.fact, Fact::Loss(..))).map(Note::to_string),
         );
-        // A later term in the target means that another leader decides.
-        if found.reaches && found.extent.term <= self.term && !found.is_contested {
+        // A later term in the target means that another leader decides, and deletes.
+        let is_in_charge = found.extent.term <= self.term;
+        found.vanished = self.find_vanished(&catalog).filter(|_| is_in_charge);
+        if found.reaches && is_in_charge && !found.is_contested {
             let Self { series: current, tip: stored_until, latest, retention, .. } = self;
-            let (catalog, intact) = (&catalog, &intact);
-            let planner =
-                |retention| Planner { catalog, intact, current, stored_until, latest, retention };
+            let stalled_at = self.stall.map(|stall| (self.term, stall.uptime));
+            let planner = |retention| Planner {
+                catalog: &catalog,
+                intact: &intact,
+                current,
+                stored_until,
+                latest,
+                retention,
+                stalled_at,
+            };
             let plan = retention.map(|retention| planner(retention).plan()).unwrap_or_default();
             noted.retain(|name| !plan.obsolete.contains(name));
-            found.prune_failure = prune(&plan, store).err();
+            found.prune_failure = prune(&plan, store);
             let obsolete =
                 BTreeSet::from_iter(plan.obsolete.iter().filter_map(|it| Piece::parse(it)));
             pieces.retain(|piece| !obsolete.contains(piece));
@@ -108,6 +152,9 @@ impl Audit {
             found.restorable_from = span.map(|span| span.first.start_time());
             let unmarked = catalog.vanished.iter().find(|it| plan.obsolete.contains(&it.marker()));
             found.vanished = found.vanished.or_else(|| unmarked.copied());
+            // A full target may have rejected the floors that explain earlier deletions.
+            let floors = if self.stall.is_some() { &plan.floors[..] } else { &[] };
+            catalog.change_notes(floors, &plan.expired_losses);
         }
         let failed = pieces.iter().filter_map(|piece| Some((piece, self.failed.get(piece)?)));
         found.losses.extend(failed.map(|(piece, why)| format!("{piece} cannot be used: {why}")));
@@ -136,11 +183,13 @@ impl Audit {
             .sort_by_cached_key(|it| all.iter().any(|other| catalog.descends_from(*it, *other)));
         Ok(found)
     }
-}
 
-fn prune(plan: &Plan, store: &mut dyn Store) -> Result<(), String> {
-    plan.floors.iter().try_for_each(|floor| store_note(store, floor))?;
-    plan.obsolete.iter().try_for_each(|name| {
-        store.delete(name).map_err(|fault| format!("cannot delete {name}: {fault}"))
-    })
+    /// Retention may have chosen between two full backups of one state while the second was stored. Before
+    /// a floor, a former leader may have deleted one late, and notes show which have to exist.
+    fn find_vanished(&self, catalog: &Catalog) -> Option<Piece> {
+        self.expected.iter().copied().find(|full| {
+            catalog.floor(full.series) <= Some(full.end.index)
+                && catalog.fulls(full.series).all(|other| other.end != full.end)
+        })
+    }
 }

@@ -162,6 +162,31 @@ impl Catalog {
         &self.notes[start..self.notes.partition_point(|note| note.series <= series)]
     }
 
+    pub(super) fn has_note(&self, note: &Note) -> bool {
+        self.notes.binary_search(note).is_ok()
+    }
+
+    pub(super) fn change_notes(&mut self, added: &[Note], removed: &[Note]) {
+        self.notes.retain(|note| !removed.contains(note));
+        self.notes.extend(added);
+        self.notes.sort_unstable();
+    }
+
+    /// The daily and weekly full backups of which only a note is left. Only their indexes and the times
+    /// at which they were taken are known.
+    pub(super) fn lost_fulls(&self, series: Series) -> Vec<Piece> {
+        let present = BTreeSet::from_iter(self.fulls(series).map(Note::keeping));
+        let lost = self.notes_of(series).iter().filter_map(|note| match note.fact {
+            Fact::Kept(index, taken) if !present.contains(note) => {
+                let end = Point { index, ..Point::default() };
+                let content = Content::Full { taken, revision: 0 };
+                Some(Piece { series, end, content, is_encrypted: false })
+            }
+            _ => None,
+        });
+        lost.collect()
+    }
+
     pub(super) fn label(&self, series: Series) -> Option<Label> {
         match self.notes_of(series).first()?.fact {
             Fact::Label(label) => Some(label),
@@ -286,6 +311,8 @@ impl Catalog {
     pub(super) fn losses_until(&self, series: Series, last: Index) -> Vec<String> {
         let vanished = self.vanished.iter().filter(|full| full.series == series);
         let mut losses = Vec::from_iter(vanished.map(|full| format!("{full} is missing")));
+        let notes = self.lost_fulls(series).into_iter().map(|full| Note::keeping(&full));
+        losses.extend(notes.map(|note| format!("the full backup that {note} records is missing")));
         let mut ends =
             self.logs_after(series, Index(0)).map(|(_, piece)| piece.end.index).peekable();
         let heartbeat = self.heartbeats(series).map(|heartbeat| heartbeat.index).max();

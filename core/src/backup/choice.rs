@@ -6,6 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::lineage::Group;
+use super::omission::{Omitted, is_used};
 use super::restore::{Replay, Restorer};
 use super::timeline::Timeline;
 use super::{
@@ -67,6 +68,12 @@ pub struct Recovered {
     pub has_later_commands: bool,
     /// Some of the pieces were not encrypted.
     pub has_plaintext: bool,
+    /// The writes of its history after the point. They are not counted for [`Request::prefer`].
+    pub omitted: Option<Omitted>,
+    /// The same for the writes of its history's parent that it lacks.
+    pub omitted_of_parent: Option<Omitted>,
+    /// The time up to which it has every write, as far as the backup shows.
+    pub complete_until: WallTime,
 }
 
 /// A refusal, and what can be restored instead.
@@ -199,7 +206,10 @@ impl Request {
         }
         let goes_on = |it: &Series| catalog.extent(*it).index > timeline.last;
         let continued_in = catalog.related(newest).into_iter().rfind(goes_on);
-        Ok(Recovered {
+        let mut recovered = Recovered {
+            omitted: None,
+            omitted_of_parent: None,
+            complete_until: timeline.idle_until(replay.point),
             series: replay.base.series,
             revision_bound: catalog.revision_bound(),
             has_alternatives,
@@ -207,7 +217,24 @@ impl Request {
             has_later_commands: has_later_commands(&replay, self.goal),
             has_plaintext: replay.has_plaintext,
             restored: restorer.finish(replay),
-        })
+        };
+        if self.prefer.is_some() {
+            return Ok(recovered);
+        }
+        let Restored { state, point, .. } = &recovered.restored;
+        let name = PointName::new(recovered.series, point.index);
+        recovered.omitted = Omitted::after(catalog, name, store);
+        recovered.omitted_of_parent =
+            state.parent().and_then(|fork| Omitted::by_child(catalog, fork, store));
+        if let Some(omitted) = recovered.omitted_of_parent
+            && self.goal == Goal::Latest
+            && !is_named
+            && !is_used(catalog, newest, state, store)
+        {
+            let refusal = Refusal::Unused(newest, omitted).into();
+            return Err(Refused { refusal, offers: [omitted.last, name].into() });
+        }
+        Ok(recovered)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::note::{Branch, Extent, Fact, Label};
+use super::note::{Branch, Extent, Fact, Heartbeat, Label};
 use super::{Catalog, Series};
 use crate::raft::Index;
 use crate::time::WallTime;
@@ -78,9 +78,15 @@ impl Catalog {
     pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
         self.notes_of(series).iter().find_map(|note| {
             let Fact::Takeover(term, found) = note.fact else { return None };
+            // Files that were copied from a former target arrive late too. They precede the takeover both
+            // in time and in the log.
+            let next = self.heartbeats(series).find(|it| it.term >= term);
+            let precedes = |it: &Heartbeat| {
+                next.is_some_and(|next| it.time < next.term_start() && it.applied < next.applied)
+            };
             let unseen = self
                 .heartbeats(series)
-                .filter(|it| (it.term, it.uptime) > (found.term, found.uptime));
+                .filter(|it| (it.term, it.uptime) > (found.term, found.uptime) && !precedes(it));
             let former = Vec::from_iter(unseen.map(|it| it.term).filter(|former| *former < term));
             former.windows(2).any(|pair| pair[0] == pair[1]).then_some(found.index)
         })

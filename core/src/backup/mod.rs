@@ -28,9 +28,11 @@
 pub(crate) mod audit;
 mod catalog;
 mod choice;
+mod deletion;
 mod lineage;
 pub mod log_piece;
 pub(crate) mod note;
+mod omission;
 mod piece;
 mod point_name;
 mod reading;
@@ -52,15 +54,16 @@ use bytes::Bytes;
 
 pub use catalog::{Catalog, Hole, Span};
 pub use choice::{Overview, Recovered, Refused, Request};
+pub use omission::Omitted;
 pub use piece::{Content, Piece, Point, Series, TEMPORARY_SUFFIX};
 pub use point_name::PointName;
-pub use reading::verify_all;
+pub use reading::{load_full, verify_all};
 pub use released::{Source, Tip, load, restore, verify};
 pub use report::{Fitness, Health, Progress, Record, Report};
 pub use restore::{Damaged, Goal, Refusal, RestoreError, Restored};
 pub use retention::Retention;
 pub(crate) use store::KeyId;
-pub use store::{Fault, Fetch, KeyRing, Listing, Parts, Store, Take, list};
+pub use store::{Fault, Fetch, KeyRing, Listing, Parts, Store, Take, list, with_retries};
 pub use work::{Performed, Work, perform};
 
 use crate::disk::File;

@@ -1,9 +1,10 @@
-//! Notes: empty files whose names describe a series. Version 0.2.0 ignores them.
+//! Notes: empty files whose names describe a series. Each version ignores the kinds that it does not know.
 //!
 //! ```text
 //! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
 //! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY-APPLIED.meta
 //! SERIES-floor-INDEX.meta
+//! SERIES-kept-INDEX-TAKEN.meta
 //! SERIES-takeover-TERM-INDEX-TERM-UPTIME.meta
 //! SERIES-loss-TERM-UPTIME.meta
 //! SERIES-clock-INDEX-FROM-TO.meta
@@ -17,7 +18,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{KeyId, Series};
+use super::{KeyId, Piece, Series};
 use crate::history::HistoryId;
 use crate::raft::{Index, Term};
 use crate::time::{Duration, WallTime};
@@ -96,6 +97,14 @@ pub(crate) struct Heartbeat {
     pub(crate) applied: Index,
 }
 
+impl Heartbeat {
+    /// When its leader began to lead, by that leader's clock.
+    pub(super) fn term_start(self) -> WallTime {
+        let nanos = i64::try_from(self.uptime).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        WallTime(self.time.0.saturating_sub(nanos))
+    }
+}
+
 /// Times that the leader's clock has skipped or repeated, or by which the stamps were off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Jump {
@@ -122,6 +131,8 @@ pub(crate) enum Fact {
     Heartbeat(Heartbeat),
     /// Retention keeps every point from this entry on. So anything missing there was lost.
     Floor(Index),
+    /// Retention keeps the full backup with this entry and time, although it lies before the floor.
+    Kept(Index, WallTime),
     /// The leader of this term continues the series, and has found that much in it.
     Takeover(Term, Extent),
     /// The leader found that files had disappeared, after the heartbeat with this term and uptime.
@@ -160,6 +171,7 @@ impl Note {
                 applied: Index(at(6)),
             }),
             ("floor", 1) => Fact::Floor(Index(at(0))),
+            ("kept", 2) => Fact::Kept(Index(at(0)), time(1)),
             ("takeover", 4) => {
                 let found = Extent { index: Index(at(1)), term: Term(at(2)), uptime: at(3) };
                 Fact::Takeover(Term(at(0)), found)
@@ -169,6 +181,14 @@ impl Note {
             _ => return None,
         };
         Some(Self { series, fact }).filter(|note| note.to_string() == name)
+    }
+
+    /// The note that says that this full backup is kept.
+    pub(super) fn keeping(full: &Piece) -> Self {
+        Self {
+            series: full.series,
+            fact: Fact::Kept(full.end.index, full.taken().unwrap_or_default()),
+        }
     }
 
     pub(super) fn heartbeat(&self) -> Option<Heartbeat> {
@@ -195,6 +215,7 @@ impl fmt::Display for Note {
                 write!(f, "-{:x}-{:x}-{:x}-{:x}", stamp.0, time.0, KeyId::number(key), applied.0)?;
             }
             Fact::Floor(index) => write!(f, "floor-{:x}", index.0)?,
+            Fact::Kept(index, taken) => write!(f, "kept-{:x}-{:x}", index.0, taken.0)?,
             Fact::Takeover(own, Extent { index, term, uptime }) => {
                 write!(f, "takeover-{:x}-{:x}-{:x}-{uptime:x}", own.0, index.0, term.0)?;
             }

@@ -64,6 +64,11 @@ pub fn verify_all(pieces: &[Piece], source: &mut dyn Fetch) -> Vec<(Piece, Fault
     pieces.iter().filter_map(|piece| Some((*piece, fault(piece)?))).collect()
 }
 
+/// Loads a full backup, with retries.
+pub fn load_full(piece: &Piece, source: &mut dyn Fetch) -> Result<State, Fault> {
+    Backoff::default().run(source, |source| read_full(piece, source))
+}
+
 pub(super) fn read_full(piece: &Piece, source: &mut dyn Fetch) -> Result<State, Fault> {
     let mut loader = Loader::new(limits::SLICE_KEYS);
     source.fetch(piece, &mut |bytes| loader.feed(bytes).map_err(reason))?;

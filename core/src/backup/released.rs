@@ -126,8 +126,15 @@ impl Catalog {
     #[must_use]
     pub fn obsolete(&self, stored: &Piece, retention: Retention) -> Vec<String> {
         let (current, stored_until, latest) = (stored.series, stored.end.index, Some(*stored));
-        let planner =
-            Planner { catalog: self, intact: self, current, stored_until, latest, retention };
+        let planner = Planner {
+            catalog: self,
+            intact: self,
+            current,
+            stored_until,
+            latest,
+            retention,
+            stalled_at: None,
+        };
         planner.plan().obsolete
     }
 }

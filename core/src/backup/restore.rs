@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::reading::{read_full, read_log};
 use super::store::Backoff;
 use super::timeline::Timeline;
-use super::{Fault, Fetch, Hole, Overview, Piece, Point, PointName, Series};
+use super::{Fault, Fetch, Hole, Omitted, Overview, Piece, Point, PointName, Series};
 use crate::plant::Bug;
 use crate::raft::{Entry, Index};
 use crate::store::State;
@@ -94,6 +94,9 @@ pub enum Refusal {
         /// Its last revision.
         revision: i64,
     },
+    /// No client has written to the newest history, and it lacks these writes of its parent. It may be a
+    /// trial that was discarded.
+    Unused(Series, Omitted),
     /// Pieces are missing or damaged.
     Incomplete(RestoreError),
 }
@@ -178,6 +181,8 @@ impl<'a> Restorer<'a> {
         let (timeline, stop) = (self.timeline, Stop::Revision(revision));
         let before = timeline.fulls().rev().filter(|full| full.revision() < Some(revision));
         let at = || timeline.fulls().filter(|full| full.revision() == Some(revision));
+        let before =
+            before.filter(|full| at().next().is_none() || timeline.may_lead_to(full, revision));
         match self.replay(before, stop) {
             Err(Refusal::Incomplete(_)) if at().next().is_some() => self.replay(at(), stop),
             result => result,
@@ -193,7 +198,12 @@ impl<'a> Restorer<'a> {
             _ => return Err(self.offer(cuts.iter().map(|cut| cut.index))),
         };
         let replay = self.restore_entry(cut.index)?;
-        if replay.latest > time {
+        // Where the log has a gap, only the full backup after it shows that a clock was ahead.
+        let v3 = replay.state.v3();
+        let first = timeline.first_revision_around(time).unwrap_or(0).max(v3.compact_revision());
+        let mut unseen = (first..replay.base.revision().unwrap_or(0)).map(|before| before + 1);
+        let is_later = |revision| v3.authorship(revision).is_some_and(|it| it.time > time);
+        if replay.latest > time || unseen.any(is_later) {
             return Err(Refusal::ClockJump([(replay.point, replay.state.revision())].into()));
         }
         if !cut.is_certain && cut.index < timeline.last {

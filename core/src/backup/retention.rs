@@ -53,6 +53,10 @@ impl Retention {
 pub(super) struct Plan {
     /// These are stored first, so that no deletion is taken for a loss.
     pub(super) floors: Vec<Note>,
+    /// The notes that full backups before a floor do not have yet.
+    pub(super) kept_notes: Vec<Note>,
+    /// The notes of lost full backups that retention would have deleted by now.
+    pub(super) expired_losses: Vec<Note>,
     /// Deleting them in this order leaves a valid backup after each step.
     pub(super) obsolete: Vec<String>,
     /// The full backups that stay.
@@ -79,6 +83,14 @@ impl Ages {
             all[place - 1].2 = age.saturating_add(step);
         }
         Self(all)
+    }
+
+    /// Adds the time from the last heartbeat until a leader has this uptime.
+    fn advance_to(&mut self, term: Term, uptime: u64) {
+        let Some((last, ..)) = self.0.last().filter(|(last, ..)| last.term <= term) else { return };
+        let counted = if last.term == term { last.uptime } else { 0 };
+        let passed = Duration::from_millis(uptime.saturating_sub(counted));
+        self.0.iter_mut().for_each(|(.., age)| *age = age.saturating_add(passed));
     }
 
     /// The place from which on all heartbeats include an entry.
@@ -160,6 +172,8 @@ pub(super) struct Planner<'a> {
     /// The full backup that the leader has stored last. It stays.
     pub(super) latest: Option<Piece>,
     pub(super) retention: Retention,
+    /// The term and uptime of a leader that cannot store heartbeats.
+    pub(super) stalled_at: Option<(Term, u64)>,
 }
 
 impl Planner<'_> {
@@ -169,7 +183,10 @@ impl Planner<'_> {
             own = Vec::from_iter(self.catalog.all_series());
             own.retain(|series| series.cluster == self.current.cluster);
         }
-        let ages = Ages::of(self.catalog, &own);
+        let mut ages = Ages::of(self.catalog, &own);
+        if let Some((term, uptime)) = self.stalled_at {
+            ages.advance_to(term, uptime);
+        }
         let [fulls, intact] = [self.catalog, self.intact].map(|catalog| {
             let mut fulls = Vec::from_iter(own.iter().flat_map(|it| catalog.fulls(*it)).copied());
             fulls.sort_by_key(|full| (full.end.index, full.series == self.current));
@@ -187,6 +204,8 @@ impl Planner<'_> {
         for series in &own {
             self.plan_pieces(*series, base, settled, &ages, &mut plan);
         }
+        plan.expired_losses = self.expired_losses(&own, &fulls, &ages);
+        plan.obsolete.extend(plan.expired_losses.iter().map(Note::to_string));
         plan.obsolete.extend(ages.unneeded(&plan.kept).map(|note| note.to_string()));
         let start = base.map_or(Index(0), |base| base.end.index);
         let (empty, used): (Vec<Series>, Vec<Series>) =
@@ -199,6 +218,16 @@ impl Planner<'_> {
         let forgotten = empty.iter().rev().skip(EMPTY_SERIES_KEPT);
         plan.obsolete.extend(forgotten.flat_map(|series| self.catalog.files_of(*series)));
         plan
+    }
+
+    /// This also covers the full backups that version 0.3.0 has deleted without their notes.
+    fn expired_losses(&self, own: &[Series], fulls: &[Piece], ages: &Ages) -> Vec<Note> {
+        let lost = Vec::from_iter(own.iter().flat_map(|series| self.catalog.lost_fulls(*series)));
+        let mut all = [&lost[..], fulls].concat();
+        all.sort_by_key(|full| (full.end.index, full.taken()));
+        let Retention { days, weeks, .. } = self.retention;
+        let due = [ages.periodic(&all, DAY, days), ages.periodic(&all, WEEK, weeks)].concat();
+        lost.iter().filter(|full| !due.contains(full)).map(Note::keeping).collect()
     }
 
     /// `base` is the full backup that the window starts with, once there is one of that age. An
@@ -234,8 +263,13 @@ impl Planner<'_> {
             plan.floors.push(Note { series, fact: Fact::Floor(floor) });
         }
         let floor = floor.unwrap_or_default();
+        let single = plan.kept.iter().filter(|it| it.series == series && it.end.index < floor);
+        plan.kept_notes.extend(single.map(Note::keeping).filter(|note| !catalog.has_note(note)));
         let fulls = catalog.fulls(series).filter(|full| !plan.kept.contains(full));
-        let fulls = fulls.flat_map(|full| [full.marker(), full.to_string()]);
+        let fulls = fulls.flat_map(|full| {
+            let note = Some(Note::keeping(full)).filter(|note| catalog.has_note(note));
+            note.map(|note| note.to_string()).into_iter().chain([full.marker(), full.to_string()])
+        });
         let logs = catalog.logs_after(series, Index(0)).map(|(_, piece)| piece);
         let logs = logs.filter(|log| log.end.index <= floor).map(Piece::to_string);
         match has_expired {

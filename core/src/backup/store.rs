@@ -31,13 +31,18 @@ pub enum Fault {
     Locked(String),
     /// The target is unreachable, throttles, or denies the request.
     Unavailable(String),
+    /// The target has rejected a write because it has no space, or has reached its quota.
+    Full(String),
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("it does not exist"),
-            Self::Damaged(text) | Self::Locked(text) | Self::Unavailable(text) => f.write_str(text),
+            Self::Damaged(text)
+            | Self::Locked(text)
+            | Self::Unavailable(text)
+            | Self::Full(text) => f.write_str(text),
         }
     }
 }
@@ -110,6 +115,11 @@ pub trait Store: Fetch {
     /// All files. It fails rather than leave out a file that exists from its start to its end.
     fn files(&mut self) -> Result<Listing, Fault>;
 
+    /// The files whose names begin with `prefix`. A bucket finds them without listing the others.
+    fn files_with_prefix(&mut self, prefix: &str) -> Result<Listing, Fault> {
+        Ok(self.files()?.into_iter().filter(|(name, _)| name.starts_with(prefix)).collect())
+    }
+
     /// Stores a piece, encrypted if its name says so. It appears intact, or not at all.
     fn write(&mut self, piece: &Piece, parts: Parts<'_>) -> Result<(), Fault>;
 
@@ -159,5 +169,13 @@ impl Backoff {
 
 /// Lists a target, with retries.
 pub fn list(store: &mut dyn Store) -> Result<Listing, Fault> {
-    Backoff::default().run(store, |store| store.files())
+    with_retries(store, |store| store.files())
+}
+
+/// Repeats a request for some seconds while the target is unavailable.
+pub fn with_retries<S: Fetch + ?Sized, T>(
+    store: &mut S,
+    request: impl FnMut(&mut S) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    Backoff::default().run(store, request)
 }

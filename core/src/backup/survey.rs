@@ -5,13 +5,14 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::deletion::try_each;
 use super::lineage::Group;
 use super::note::{Branch, CLOCK_TOLERANCE, Extent, Jump, Label};
-use super::work::{check, list_once, touch};
+use super::work::{check, list_once, unwritten};
 use super::{Catalog, Fault, KeyId, KeyRing, Piece, Point, Series, Store};
 use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
-use crate::time::{Duration, WallTime};
+use crate::time::WallTime;
 
 /// A new leader compares at most so many groups of series with its log.
 const CANDIDATES_MAX: usize = 16;
@@ -57,7 +58,7 @@ impl Candidate {
 fn last_times(catalog: &Catalog, group: &Group) -> Option<[WallTime; 3]> {
     let all = || group.series.iter().flat_map(|series| catalog.heartbeats(*series));
     let last = all().max()?;
-    let start = last.time - Duration::from_millis(last.uptime);
+    let start = last.term_start();
     let before = all().filter(|heartbeat| heartbeat.term < last.term).max();
     Some([before.map_or(start, |heartbeat| heartbeat.time), start, last.time])
 }
@@ -139,30 +140,43 @@ pub(super) fn probe(
     store: &mut dyn Store,
     member: MemberId,
     expected: Option<(Branch, Extent)>,
+    series: Option<Series>,
 ) -> Result<(), String> {
     // The first leader creates the directory.
     if expected.is_none() && store.files() == Err(Fault::Missing) {
         return Ok(());
     }
-    let catalog = Catalog::of_listing(&list_once(store)?);
-    // Only a heartbeat shows that the leader of a term has written here. A member that stops may store
-    // entries of its successor's term.
-    let reach = |group: &Group| {
-        let last = group.series.iter().flat_map(|series| catalog.heartbeats(*series)).max();
-        Extent { term: last.map(|heartbeat| heartbeat.term).unwrap_or_default(), ..group.extent }
-    };
-    let groups = catalog.groups();
-    if let Some((branch, extent)) = expected
-        && !groups.iter().any(|it| it.branch() == Some(branch) && reach(it).includes(extent))
-    {
+    let shows = |files| expected.is_none_or(|it| has_stored(&Catalog::of_listing(&files), it));
+    // The label and the heartbeats are few, and are usually enough. Both kinds begin with this letter.
+    let notes = series.and_then(|series| store.files_with_prefix(&format!("{series}-h")).ok());
+    if !(notes.is_some_and(shows) || shows(list_once(store)?)) {
         return Err("its target lacks what the leader has stored. Give all members the same \
                     --backup-to, and check that a shared directory is mounted on each host"
             .into());
     }
-    let name = format!("quorra-probe-{member}");
-    touch(store, &name)?;
+    let mut name = format!("quorra-probe-{member}");
+    let mut files = Vec::new();
+    if let Err(fault) = store.touch(&name) {
+        // The target may only forbid overwriting. A new name shows whether this member can still write.
+        files.extend(store.files_with_prefix(&name).unwrap_or_default().into_keys());
+        let last = files.last().ok_or_else(|| unwritten(&name, &fault))?;
+        let number = last.rsplit_once('.').and_then(|(_, number)| number.parse::<u32>().ok());
+        name = format!("{name}.{:010}", number.unwrap_or(0).wrapping_add(1));
+        store.touch(&name).map_err(|fault| unwritten(&name, &fault))?;
+    }
     let read = store.peek(&name).map_err(|fault| format!("cannot read {name}: {fault}"));
     // A backup works without the permission to delete.
-    let _denied = store.delete(&name);
+    files.push(name);
+    try_each(&files, |name| store.delete(name).is_ok());
     read
+}
+
+/// Only a heartbeat shows that the leader of a term has written here. A member that stops may store
+/// entries of its successor's term.
+fn has_stored(catalog: &Catalog, (branch, extent): (Branch, Extent)) -> bool {
+    let reach = |group: &Group| {
+        let last = group.series.iter().flat_map(|series| catalog.heartbeats(*series)).max();
+        Extent { term: last.map(|heartbeat| heartbeat.term).unwrap_or_default(), ..group.extent }
+    };
+    catalog.groups().iter().any(|it| it.branch() == Some(branch) && reach(it).includes(extent))
 }

@@ -1,3 +1,5 @@
+mod upkeep;
+
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -184,6 +186,7 @@ impl Target {
             has_new_loss: false,
             failed,
             expected,
+            stall: None,
         };
         audit.run(self).expect("the target answers")
     }
@@ -449,7 +452,7 @@ fn retention_keeps_its_window_and_one_backup_for_each_day_and_week() {
     assert_eq!(target.spans(), [(168, 168), (336, 336), (360, 360), (384, 384), (395, 400)]);
     assert_eq!(target.request(Goal::Time(hours(396))), Ok(396));
     assert_eq!(target.restore(Goal::Time(hours(370))).map_err(last_index), Err(Some(360)));
-    assert!(target.files.len() < 45, "{:#?}", target.files.keys());
+    assert!(target.files.len() < 49, "{:#?}", target.files.keys());
 }
 
 #[test]

@@ -73,6 +73,21 @@ impl Timeline {
         self.after(index).iter().filter_map(|piece| Some((piece.log_start()?, piece)))
     }
 
+    /// Whether the unbroken log after a full backup is long enough for a revision. An entry adds at most one.
+    pub(super) fn may_lead_to(&self, full: &Piece, revision: i64) -> bool {
+        let start = full.end.index;
+        let end = self
+            .logs_after(start)
+            .fold(start, |end, (after, piece)| if after <= end { piece.end.index } else { end });
+        full.revision()
+            .is_some_and(|first| first.saturating_add_unsigned(end.0 - start.0) >= revision)
+    }
+
+    /// The revision from which on the timestamps decide what a time stands for.
+    pub(super) fn first_revision_around(&self, time: WallTime) -> Option<i64> {
+        self.around(time).iter().find_map(Piece::revision)
+    }
+
     /// The entries right after a point that no piece holds, if there are any.
     pub(super) fn hole_after(&self, after: Point) -> Option<Hole> {
         let starts =

@@ -36,6 +36,8 @@ pub(crate) enum Step {
     Probe {
         member: MemberId,
         expected: Option<(Branch, Extent)>,
+        /// The series that the leader writes to.
+        series: Option<Series>,
     },
     StoreLog {
         key: Option<KeyId>,
@@ -74,7 +76,7 @@ pub(crate) enum Outcome {
     Probed(KeyRing, Result<(), String>),
     Stored(Piece),
     Noted,
-    Audited(Audited),
+    Audited(Box<Audited>),
     /// The size of the piece, or why it cannot be restored.
     Verified(Piece, Result<u64, String>),
     /// Another piece of the branch has other entries than this one.
@@ -195,8 +197,8 @@ fn run(step: Step, store: &mut dyn Store, checkpoint: Parts<'_>) -> Result<Outco
         Step::Survey { cluster, history, creates } => {
             Outcome::Surveyed(survey::survey(store, keys, (cluster, history), creates)?)
         }
-        Step::Probe { member, expected } => {
-            Outcome::Probed(keys, survey::probe(store, member, expected))
+        Step::Probe { member, expected, series } => {
+            Outcome::Probed(keys, survey::probe(store, member, expected, series))
         }
         Step::StoreLog { key, piece, mut bytes, is_retry } => {
             let piece = Piece { is_encrypted: key.is_some(), ..piece };
@@ -210,7 +212,7 @@ fn run(step: Step, store: &mut dyn Store, checkpoint: Parts<'_>) -> Result<Outco
             Ok(piece) => Outcome::Stored(piece),
             Err(reason) => Outcome::Failed(reason, full.attempted),
         },
-        Step::Audit(audit) => Outcome::Audited(audit.run(store)?),
+        Step::Audit(audit) => Outcome::Audited(Box::new(audit.run(store)?)),
         Step::Verify(piece, ends) => match verify(store, &keys, &piece, &ends) {
             Ok((size, true)) => Outcome::Verified(piece, Ok(size)),
             Ok((_, false)) => Outcome::Mixed(piece),
@@ -308,6 +310,12 @@ fn verify(
 fn is_stored(store: &mut dyn Store, keys: &KeyRing, piece: &Piece) -> Result<bool, String> {
     match check(store, keys, piece) {
         Ok(_) => Ok(true),
+        // Some stores deny the read of an object that does not exist.
+        Err(Fault::Unavailable(_))
+            if store.files_with_prefix(&piece.to_string()).is_ok_and(|it| it.is_empty()) =>
+        {
+            Ok(false)
+        }
         Err(Fault::Unavailable(reason)) => Err(format!("cannot read {piece}: {reason}")),
         Err(Fault::Damaged(_)) => {
             let _denied = store.delete(&piece.to_string());
@@ -331,18 +339,20 @@ fn upload(
     }
 }
 
+const NO_SPACE: &str = "Give the target more space, or shorten --backup-keep on all members";
 const NO_TARGET: &str =
     "the target does not exist. If it is on a share, mount that. Otherwise create it";
 
-fn unwritten(name: &str, fault: &Fault) -> String {
+pub(super) fn unwritten(name: &str, fault: &Fault) -> String {
     match fault {
         Fault::Missing => format!("cannot write {name}: {NO_TARGET}"),
+        Fault::Full(why) => format!("cannot write {name}: {why}. {NO_SPACE}"),
         _ => format!("cannot write {name}: {fault}"),
     }
 }
 
 /// Creates an empty file. A target that forbids overwriting may already have it.
-pub(super) fn touch(store: &mut dyn Store, name: &str) -> Result<(), String> {
+fn touch(store: &mut dyn Store, name: &str) -> Result<(), String> {
     store.touch(name).or_else(|fault| store.peek(name).map_err(|_| unwritten(name, &fault)))
 }
 

@@ -7,7 +7,7 @@ use quorra_core::replica::Bootstrap;
 use super::View;
 use crate::http::{Body, Request, Response};
 use crate::procedures::{
-    APPLIED, CLUSTER, HISTORY, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, members_proof,
+    APPLIED, CLUSTER, HISTORY, PARENT, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, members_proof,
 };
 
 /// Adds the fields that `procedures::Answer` reads. `key` is that of `--peer-secret-file`.
@@ -32,6 +32,9 @@ pub(super) fn annotated(
     if let Some((history, key)) = replica.state().history().zip(replica.state().cluster_key()) {
         response = response.with(ROOT, HistoryId::of_key(key).to_string());
         response = response.with(HISTORY, history.id.to_string());
+    }
+    if let Some(fork) = replica.state().parent() {
+        response = response.with(PARENT, format!("{}/{}/{}", fork.id, fork.index.0, fork.revision));
     }
     if view.statistics.split.is_withdrawn {
         response = response.with(WITHDRAWN, "true");

@@ -33,8 +33,8 @@ pub use self::error::{CallError, Error};
 pub use self::forced_start::ForcedStart;
 pub use self::join_history::{find_history, join_history};
 pub(crate) use self::peers::{
-    APPLIED, CLUSTER, CODE, HISTORY, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, hex, members_proof,
-    rejoin_proof,
+    APPLIED, CLUSTER, CODE, HISTORY, PARENT, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, hex,
+    members_proof, rejoin_proof,
 };
 pub use self::peers::{Answer, HttpAnswer, Running, empty_answer};
 pub use self::plan::{Plan, Step};

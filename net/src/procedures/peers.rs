@@ -2,9 +2,10 @@
 
 use std::fmt::{self, Write};
 
-use quorra_core::history::HistoryId;
+use quorra_core::history::{Fork, HistoryId};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::PeerKey;
+use quorra_core::raft::Index;
 use quorra_core::store::membership::Member;
 use serde_json::Value;
 
@@ -27,6 +28,8 @@ pub(crate) const ROOT: &str = "X-Quorra-Root";
 pub(crate) const HISTORY: &str = "X-Quorra-History";
 /// Present if the sender serves no clients, because it has met another history.
 pub(crate) const WITHDRAWN: &str = "X-Quorra-Withdrawn";
+/// `HISTORY/INDEX/REVISION`: the point that the sender was restored or forced from.
+pub(crate) const PARENT: &str = "X-Quorra-Parent";
 
 /// A complete HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +61,13 @@ impl HttpAnswer {
 
     pub(super) fn history(&self, name: &str) -> Option<HistoryId> {
         u128::from_str_radix(self.header(name)?, 16).ok().map(HistoryId)
+    }
+
+    fn parent(&self) -> Option<Fork> {
+        let mut fields = self.header(PARENT)?.split('/');
+        let id = HistoryId(u128::from_str_radix(fields.next()?, 16).ok()?);
+        let index = Index(fields.next()?.parse().ok()?);
+        Some(Fork { id, index, revision: fields.next()?.parse().ok()? })
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&str> {
@@ -132,6 +142,7 @@ impl Answer {
                 running.has_started |= answer.header(STARTED).is_some();
                 running.was_restored = answer.header(RESTORED).is_some();
                 running.is_withdrawn = answer.header(WITHDRAWN).is_some();
+                running.parent = answer.parent();
                 Some(Self::Member(running))
             }
             404 => {
@@ -169,6 +180,8 @@ pub struct Running {
     pub was_restored: bool,
     /// Whether the member serves no clients, because it has met another history.
     pub is_withdrawn: bool,
+    /// The point that its history was restored or forced from, if the member has said so.
+    pub parent: Option<Fork>,
 }
 
 impl Running {
@@ -183,6 +196,7 @@ impl Running {
             has_started,
             was_restored: false,
             is_withdrawn: false,
+            parent: None,
         }
     }
 }

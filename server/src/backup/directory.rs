@@ -16,11 +16,11 @@ const SYNC_BYTES: usize = 1 << 20;
 pub(super) struct Directory(pub(super) PathBuf);
 
 impl Directory {
-    fn names(&self) -> io::Result<BTreeSet<String>> {
+    fn names(&self, prefix: &str) -> io::Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for entry in fs::read_dir(&self.0).map_err(with_advice)? {
             let name = entry.map_err(io::Error::other)?.file_name().into_string();
-            names.extend(name.ok().filter(|name| name.starts_with("quorra-")));
+            names.extend(name.ok().filter(|name| name.starts_with(prefix)));
         }
         Ok(names)
     }
@@ -40,9 +40,9 @@ impl Storage for Directory {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)
     }
 
-    fn list(&self) -> io::Result<BTreeMap<String, u64>> {
+    fn list(&self, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
         let (mut sizes, mut vanished) = (BTreeMap::new(), BTreeSet::new());
-        for name in self.names()? {
+        for name in self.names(prefix)? {
             match fs::metadata(self.0.join(&name)) {
                 Ok(metadata) => drop(sizes.insert(name, metadata.len())),
                 Err(error) if error.kind() == ErrorKind::NotFound => drop(vanished.insert(name)),
@@ -51,7 +51,7 @@ impl Storage for Directory {
         }
         // Retention may have deleted a file meanwhile, but then it is no longer listed.
         if !vanished.is_empty()
-            && let Some(name) = self.names()?.intersection(&vanished).next()
+            && let Some(name) = self.names(prefix)?.intersection(&vanished).next()
         {
             return Err(io::Error::other(format!("{name} is listed, but cannot be accessed")));
         }

@@ -48,6 +48,14 @@ pub(super) fn warnings(recovered: &Recovered, has_key: bool) -> Vec<String> {
                  To choose another one, see \"quorractl backup list\", and give --series"
             )
         }),
+        recovered.omitted.map(|it| format!("this leaves behind {it}, which the backup holds up to the point {}", it.last)),
+        recovered.omitted_of_parent.map(|it| {
+            format!(
+                "this history began with a restore or a forced start, and lacks {it} of its parent, which \
+                 ends at the point {}",
+                it.last
+            )
+        }),
         recovered.continued_in.map(|later| format!("this history has newer writes in the series {later}")),
         (!restored.is_exact).then(|| {
             let end = timestamp(restored.point.time);
@@ -99,6 +107,12 @@ pub(super) fn describe(refused: &Refused, scope: Scope) -> String {
         Refusal::Contested(series) => format!(
             "two copies of one cluster have written to this backup at the same time, so that point \
              may be either's. Choose an earlier one, or accept it with --series {series}"
+        ),
+        Refusal::Unused(series, omitted) => format!(
+            "the newest history may be a discarded trial: the backup shows no write of a client to it, \
+             and it lacks {omitted} of its parent. Choose one:\n  --at-point {} (the parent, with those \
+             writes)\n  --series {series} (the newest history, without them)",
+            omitted.last
         ),
         Refusal::ClockJump(offers) => {
             let offer = |(position, (point, revision)): (usize, &(Point, i64))| {

@@ -5,7 +5,10 @@
 
 use std::path::PathBuf;
 
-use quorra_core::backup::{Goal, Piece, PointName, Refusal, Request, RestoreError, Restored};
+use quorra_core::backup::{
+    Goal, Piece, PointName, Refusal, Request, RestoreError, Restored, Store,
+};
+use quorra_core::history::Fork;
 use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Bootstrap;
@@ -14,14 +17,12 @@ use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
 use super::explanation::{Scope, describe, warnings};
+use super::revisions::{Raise, Revisions};
 use super::snapshot_file::SnapshotFile;
 use super::{Access, IMPORT_COPY_PREFIX, Location, Target};
 use crate::data_dir::{Contents, DataDir, Paths, install};
 use crate::flags::{Config, InitialState};
 use crate::{bootstrap, etcd};
-
-/// A restore skips at least this many revisions, to a multiple of it.
-const REVISION_STEP: u64 = 1_000_000_000;
 
 /// What is to be restored.
 #[derive(Clone, Debug)]
@@ -55,6 +56,8 @@ pub struct Point {
     revision_bound: i64,
     /// Its exact name. None if it comes from a snapshot file.
     pub name: Option<PointName>,
+    /// The time up to which it has every write. None if it comes from a snapshot file.
+    pub complete_until: Option<WallTime>,
 }
 
 impl Wanted {
@@ -104,6 +107,14 @@ impl Wanted {
             Err(refused) if is_bucket && *refused.refusal == empty => {
                 return self.read_file(access)?.ok_or_else(|| describe(&refused, scope));
             }
+            // Reading one object needs no permission to list.
+            Err(refused)
+                if is_bucket
+                    && matches!(*refused.refusal, Refusal::Unlisted(_))
+                    && self.is_readable_file(access) =>
+            {
+                return self.read_file(access)?.ok_or_else(|| describe(&refused, scope));
+            }
             result => result.map_err(|refused| describe(&refused, scope))?,
         };
         let warnings = warnings(&recovered, target.has_key());
@@ -115,6 +126,7 @@ impl Wanted {
             is_exact,
             warnings,
             revision_bound: recovered.revision_bound,
+            complete_until: Some(recovered.complete_until),
             name: Some(PointName::new(recovered.series, point.index)),
         })
     }
@@ -123,6 +135,23 @@ impl Wanted {
         let mut target = Target::with_access(location, self.key_file.as_deref(), access)?;
         target.on_progress = Box::new(self.on_progress);
         Ok(target)
+    }
+
+    fn is_readable_file(&self, access: &Access) -> bool {
+        self.source.split_file().is_some_and(|(parent, name)| {
+            self.target(&parent, access).is_ok_and(|mut parent| parent.peek(&name).is_ok())
+        })
+    }
+
+    /// The name that the source has for the point that another member was restored to.
+    fn name_of(&self, fork: Fork, access: &Access) -> Option<PointName> {
+        let index = Some(fork.index).filter(|index| *index > Index(0))?;
+        let (catalog, _) = self.target(&self.source, access).ok()?.catalog().ok()?;
+        let series = catalog.series_of(fork.id).into_iter().rfind(|series| {
+            self.series.as_ref().is_none_or(|name| *name == series.to_string())
+                && catalog.fulls(*series).any(|full| full.end.index <= index)
+        });
+        Some(PointName::new(series?, index))
     }
 
     /// None if the source is not a file.
@@ -150,6 +179,7 @@ impl Wanted {
                 .collect(),
             revision_bound: newest,
             name: None,
+            complete_until: None,
             state: file.state,
         }))
     }
@@ -193,31 +223,58 @@ impl Member {
         config: &Config,
         keeps_revisions: bool,
     ) -> Result<Self, String> {
-        bootstrap::restored(config, "")?;
-        check_unused(config)?;
-        // Members that were restored before this one may have started, and written backups of their own.
-        let mut request = wanted.request();
-        request.except = bootstrap::running_cluster(config);
-        if let Some(running) = request.except
-            && let Ok(point) = wanted.read(&request, access)
-            && let Ok(member) = Self::of(point, config, keeps_revisions)
-            && member.bootstrap.cluster == running
-        {
-            return Ok(member);
-        }
-        Self::of(wanted.load_with(access, None)?, config, keeps_revisions)
+        let revisions = if keeps_revisions { Revisions::Kept } else { Revisions::Raised };
+        Self::prepare_with_revisions(wanted, access, config, revisions)
     }
 
-    fn of(mut point: Point, config: &Config, keeps_revisions: bool) -> Result<Self, String> {
+    /// The same, with all choices for the revision.
+    ///
+    /// # Errors
+    /// In the operator's words.
+    pub fn prepare_with_revisions(
+        wanted: &Wanted,
+        access: &Access,
+        config: &Config,
+        revisions: Revisions,
+    ) -> Result<Self, String> {
+        bootstrap::restored(config, "")?;
+        check_unused(config)?;
+        let raise = |except| Raise::of(revisions, (&wanted.source, access), config, except);
+        // Members that were restored before this one may have started, and written backups of their own.
+        if let Some(running) = bootstrap::running_cluster(config) {
+            let mut request = wanted.request();
+            request.except = Some(running.id);
+            let fork = running.parent.filter(|_| running.awaits_member);
+            let theirs = fork.and_then(|fork| wanted.name_of(fork, access));
+            // The end of the backup may have moved since.
+            if let (Goal::Latest, Some(name)) = (wanted.goal, theirs) {
+                request.goal = Goal::Point(name);
+            }
+            let point = wanted.read(&request, access);
+            match point.and_then(|it| Self::of(it, config, raise(request.except).as_ref())) {
+                Ok(member) if member.bootstrap.cluster == running.id => return Ok(member),
+                _ if !running.awaits_member => {}
+                Ok(_) => return Err(mismatch(running.id, theirs)),
+                Err(reason) => return Err(format!("{}: {reason}", wanted.source)),
+            }
+        }
+        let (point, raise) = (wanted.load_with(access, None)?, raise(None));
+        let mut member = Self::of(point, config, raise.as_ref())?;
+        member.point.warnings.extend(raise.and_then(|raise| raise.warning));
+        Ok(member)
+    }
+
+    fn of(mut point: Point, config: &Config, raise: Option<&Raise>) -> Result<Self, String> {
         if point.state.is_importing() {
             return Err("the source holds a live import that was not finished".into());
         }
         point.state.leave_history(point.name.map_or(Index(0), |name| name.index), point.revision);
-        if !keeps_revisions {
-            let next = (point.revision_bound.unsigned_abs() + REVISION_STEP)
-                .next_multiple_of(REVISION_STEP);
-            if !point.state.skip_to_revision(next.cast_signed(), point.revision) {
-                return Err("the revision is too large to be raised. Use --keep-revisions".into());
+        if let Some(raise) = raise {
+            let next = raise.above(point.revision_bound);
+            if !next.is_some_and(|next| point.state.skip_to_revision(next, point.revision)) {
+                return Err("the revision would be too large. Lower any --bump-revision, or use \
+                            --keep-revisions"
+                    .into());
             }
         } else if point.revision < point.state.revision() {
             return Err("--keep-revisions cannot be used to go back within a snapshot file".into());
@@ -242,6 +299,19 @@ impl Member {
         let directory = DataDir::lock_for_restore(&config.data_dir, config.wal_dir.as_deref())?;
         Ok(etcd::install_restored(directory, &self.bootstrap, self.point.state)?)
     }
+}
+
+/// Why a member that could never join the running ones is not written.
+fn mismatch(running: ClusterId, theirs: Option<PointName>) -> String {
+    let point = match theirs {
+        Some(name) => format!("--at-point {name}"),
+        None => "the point that their restore has printed".into(),
+    };
+    format!(
+        "the other members already run as the restored cluster {running}, which this restore could not \
+         join, so nothing was written. Use {point} with their source, member list, token, backup target \
+         and revision flags. To restore something else, stop them first"
+    )
 }
 
 /// Refuses a directory that holds more than the remains of an interrupted restore.

@@ -30,23 +30,29 @@ impl SnapshotFile {
         parent: &mut Target,
         name: &str,
     ) -> Result<Option<Self>, String> {
-        match parent.peek(name) {
+        match backup::with_retries(parent, |parent| parent.peek(name)) {
             Err(Fault::Missing) => return Ok(None),
             result => result.map_err(|fault| format!("cannot read it as a snapshot: {fault}"))?,
         }
         let piece = Piece::parse(name);
         let taken = piece.and_then(|piece| piece.taken());
         let state = match (piece, source) {
-            (Some(piece), _) if taken.is_some() => backup::load(&piece, parent)?,
+            (Some(piece), _) if taken.is_some() => {
+                backup::load_full(&piece, parent).map_err(|fault| fault.to_string())?
+            }
             (Some(_), _) => {
                 return Err("a log piece cannot be restored alone. Give its directory".into());
             }
             (None, Location::Directory(path)) => load(path)?,
             (None, _) => {
                 // A copy in memory needs no writable directory, and leaves no secrets behind.
-                let mut copy = crate::os::ScratchFile::new().map_err(|error| error.to_string())?;
-                let copied = parent.download(name, copy.file());
-                copied.map_err(|fault| format!("cannot download the snapshot: {fault}"))?;
+                let copied = backup::with_retries(parent, |parent| {
+                    let copy = crate::os::ScratchFile::new();
+                    let mut copy = copy.map_err(|error| Fault::Unavailable(error.to_string()))?;
+                    parent.download(name, copy.file()).map(|_| copy)
+                });
+                let copy =
+                    copied.map_err(|fault| format!("cannot download the snapshot: {fault}"))?;
                 load(&copy.path())?
             }
         };

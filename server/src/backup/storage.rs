@@ -19,11 +19,12 @@ pub struct Access {
 ///
 /// An error is `NotFound` only if the store says that the file, directory or bucket does not exist.
 /// It is `PermissionDenied` if credentials are missing or rejected. Its text holds no secret.
+/// It is `StorageFull` or `QuotaExceeded` if there is no room for a file.
 pub(super) trait Storage: Send {
     /// Creates the target if it is a directory. No other method does.
     fn prepare(&self) -> io::Result<()>;
-    /// The size of each file, by its name. Names that do not begin with `quorra-` may be left out.
-    fn list(&self) -> io::Result<BTreeMap<String, u64>>;
+    /// The size of each file whose name begins with `prefix`, by its name.
+    fn list(&self, prefix: &str) -> io::Result<BTreeMap<String, u64>>;
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + '_>>;
     /// Creates or replaces a file with what `fill` writes. It appears complete, or not at all.
     fn create(&self, name: &str, fill: Fill<'_>) -> io::Result<()>;

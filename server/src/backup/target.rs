@@ -16,6 +16,8 @@ use super::Location;
 use super::encryption::{Keys, WRONG_KEY};
 use super::storage::{Access, Storage, connect};
 
+/// How the name of every file of a backup begins.
+const NAME_PREFIX: &str = "quorra-";
 /// How much of a piece is passed on at a time.
 const READ_BYTES: u64 = 1 << 20;
 /// How every encrypted file begins.
@@ -40,6 +42,13 @@ fn fault(error: io::Error) -> Fault {
     match error.kind() {
         ErrorKind::NotFound => Fault::Missing,
         _ => Fault::Unavailable(error.to_string()),
+    }
+}
+
+fn write_fault(error: io::Error) -> Fault {
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Fault::Full(error.to_string()),
+        _ => fault(error),
     }
 }
 
@@ -81,8 +90,10 @@ impl Target {
     /// # Errors
     /// If the target cannot be reached.
     pub fn list(&self) -> Result<(Catalog, BTreeMap<String, u64>), String> {
-        let sizes =
-            self.storage.list().map_err(|error| format!("cannot list the backup: {error}"))?;
+        let sizes = self
+            .storage
+            .list(NAME_PREFIX)
+            .map_err(|error| format!("cannot list the backup: {error}"))?;
         Ok((Catalog::of_listing(&sizes), sizes))
     }
 
@@ -91,7 +102,7 @@ impl Target {
     /// # Errors
     /// If the target still cannot be reached.
     pub fn catalog(&mut self) -> Result<(Catalog, Listing), String> {
-        let listed = match self.storage.list() {
+        let listed = match self.storage.list(NAME_PREFIX) {
             Err(error) if error.kind() != ErrorKind::PermissionDenied => backup::list(self),
             listed => listed.map_err(fault),
         };
@@ -178,7 +189,11 @@ impl Store for Target {
     }
 
     fn files(&mut self) -> Result<Listing, Fault> {
-        self.storage.list().map_err(fault)
+        self.storage.list(NAME_PREFIX).map_err(fault)
+    }
+
+    fn files_with_prefix(&mut self, prefix: &str) -> Result<Listing, Fault> {
+        self.storage.list(prefix).map_err(fault)
     }
 
     fn write(&mut self, piece: &Piece, parts: Parts<'_>) -> Result<(), Fault> {
@@ -194,7 +209,7 @@ impl Store for Target {
                 Ok(())
             }
         };
-        self.storage.create(&piece.to_string(), &mut fill).map_err(fault)
+        self.storage.create(&piece.to_string(), &mut fill).map_err(write_fault)
     }
 
     fn inspect(&mut self, piece: &Piece) -> Result<u64, Fault> {
@@ -219,7 +234,7 @@ impl Store for Target {
         let sent = self.sent.filter(|(piece, _)| piece.marker() == name);
         let mut fill =
             |out: &mut dyn Write| sent.map_or(Ok(()), |(_, digest)| out.write_all(&digest));
-        self.storage.create(name, &mut fill).map_err(fault)
+        self.storage.create(name, &mut fill).map_err(write_fault)
     }
 
     fn peek(&mut self, name: &str) -> Result<(), Fault> {
@@ -283,7 +298,7 @@ mod tests {
     struct FailsOnce(Cell<Option<ErrorKind>>);
 
     impl Storage for FailsOnce {
-        fn list(&self) -> io::Result<Listing> {
+        fn list(&self, _: &str) -> io::Result<Listing> {
             self.0.take().map_or_else(|| Ok(Listing::new()), |kind| Err(kind.into()))
         }
 

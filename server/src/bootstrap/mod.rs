@@ -14,6 +14,7 @@ mod v3_discovery;
 
 use std::time::Duration;
 
+use quorra_core::history::Fork;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::{self, Answer};
@@ -78,7 +79,12 @@ fn begin(
         (Some(discovery), _) => discovered::at_service(config, discovery),
         (None, Some(discovery)) => v3_discovery::joined(config, discovery).map(Start::Member),
         (None, None) => {
-            Procedures::new(config, tls, own)?.first_start(config, tls, own).map(Start::Member)
+            let first = Procedures::new(config, tls, own)?.first_start(config, tls, own);
+            // An import's settings are often copied from a member of etcd that has joined later.
+            let may_be_copied =
+                config.import.is_some() && config.initial_state != InitialState::New;
+            let advice = ". To begin an import, set --initial-cluster-state=new";
+            first.map(Start::Member).map_err(|why| if may_be_copied { why + advice } else { why })
         }
     }
 }
@@ -156,16 +162,36 @@ pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String>
     Ok(Bootstrap { cluster: procedures::restored_id(first.cluster, &config.token), ..first })
 }
 
-/// The cluster of the first other member in `--initial-cluster` that answers.
-pub(crate) fn running_cluster(config: &Config) -> Option<ClusterId> {
-    let others = InitialCluster::parse(&config.initial_cluster).ok()?.others(&config.name);
+/// What a restore learns from a member that is already running.
+pub(crate) struct RunningCluster {
+    pub(crate) id: ClusterId,
+    /// It was restored with this member, which has never started.
+    pub(crate) awaits_member: bool,
+    /// The point that it was restored to, if it knows that.
+    pub(crate) parent: Option<Fork>,
+}
+
+/// The cluster of the other members in `--initial-cluster`. One that waits for this member is preferred.
+pub(crate) fn running_cluster(config: &Config) -> Option<RunningCluster> {
+    let listed = InitialCluster::parse(&config.initial_cluster).ok()?;
+    let (own, others) =
+        (urls::strings(listed.urls_of(&config.name).ok()?), listed.others(&config.name));
     let self_signed = config.security.peer_auto_tls;
     let tls = ClientTls::of_peers(&Settings { self_signed, ..config.security.peers.clone() }).ok();
-    running::answers(&others, tls.as_ref(), PEER_TIMEOUT).into_iter().find_map(|it| match it {
-        Answer::Member(running) => Some(running.cluster),
-        Answer::Behind(cluster) => Some(cluster),
+    let answers = running::answers(&others, tls.as_ref(), PEER_TIMEOUT);
+    let clusters = answers.into_iter().filter_map(|answer| match answer {
+        Answer::Member(running) => {
+            let (id, parent) = (running.cluster, running.parent);
+            let mut unstarted =
+                running.members.iter().filter(|it| it.client_urls.is_empty() && !it.is_learner);
+            let awaits_member = procedures::restored_id(id, &config.token) == id
+                && unstarted.any(|it| it.peer_urls.iter().any(|url| own.contains(url)));
+            Some(RunningCluster { id, awaits_member, parent })
+        }
+        Answer::Behind(id) => Some(RunningCluster { id, awaits_member: false, parent: None }),
         _ => None,
-    })
+    });
+    clusters.min_by_key(|cluster| !cluster.awaits_member)
 }
 
 /// The cluster that the flags would found, if they list its members. Nobody is asked.

@@ -147,7 +147,15 @@ fn a_backup_restores_at_every_point_and_is_continued() {
             let command = ["restore", source, "--dry-run", "-w", "json"].into_iter();
             let command =
                 Vec::from_iter(command.chain(key.as_deref()).chain(point.iter().copied()));
-            serde_json::from_str(&quorractl(&command).expect("it is intact")).expect("JSON")
+            let output = quorractl(&command).expect("it is intact");
+            let (json, warnings) = output.split_once('\n').expect("the report is one line");
+            let is_usual =
+                |it: &str| it.contains("leaves behind") || it.contains("--bump-revision");
+            assert!(warnings.lines().all(is_usual), "{warnings}");
+            let mut report: Value = serde_json::from_str(json).expect("JSON");
+            // They name the end of the backup, which moves.
+            report["warnings"] = Value::Null;
+            report
         };
         let last = restore(&[])["restored_revision"].as_i64().expect("it is a number");
         assert!(last > 9, "the log goes on after the second full backup");

@@ -9,7 +9,11 @@ use crate::backup::{KeyId, Piece, Series};
 use crate::disk::File;
 use crate::raft::Index;
 use crate::replica::JobId;
-use crate::time::Instant;
+use crate::time::{Duration, Instant, WallTime};
+
+/// An unchanged state is stored again after so many intervals, or after this time if that is sooner.
+const IDLE_INTERVALS: u32 = 24;
+const IDLE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Each order has the entry that its checkpoint must reach.
 #[derive(Clone, Copy)]
@@ -28,15 +32,17 @@ pub(super) struct FullUpload {
     /// When the upload that is under way became due.
     since: Instant,
     failures: u32,
+    /// Until then, a full backup is skipped if the last one has the present state.
+    skips_until: Instant,
 }
 
 impl FullUpload {
     pub(super) fn new(due: Instant) -> Self {
-        Self { stage: Stage::Idle, due, since: due, failures: 0 }
+        Self { stage: Stage::Idle, due, since: due, failures: 0, skips_until: Instant(0) }
     }
 
     pub(super) fn hurry(&mut self) {
-        self.due = Instant(0);
+        (self.due, self.skips_until) = (Instant(0), Instant(0));
         if let Stage::Waiting(.., retry) = &mut self.stage {
             *retry = None;
         }
@@ -63,6 +69,21 @@ impl FullUpload {
         }
     }
 
+    /// Skips the backup that is due if it would equal `latest`. Returns the time at which that was current.
+    pub(super) fn skip(
+        &mut self,
+        latest: Option<Piece>,
+        context: &Context<'_>,
+    ) -> Option<WallTime> {
+        let Stage::Confirming(number) = self.stage else { return None };
+        let moment = context.barrier.passed(number)?;
+        if latest?.end.index < context.applied || self.since >= self.skips_until {
+            return None;
+        }
+        self.stage = Stage::Idle;
+        Some(moment.now.wall)
+    }
+
     /// Without a `series`, the backup begins one.
     pub(super) fn advance(
         &mut self,
@@ -78,6 +99,11 @@ impl FullUpload {
         if let Stage::Confirming(number) = self.stage
             && let Some(moment) = context.barrier.passed(number)
         {
+            let idle_time = context.policy.full_interval.saturating_mul(IDLE_INTERVALS);
+            // An operator who has asked meanwhile gets the next one.
+            if self.due > self.since {
+                self.skips_until = self.since + idle_time.min(IDLE_TIME_MAX);
+            }
             let new = Series { begun: now.wall, cluster: context.state.membership().cluster };
             let (label, series) = (series.is_none().then_some(label), series.unwrap_or(new));
             let order = FullOrder { series, taken: moment.now.wall, label, attempted: None };

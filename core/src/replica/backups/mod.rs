@@ -10,6 +10,7 @@ mod log;
 mod peers;
 mod schedule;
 mod session;
+mod stall;
 mod standby;
 mod takeover;
 mod upkeep;
@@ -43,7 +44,7 @@ pub struct BackupStatus {
     pub active_since: Option<WallTime>,
     /// Every write that was acknowledged before this time is in the backup.
     pub complete_until: Option<WallTime>,
-    /// When the newest verified full backup was asked for.
+    /// When the newest verified full backup was asked for, or was last found to have the present state.
     pub last_full: Option<WallTime>,
     /// Why the last attempt to store the log has failed.
     pub log_failure: Option<String>,

@@ -21,6 +21,8 @@ pub(in crate::replica) struct PeerReports {
     pub(super) stored: Option<(Record, Index)>,
     /// The last term whose leader has reported a heartbeat in the target.
     pub(super) stored_in: Term,
+    /// When the last leader verified all pieces, unless it has found a problem.
+    pub(super) verified: Option<WallTime>,
     /// The last restorable point, its age when it was reported, and when that was.
     complete: Option<(WallTime, Duration, Instant)>,
 }
@@ -31,6 +33,8 @@ impl PeerReports {
     }
 
     pub(super) fn note_progress(&mut self, now: Instant, progress: &Progress) {
+        let is_intact = progress.losses.is_empty() && progress.check_failure.is_none();
+        self.verified = progress.verified.or(self.verified).filter(|_| is_intact);
         self.stored = progress.stored.clone().or_else(|| self.stored.take());
         self.complete = progress.complete.map(|(time, age)| (time, age, now)).or(self.complete);
     }

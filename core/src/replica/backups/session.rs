@@ -11,11 +11,12 @@ use super::clock::ClockWatch;
 use super::context::{Context, patience};
 use super::full::FullUpload;
 use super::log::{Event, Leadership, LogUpload};
+use super::stall::StallTimer;
 use super::takeover::{Start, Takeover};
 use super::upkeep::Upkeep;
 use crate::backup::note::{Branch, Fact, Label};
 use crate::backup::work::{Outcome, Step};
-use crate::backup::{KeyId, Policy, Progress, Record};
+use crate::backup::{KeyId, Policy, Progress, Record, Series};
 use crate::disk::{DiskFailure, DiskRead};
 use crate::raft::Index;
 use crate::replica::{JobId, ReadId};
@@ -41,6 +42,9 @@ struct Uploads {
     /// None until a full backup has begun a series.
     log: Option<LogUpload>,
     full: FullUpload,
+    /// The series that retention works on until a new one has begun.
+    former: Option<Series>,
+    stall: StallTimer,
     /// The series is known to have its label.
     is_labelled: bool,
     /// What the takeover wants noted, until there is a series.
@@ -49,6 +53,7 @@ struct Uploads {
 
 impl Uploads {
     fn begin_series(&mut self) {
+        self.former = self.log.as_ref().map(|log| log.series).or(self.former);
         (self.log, self.full) = (None, FullUpload::new(Instant(0)));
     }
 }
@@ -164,11 +169,27 @@ impl Session {
             uploads.full.hurry();
         }
         let series = uploads.log.as_ref().map(|log| log.series);
+        let skipped = uploads.full.skip(self.upkeep.intact_latest(), context);
+        self.status.last_full = skipped.or(self.status.last_full);
         uploads.full.advance(series, (uploads.label, uploads.key), context);
         uploads.log.iter_mut().for_each(|log| log.facts.append(&mut uploads.facts));
         let event = uploads.log.as_mut().and_then(|log| log.advance(clock, context));
         self.on_log_event(event, context);
+        self.audit_if_stalled(context);
         self.upkeep.advance(context);
+    }
+
+    fn audit_if_stalled(&mut self, context: &mut Context<'_>) {
+        let Stage::Writing(uploads) = &mut self.stage else { return };
+        let (end, failure) = match &uploads.log {
+            Some(log) => (Some((log.series, log.tip.index)), &self.status.log_failure),
+            None => (uploads.former.map(|series| (series, Index(0))), &self.status.full_failure),
+        };
+        if let Some((moment, end)) = uploads.stall.advance(failure.is_some(), context).zip(end) {
+            let Leadership { term, since } = self.leadership;
+            let uptime = moment.now.monotonic.since(since).as_millis() as u64;
+            self.upkeep.audit(end, (uploads.label, term), Some(uptime), context);
+        }
     }
 
     fn compare_next(&mut self, context: &mut Context<'_>) {
@@ -196,12 +217,13 @@ impl Session {
     }
 
     fn start(&mut self, start: Start, context: &Context<'_>) {
-        let Start { label, key, tip, needs_full, has_vanished, facts } = start;
+        let Start { label, key, tip, former, needs_full, has_vanished, facts } = start;
         (self.failures, self.upkeep) = (0, Upkeep::default());
         (self.status.log_failure, self.status.full_failure) = (None, None);
         if tip.is_some() {
             // If this cluster is a copy, the original's next two heartbeats show that.
             self.upkeep.prunes_from = context.now.monotonic + context.policy.log_interval * 3;
+            self.upkeep.inherited = context.peers.verified.filter(|_| !needs_full);
         }
         if has_vanished {
             let what = "the target has none of this cluster's earlier backups, as if its share were not mounted";
@@ -213,8 +235,16 @@ impl Session {
             context.now.monotonic + context.policy.full_interval.saturating_sub(age)
         });
         let log = tip.map(|(tip, full)| LogUpload::new(full.series, tip, key, self.leadership));
-        let uploads =
-            Uploads { label, key, log, full: FullUpload::new(due), is_labelled: false, facts };
+        let uploads = Uploads {
+            label,
+            key,
+            log,
+            full: FullUpload::new(due),
+            former,
+            stall: StallTimer::default(),
+            is_labelled: false,
+            facts,
+        };
         self.stage = Stage::Writing(Box::new(uploads));
     }
 
@@ -226,7 +256,8 @@ impl Session {
                 (self.status.complete_until, self.status.log_failure) =
                     (Some(moment.now.wall), None);
                 if !context.is_stopping {
-                    self.upkeep.after_round(log, (uploads.label, self.leadership.term), context);
+                    let end = (log.series, log.tip.index);
+                    self.upkeep.audit(end, (uploads.label, self.leadership.term), None, context);
                 }
             }
             (Some(Event::Failed(reason)), _) => self.status.log_failure = Some(reason),
@@ -313,7 +344,7 @@ impl Session {
         } else if !self.leadership.extent(context).includes(found.extent) {
             // A successor has written that, or a copy of this cluster. A takeover tells which.
             self.stage = Stage::Waiting(Instant(0));
-        } else if !found.reaches && uploads.log.is_some() {
+        } else if !found.reaches && found.series == uploads.log.as_ref().map(|log| log.series) {
             self.status.log_failure = Some("pieces are damaged or have disappeared".into());
             uploads.begin_series();
         }

@@ -30,7 +30,8 @@ impl Standby {
         });
         let (now, branch) = (context.now.monotonic, expected.map(|(branch, _)| branch));
         if self.job.is_none() && (now >= self.due || branch != self.branch) {
-            let job = context.begin(Step::Probe { member: context.member, expected });
+            let series = context.peers.reports.values().find_map(|it| it.progress.as_ref()?.series);
+            let job = context.begin(Step::Probe { member: context.member, expected, series });
             (self.job, self.branch) = (Some((job, now)), branch);
         }
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::context::Context;
 use crate::backup::note::{Branch, Extent, Fact, Label, Parent};
 use crate::backup::survey::{Candidate, Survey};
-use crate::backup::{KeyId, Piece, Point};
+use crate::backup::{KeyId, Piece, Point, Series};
 use crate::disk::DiskRead;
 use crate::raft::{Entry, Index, Term};
 use crate::replica::ReadId;
@@ -18,6 +18,8 @@ pub(super) struct Start {
     pub(super) key: Option<KeyId>,
     /// The point to continue at, and the newest full backup of its series. None for a new series.
     pub(super) tip: Option<(Point, Piece)>,
+    /// The series of the branch that reaches furthest, even if it cannot be continued.
+    pub(super) former: Option<Series>,
     /// The newest point would need another key than the present one.
     pub(super) needs_full: bool,
     /// The cluster has backed up to this target, which has no trace of that.
@@ -153,6 +155,7 @@ impl Takeover {
             label,
             key: keys.current,
             tip,
+            former: own.filter(|own| own.label == Some(label)).map(|own| own.series),
             needs_full: own.is_none_or(|own| own.key != keys.current)
                 || tip.is_none_or(|(_, full)| full.is_encrypted != keys.current.is_some()),
             has_vanished: own.is_none() && unused.is_some() && is_same_target,

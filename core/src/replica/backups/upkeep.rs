@@ -7,13 +7,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::context::{Context, check_interval, patience};
-use super::log::LogUpload;
-use crate::backup::audit::{Audit, Audited};
+use crate::backup::audit::{Audit, Audited, Stall};
 use crate::backup::note::Label;
 use crate::backup::work::{Outcome, Step};
-use crate::backup::{Piece, Policy, Progress};
+use crate::backup::{Piece, Policy, Progress, Series};
 use crate::limits::BACKUP_VERIFY_BYTES_PER_SECOND;
-use crate::raft::Term;
+use crate::raft::{Index, Term};
 use crate::replica::JobId;
 use crate::time::{Duration, Instant, Now, WallTime};
 
@@ -49,6 +48,11 @@ pub(super) struct Upkeep {
     latest: Option<Piece>,
     pass: Option<Pass>,
     pass_due: Instant,
+    passes: usize,
+    /// When the previous leader verified all pieces. An election does not make that due again.
+    pub(super) inherited: Option<WallTime>,
+    /// The last audit began while uploads were failing, so a failure of its own is not reported.
+    is_stalled: bool,
     verified: Option<WallTime>,
     read_failure: Option<String>,
     /// The pieces that have failed their last check, with the reason.
@@ -70,11 +74,18 @@ impl Upkeep {
         self.vanished = Some((what, context.now.monotonic + time));
     }
 
-    /// Begins an audit if one is due. It is called after a round, which has confirmed the leadership.
-    pub(super) fn after_round(
+    /// The full backup that this leader has stored last, unless it is damaged or gone.
+    pub(super) fn intact_latest(&self) -> Option<Piece> {
+        self.latest.filter(|latest| !self.failed.contains_key(latest))
+    }
+
+    /// Begins an audit if one is due. The leadership must just have been confirmed: by a round of
+    /// uploads, or at the uptime `stalled_at`.
+    pub(super) fn audit(
         &mut self,
-        log: &LogUpload,
+        (series, tip): (Series, Index),
         (label, term): (Label, Term),
+        stalled_at: Option<u64>,
         context: &mut Context<'_>,
     ) {
         let now = context.now.monotonic;
@@ -82,11 +93,14 @@ impl Upkeep {
             return;
         }
         let fulls = self.found.pieces.iter().filter(|piece| piece.taken().is_some());
+        let proven = self.found.stall.and_then(|stall| stall.proven);
+        self.is_stalled = stalled_at.is_some();
         let audit = Audit {
-            series: log.series,
+            series,
+            stall: stalled_at.map(|uptime| Stall { uptime, proven }),
             label,
             term,
-            tip: log.tip.index,
+            tip,
             latest: self.latest,
             retention: (now >= self.prunes_from).then(|| context.retention()),
             has_new_loss: self.vanished.is_some() && self.found.pieces.is_empty(),
@@ -119,10 +133,7 @@ impl Upkeep {
             pass.job = Some(context.begin(Step::Verify(*piece, ends)));
             return;
         }
-        // A small backup is read more often: one piece or one MiB in each log interval.
-        let cost = self.found.pieces.len() as u64 + (self.found.bytes >> 20);
-        let pause = context.policy.log_interval.saturating_mul(cost.try_into().unwrap_or(u32::MAX));
-        self.pass_due = pass.begun.monotonic + pause.min(context.safeguards.verify_interval);
+        self.pass_due = pass.begun.monotonic + pass_interval(&self.found, context);
         match (pass.has_skipped, self.failed.is_empty()) {
             (true, _) => {}
             (false, true) => (self.verified, self.read_failure) = (Some(pass.begun.wall), None),
@@ -145,8 +156,8 @@ impl Upkeep {
             return None;
         }
         match outcome {
-            Outcome::Audited(found) => return Some(self.on_audited(found, context)),
-            Outcome::Failed(reason, _) => self.audit_failure = Some(reason),
+            Outcome::Audited(found) => return Some(self.on_audited(*found, context)),
+            Outcome::Failed(reason, _) if !self.is_stalled => self.audit_failure = Some(reason),
             _ => {}
         }
         self.audit_due = Instant(0);
@@ -164,13 +175,19 @@ impl Upkeep {
             self.note_loss(format!("{full} has disappeared"), context);
             self.latest.take_if(|latest| !is_kept(latest));
         }
+        self.failed.extend(found.damaged.iter().cloned());
         self.failed.retain(|piece, _| is_kept(piece));
+        if let Some(verified) = self.inherited.take().filter(|it| *it <= context.now.wall) {
+            let age = Duration::from_nanos(context.now.wall.0.abs_diff(verified.0));
+            let left = pass_interval(&found, context).saturating_sub(age);
+            (self.verified, self.pass_due) = (Some(verified), context.now.monotonic + left);
+        }
         let judged = self.unjudged.take_if(|(_, is_judged)| *is_judged);
         self.verified = judged.map(|(begun, _)| begun).or(self.verified);
         match &mut self.pass {
             Some(pass) => pass.left.retain(is_kept),
             None if context.now.monotonic >= self.pass_due && self.unjudged.is_none() => {
-                let (begun, left, due) = (context.now, found.pieces.clone(), Instant(0));
+                let (begun, left, due) = (context.now, self.next_pass(&found.pieces), Instant(0));
                 self.pass =
                     Some(Pass { begun, left, job: None, due, failures: 0, has_skipped: false });
             }
@@ -178,6 +195,22 @@ impl Upkeep {
         }
         (self.audit_failure, self.found) = (None, found);
         &self.found
+    }
+
+    /// The daily backups of an idle cluster are copies of one state. While all is intact, a pass reads the
+    /// newest copy, and one of the others in turn.
+    fn next_pass(&mut self, pieces: &[Piece]) -> Vec<Piece> {
+        self.passes += 1;
+        let is_copy = |one: &Piece, next: &Piece| {
+            self.failed.is_empty()
+                && one.taken().is_some()
+                && (one.series, one.end) == (next.series, next.end)
+        };
+        let chosen = pieces.chunk_by(is_copy).flat_map(|copies| {
+            let newest = copies.len() - 1;
+            self.passes.checked_rem(newest).into_iter().chain([newest]).map(|at| copies[at])
+        });
+        chosen.collect()
     }
 
     fn on_verified(&mut self, id: JobId, outcome: Outcome, context: &Context<'_>) {
@@ -231,4 +264,11 @@ impl Upkeep {
             ..Progress::default()
         }
     }
+}
+
+/// A tiny backup is read more often than `--backup-verify-every`: one piece or one KiB in each log interval.
+fn pass_interval(found: &Audited, context: &Context<'_>) -> Duration {
+    let cost = found.pieces.len() as u64 + (found.bytes >> 10);
+    let pause = context.policy.log_interval.saturating_mul(cost.try_into().unwrap_or(u32::MAX));
+    pause.min(context.safeguards.verify_interval)
 }

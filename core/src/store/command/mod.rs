@@ -336,6 +336,13 @@ impl Body {
         is_lease || matches!(self, Self::V3(_) | Self::V2(_) | Self::V2Auth(_) | Self::V3Auth(_))
     }
 
+    /// Whether it is a write that only a client proposes. A leader also compacts, and revokes expired leases.
+    pub(crate) fn proves_client(&self) -> bool {
+        let is_expiry = matches!(self, Self::LeaseRevoke { expired: Some(_), .. });
+        let is_compaction = matches!(self, Self::V3(super::v3::Write::Compact { .. }));
+        self.is_client_write() && !is_expiry && !is_compaction
+    }
+
     /// Whether it is rare, and operators look for it in the log.
     pub(crate) fn is_administrative(&self) -> bool {
         matches!(

@@ -41,12 +41,7 @@ impl State {
             return Err(DecodeError { rule: "a command in an entry of another kind", offset: 0 });
         }
         self.particulars.stamp = command.stamp;
-        // A leader proposes these without any client.
-        let may_be_automatic = matches!(
-            command.body,
-            Body::V3(v3::Write::Compact { .. }) | Body::LeaseRevoke { expired: Some(_), .. }
-        );
-        if command.body.is_client_write() && !may_be_automatic {
+        if command.body.proves_client() {
             self.witnessed.client_write = Some(command.stamp);
         }
         let ends_sessions = matches!(command.body, Body::V3Auth(v3::auth::Change::Disable));

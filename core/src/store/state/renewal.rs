@@ -16,6 +16,12 @@ impl State {
         self.particulars.cluster_key = None;
     }
 
+    /// The point that this state was restored or forced from. It is known before the history has an ID.
+    #[must_use]
+    pub fn parent(&self) -> Option<Fork> {
+        self.particulars.lineage.map(|lineage| lineage.parent)
+    }
+
     /// Applies `--force-new-cluster`: a history with this ID begins after the entry `last`.
     pub(super) fn fork(&mut self, id: HistoryId, last: Index) {
         self.record_parent(last, self.revision(), Some(id));

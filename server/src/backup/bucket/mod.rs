@@ -137,8 +137,8 @@ impl Storage for Bucket {
         Ok(())
     }
 
-    fn list(&self) -> io::Result<BTreeMap<String, u64>> {
-        let start = format!("{}quorra-", self.prefix);
+    fn list(&self, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
+        let start = format!("{}{prefix}", self.prefix);
         let (mut sizes, mut tokens) = (BTreeMap::new(), BTreeSet::new());
         let mut options =
             PaginatedListOptions { delimiter: Some("/".into()), ..Default::default() };
@@ -174,7 +174,8 @@ impl Storage for Bucket {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        match self.with_client(|client| client.wait(client.store.delete(&self.path(name)?))) {
+        // A bucket may refuse many deletions. That is no reason for a new client.
+        match self.with_client(|client| Ok(client.wait(client.store.delete(&self.path(name)?))))? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,
         }

@@ -89,6 +89,8 @@ fn refusal(request: &HttpRequest, response: &Response) -> Failure {
         (_, "AccessDenied" | "ExpiredToken" | "InvalidToken" | "BlobImmutableDueToPolicy") => {
             ErrorKind::PermissionDenied
         }
+        (507, _) => ErrorKind::StorageFull,
+        (400..=428, code) if code.contains("Quota") => ErrorKind::QuotaExceeded,
         (_, "InternalError" | "SlowDown" | "RequestTimeout") => ErrorKind::ResourceBusy,
         (400, _) if body.contains("x-amz-checksum") => ErrorKind::Unsupported,
         (501, _) => ErrorKind::Unsupported,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::header::{AUTHORIZATION, CONTENT_LENGTH};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, RANGE};
 use http::{HeaderValue, Method, Response};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -24,6 +24,16 @@ use super::response::{self, Failure};
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 /// A request that has taken this long is not retried here. The caller has its own backoff.
 const RETRY_TIME: Duration = Duration::from_secs(2);
+/// The same two for a request in the middle of a transfer, which the caller could only start again.
+const PART_PAUSES: [Duration; 5] = [
+    Duration::from_millis(200),
+    Duration::from_secs(1),
+    Duration::from_secs(2),
+    Duration::from_secs(4),
+    Duration::from_secs(8),
+];
+/// A signature is valid for 15 minutes.
+const PART_RETRY_TIME: Duration = Duration::from_secs(600);
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// How long a server may send nothing, beyond the time for the upload at [`UPLOAD_RATE_MIN`].
 const SILENCE_TIME: Duration = Duration::from_secs(20);
@@ -79,7 +89,11 @@ impl Transport {
         };
         let url = Url::parse(&url).map_err(|error| Failure::other(error.to_string()))?;
         let check = if self.origin.is_some() { response::of_service } else { response::of_store };
-        let (start, mut pauses) = (Instant::now(), PAUSES.into_iter());
+        let (pauses, retry_time) = match continues_transfer(request) {
+            true => (&PART_PAUSES[..], PART_RETRY_TIME),
+            false => (&PAUSES[..], RETRY_TIME),
+        };
+        let (start, mut pauses) = (Instant::now(), pauses.iter().copied());
         loop {
             let response = self.attempt(request, &url).await;
             let response = response.map_err(|text| Failure { kind: ErrorKind::ResourceBusy, text });
@@ -87,7 +101,7 @@ impl Transport {
                 Ok(response) => return Ok(response.map(Into::into)),
                 Err(failure) => failure,
             };
-            let may_retry = kind == ErrorKind::ResourceBusy && start.elapsed() < RETRY_TIME;
+            let may_retry = kind == ErrorKind::ResourceBusy && start.elapsed() < retry_time;
             match pauses.next().filter(|_| may_retry) {
                 Some(pause) => sleep(pause).await,
                 None => return Err(Failure { kind, text: format!("{}: {text}", url.authority()) }),
@@ -123,6 +137,16 @@ impl Transport {
         response.headers_mut().insert(CONTENT_LENGTH, length.into());
         Ok(response)
     }
+}
+
+/// Whether it reads a later range of an object, or sends or completes the parts of an upload.
+fn continues_transfer(request: &HttpRequest) -> bool {
+    let range = request.headers().get(RANGE);
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    let is_upload =
+        parameters.any(|it| it.starts_with("uploadId=") || it.starts_with("comp=block"));
+    range.is_some_and(|range| !range.as_bytes().starts_with(b"bytes=0-"))
+        || is_upload && request.method() != Method::DELETE
 }
 
 fn builder(tls: &ClientConfig) -> reqwest::ClientBuilder {

@@ -1,6 +1,7 @@
 //! `backup` and its subcommands. Those that only ask the cluster are here: `now` and `forget`.
 
 mod contents;
+mod readiness;
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use super::{BAD_ARGUMENTS, ERROR, failed, import, none};
 use crate::endpoints::{self, Endpoint};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
-use crate::restore_point::{key_file_flag, metadata_flag, show};
+use crate::restore_point::{key_file_flag, metadata_flag, series_flag, show};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How long `backup now` looks for a leader that backs up.
@@ -36,6 +37,8 @@ pub(super) fn command() -> Command {
     let prune = "Delete a series that retention leaves alone, such as that of a drill or a restored cluster's parent.";
     let forget = "Tell the cluster that its backup has ended, after --backup-to was removed from all members. \
                   No file is deleted.";
+    let status = "Say whether a restore is possible now, and to when. With SOURCE, restore its end in memory. \
+                  Without, print what the cluster has verified.";
     let on_target = |path, about| {
         let series = valued("series", "Only the series with this name.").value_name("NAME");
         verb(path, about, "[SOURCE]").args([series, metadata_flag()]).after_help(ABOUT_SOURCE)
@@ -45,9 +48,15 @@ pub(super) fn command() -> Command {
         .subcommands([
             verb("backup now", now, "")
                 .arg(boolean("dry-run", "Print the target, and start nothing.")),
+            verb("backup status", status, "[SOURCE]").args([
+                series_flag(),
+                metadata_flag(),
+                key_file_flag(),
+            ]),
             on_target("backup list", "List the times that can be restored from a backup."),
             on_target("backup verify", verify).arg(key_file_flag()),
             on_target("backup prune", prune)
+                .arg(key_file_flag())
                 .arg(boolean("dry-run", "Print the series, and delete nothing."))
                 .arg(boolean("yes", "Confirm the deletion.")),
             verb("backup forget", forget, ""),
@@ -59,6 +68,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     match path[1] {
         "now" => now(flags, is_json, out),
         "forget" => forget(flags, is_json, out),
+        "status" => readiness::run(flags, is_json, out),
         "list" => contents(flags, false, out)?.list(is_json, out),
         "prune" => contents(flags, false, out)?.prune(flags, is_json, out),
         _ => contents(flags, true, out)?.verify(is_json, out),

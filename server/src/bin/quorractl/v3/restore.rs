@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::{ArgGroup, Command};
-use quorra::backup::{Member, timestamp};
+use quorra::backup::{Member, Revisions, timestamp};
 use quorra::flags::{self as server_flags, Asked, Config};
 use quorra_core::backup::Goal;
 use serde_json::json;
@@ -58,6 +58,8 @@ pub(super) fn command() -> Command {
                     v2 keys, users or leases.";
     let point =
         "Restore exactly this point, as \"backup list\", a dry run or a refused restore names it.";
+    let bump = "Raise the revision by at least this much more, to pass the revisions of an earlier restore \
+                that has left no backup. Give every host the same value.";
     verb("restore", about, "SOURCE [-- MEMBER-FLAGS]")
         .arg(valued("at-time", time).value_name("TIME"))
         .arg(number("at-revision", revision).value_name("REVISION"))
@@ -65,6 +67,7 @@ pub(super) fn command() -> Command {
         .group(ArgGroup::new("when").args(["at-time", "at-revision", "at-point"]))
         .args(MEMBER_FLAGS.map(|(name, value, help)| valued(name, help).value_name(value)))
         .args([key_file_flag(), metadata_flag(), series_flag(), boolean("keep-revisions", keep)])
+        .arg(number("bump-revision", bump).value_name("AMOUNT"))
         .arg(boolean("if-new", if_new))
         .arg(boolean("dry-run", "Read and verify all that the restore needs, and write nothing."))
         .after_help(ABOUT)
@@ -97,7 +100,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     wanted.key_file = wanted.key_file.or_else(|| config.backup.as_ref()?.key_file.clone());
     let mut access = restore_point::access(flags)?;
     access.use_metadata_service |= config.backup.iter().any(|it| it.access.use_metadata_service);
-    let member = Member::prepare_with(&wanted, &access, &config, flags.is_set("keep-revisions"));
+    let member = Member::prepare_with_revisions(&wanted, &access, &config, revisions(flags)?);
     show("");
     let member = member.map_err(|reason| failed(ERROR, reason))?;
     let (point, cluster, directory) =
@@ -138,6 +141,18 @@ point.name.map(|name| format!(" The point is {name}.")).unwrap_or_default(),
         }
     }
     Ok(writeln!(out, "{report}")?)
+}
+
+fn revisions(flags: &Flags<'_>) -> Result<Revisions, Failure> {
+    match (flags.given_number("bump-revision").map(u64::try_from), flags.is_set("keep-revisions")) {
+        (None, false) => Ok(Revisions::Raised),
+        (None, true) => Ok(Revisions::Kept),
+        (Some(Ok(amount)), false) => Ok(Revisions::Bumped(amount)),
+        (Some(Err(_)), _) => Err(failed(BAD_ARGUMENTS, "--bump-revision must not be negative")),
+        (Some(_), true) => {
+            Err(failed(BAD_ARGUMENTS, "give --bump-revision or --keep-revisions, not both"))
+        }
+    }
 }
 
 /// The member's settings, read as the server would read them.

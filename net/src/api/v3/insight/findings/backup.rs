@@ -131,8 +131,9 @@ fn unpruned(progress: &Progress) -> Option<Finding> {
                 "These series belong to an earlier history, or name none: {}.",
                 names(&progress.leftovers)
             ),
-            "Retention never deletes them, and a restore may ask for --series. Prune them when you no longer need them.",
-            format!("quorractl backup prune --series {}", series?),
+            "Retention never deletes them, and a restore may ask for --series. They may hold the only copy \
+             of writes that this cluster lacks. A dry run counts those.",
+            format!("quorractl backup prune --series {} --dry-run", series?),
         ),
     };
     let finding = warning("backup-unpruned", "Old backups are not deleted", evidence, follows);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorra::backup::{Target, short_time, timestamp};
 use quorra_core::backup::{
-    self, Catalog, Content, Fault, Listing, Piece, PointName, Series, Store,
+    self, Catalog, Content, Fault, Listing, Omitted, Piece, PointName, Series, Store,
 };
 use quorra_core::time::WallTime;
 use serde_json::{Value, json};
@@ -90,11 +90,13 @@ impl Contents {
         let ranges = self.catalog.spans(series).into_iter().map(|span| {
             json!({ "from": timestamp(span.first.start_time()), "to": timestamp(span.until),
                     "first_index": span.first.end.index.0, "last_index": span.end.index.0,
+                    "first_point": PointName::new(series, span.first.end.index).to_string(),
                     "last_point": PointName::new(series, span.end.index).to_string() })
         });
         let pieces = self.catalog.pieces_of(series).iter().map(|piece| {
             let kind = if piece.taken().is_some() { "full" } else { "log" };
             json!({ "name": piece.to_string(), "kind": kind, "time": timestamp(piece.end.time), "index": piece.end.index.0,
+                    "point": PointName::new(series, piece.end.index).to_string(),
                     "revision": piece.revision(), "bytes": self.bytes([piece]), "encrypted": piece.is_encrypted })
         });
         let (history, parent) = self.catalog.history(series).unzip();
@@ -130,9 +132,10 @@ impl Contents {
         for full in self.catalog.fulls(series) {
             if let Content::Full { taken, revision } = full.content {
                 let size = go::humanize(self.bytes([full]));
+                let point = PointName::new(series, full.end.index);
                 writeln!(
                     out,
-                    "  Full backup of {}: revision {revision}, {size}",
+                    "  Full backup of {}: revision {revision}, {size}, point {point}",
                     short_time(taken)
                 )?;
             }
@@ -204,7 +207,11 @@ impl Contents {
     ) -> Outcome {
         let unnamed = "backup prune needs --series. \"quorractl backup list\" shows the names";
         let series = self.named.ok_or_else(|| failed(BAD_ARGUMENTS, unnamed))?;
-        self.check_prunable(series)
+        let omitted = self.only_in(series, flags)?;
+        if let Some(omitted) = omitted {
+            eprintln!("Warning: this series holds {omitted} that no other series has.");
+        }
+        self.check_prunable(series, flags.is_set("dry-run"))
             .map_err(|why| self.failure(&format!("nothing was deleted: {why}")))?;
         let (files, is_dry) = (self.catalog.files_of(series), flags.is_set("dry-run"));
         if !is_json {
@@ -226,14 +233,41 @@ impl Contents {
             (true, _) => writeln!(
                 out,
                 "{}",
-                json!({ "series": series.to_string(), "files": count, "dry_run": is_dry })
+                json!({ "series": series.to_string(), "files": count, "dry_run": is_dry,
+                        "writes_only_here": omitted.map_or(0, |it| it.writes),
+                        "unread_entries": omitted.map_or(0, |it| it.unread) })
             ),
             (false, true) => writeln!(out, "Dry run: would delete its {count} files."),
             (false, false) => writeln!(out, "Deleted its {count} files."),
         }?)
     }
 
-    fn check_prunable(&self, series: Series) -> Result<(), &'static str> {
+    /// Without the key of an encrypted backup, the count is only an upper limit.
+    fn only_in(&self, series: Series, flags: &Flags<'_>) -> Result<Option<Omitted>, Failure> {
+        if self.is_own(series) {
+            return Ok(None);
+        }
+        let (location, key_file) =
+            (restore_point::location(&self.source)?, restore_point::key_file(flags));
+        let target =
+            Target::with_access(&location, key_file.as_deref(), &restore_point::access(flags)?);
+        let mut target = target.map_err(|reason| self.failure(&reason))?;
+        Ok(Omitted::only_in(&self.catalog, series, &mut target))
+    }
+
+    /// The time from which on every point up to this one has its pieces, and what its history has lost.
+    pub(super) fn window_of(&self, point: PointName) -> (Option<WallTime>, Vec<String>) {
+        let spans = self.catalog.spans(point.series);
+        let span = spans.iter().find(|span| span.end.index >= point.index);
+        let related = self.catalog.related(point.series).into_iter();
+        (
+            span.map(|span| span.first.start_time()),
+            related.flat_map(|it| self.catalog.losses(it)).collect(),
+        )
+    }
+
+    /// A dry run does not wait for the minute after the last upload.
+    fn check_prunable(&self, series: Series, is_dry: bool) -> Result<(), &'static str> {
         let now = WallTime(0) + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let until = |series| self.catalog.spans(series).last().map(|span| span.until);
         let is_recent =
@@ -247,7 +281,7 @@ impl Contents {
             && all.iter().any(|other| catalog.descends_from(*other, series));
         if self.is_own(series) {
             Err("it belongs to the running cluster, whose --backup-keep decides what is kept")
-        } else if is_recent && !has_ended {
+        } else if is_recent && !has_ended && !is_dry {
             Err(
                 "it was written within the last minute. Stop its cluster, and try again a minute later",
             )

@@ -1,0 +1,75 @@
+//! Losses, false alarms and protected files.
+
+use super::*;
+
+#[test]
+fn a_lost_daily_backup_is_reported_until_retention_has_passed_it() {
+    let mut target = Target::labelled(1, 1);
+    (0..30).for_each(|_| drop(target.live(keeping(2, 2, 0))));
+    target.files.retain(|name, _| !name.contains("-full-000000000024-"));
+    assert_eq!((target.losses().len(), target.live(keeping(2, 2, 0)).losses.len()), (1, 1));
+    (0..50).for_each(|_| drop(target.live(keeping(2, 2, 0))));
+    assert!(target.losses().is_empty());
+}
+
+#[test]
+fn protected_files_cost_few_requests_and_hold_up_no_others() {
+    for free in [0..500, 9_500..10_000, 20..500] {
+        let (mut requests, mut deleted) = (0, 0);
+        deletion::try_each(&Vec::from_iter(0..10_000), |item| {
+            requests += 1;
+            deleted += usize::from(free.contains(item));
+            free.contains(item)
+        });
+        assert_eq!(deleted, free.len());
+        assert!(requests < deleted + 40, "{requests}");
+    }
+}
+
+#[test]
+fn a_full_backup_after_a_gap_shows_that_a_clock_was_ahead() {
+    let mut target = Target::labelled(1, 1);
+    target.skew = 100;
+    let gap = target.log(1);
+    target.files.remove(&gap);
+    target.skew = 0;
+    target.begin_series(1);
+    assert!(matches!(target.request(Goal::Time(hours(3))), Err(Refusal::ClockJump(_))));
+}
+
+#[test]
+fn a_deposed_leader_does_not_take_its_successor_s_deletions_for_a_loss() {
+    let mut target = Target::labelled(1, 1);
+    let Target { series, label, term, last_full: latest, .. } = target;
+    target.term = Term(2);
+    target.live(Retention::default());
+    let (failed, expected) = ([].into(), latest.into_iter().collect());
+    let late = Audit {
+        series,
+        label,
+        term,
+        tip: Index(1),
+        latest,
+        retention: None,
+        has_new_loss: false,
+        failed,
+        expected,
+        stall: None,
+    };
+    assert_eq!(late.run(&mut target).map(|found| found.vanished), Ok(None));
+    assert!(target.audit(keeping(1, 0, 0)).losses.is_empty());
+}
+
+#[test]
+fn heartbeats_that_are_copied_from_a_former_target_do_not_contest_a_takeover() {
+    let mut target = Target::labelled(1, 1);
+    target.note(Fact::Takeover(Term(2), target.catalog().extent(target.series)));
+    target.heartbeat(10);
+    target.heartbeat(20);
+    target.term = Term(2);
+    target.log(1);
+    let Point { index, term, time } = target.point;
+    let first = Heartbeat { term, uptime: 5, index, stamp: time, time, key: None, applied: index };
+    target.note(Fact::Heartbeat(first));
+    assert_eq!(target.request(Goal::Latest), Ok(2));
+}

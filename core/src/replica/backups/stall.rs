@@ -1,0 +1,35 @@
+//! Times the audits of a leader whose uploads fail. On a full target, only retention can end that.
+
+use super::context::{Context, Moment, check_interval};
+use crate::time::Instant;
+
+/// See the module.
+#[derive(Default)]
+pub(super) enum StallTimer {
+    #[default]
+    Uploading,
+    Waiting(Instant),
+    Confirming(u64),
+}
+
+impl StallTimer {
+    /// Returns a moment at which this member still led, if an audit is due.
+    pub(super) fn advance(
+        &mut self,
+        is_failing: bool,
+        context: &mut Context<'_>,
+    ) -> Option<Moment> {
+        let now = context.now.monotonic;
+        let waiting = Self::Waiting(now + check_interval(context.policy));
+        match *self {
+            _ if !is_failing || context.is_stopping => *self = Self::Uploading,
+            Self::Uploading => *self = waiting,
+            Self::Waiting(due) if due <= now => *self = Self::Confirming(context.barrier.ask()),
+            Self::Waiting(_) => {}
+            Self::Confirming(number) => {
+                return context.barrier.passed(number).inspect(|_| *self = waiting);
+            }
+        }
+        None
+    }
+}
