@@ -40,6 +40,14 @@ pub(crate) struct Target {
     pub(crate) objects: BTreeMap<String, Object>,
     /// So many requests in 1,000 are throttled, and as many lose their response.
     pub(crate) failure_rate: u64,
+    /// It rejects a write after which it would hold more bytes, even an empty one.
+    pub(crate) quota: Option<usize>,
+    /// A floor was rejected for that, so deletions may look like losses until one is stored.
+    pub(crate) lacks_floor: bool,
+    /// For so many nanoseconds, an object can be neither deleted nor replaced.
+    pub(crate) protection: u64,
+    /// The same for this object, whatever its age.
+    pub(crate) held: Option<String>,
     /// Until then it denies one kind of request, or all of them.
     outage: (u64, Option<Verb>),
     chance: Chance,
@@ -47,7 +55,20 @@ pub(crate) struct Target {
 
 impl Target {
     pub(crate) fn new(chance: Chance) -> Self {
-        Self { objects: BTreeMap::new(), failure_rate: 0, outage: (0, None), chance }
+        Self {
+            objects: BTreeMap::new(),
+            failure_rate: 0,
+            quota: None,
+            lacks_floor: false,
+            protection: 0,
+            held: None,
+            outage: (0, None),
+            chance,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.objects.values().map(|object| object.bytes.len()).sum()
     }
 
     pub(crate) fn catalog(&self) -> Catalog {
@@ -56,7 +77,14 @@ impl Target {
 
     /// A client with this key file. Its last key encrypts.
     pub(crate) fn client<'a>(&'a mut self, now: u64, keys: &'a [Key]) -> Client<'a> {
-        Client { target: self, now, keys, denied: None, changes: Vec::new() }
+        Client {
+            target: self,
+            now,
+            keys,
+            denied: None,
+            changes: Vec::new(),
+            rejected_floors: Vec::new(),
+        }
     }
 
     /// How long a task takes to reach the target, in nanoseconds.
@@ -84,7 +112,10 @@ impl Pending {
         let mut read = || {
             self.checkpoint.as_mut().map(std::mem::take).ok_or_else(|| "it is unreadable".into())
         };
-        (backup::perform(self.task, &mut client, &mut read), client.changes)
+        let done = backup::perform(self.task, &mut client, &mut read);
+        let has_deleted = client.changes.iter().any(|it| matches!(it, Change::Deleted(_)));
+        client.target.lacks_floor |= has_deleted && !client.rejected_floors.is_empty();
+        (done, client.changes)
     }
 }
 
@@ -95,6 +126,7 @@ pub(crate) struct Client<'a> {
     /// An object that this client may not read.
     pub(crate) denied: Option<String>,
     changes: Vec<Change>,
+    rejected_floors: Vec<String>,
 }
 
 impl Client<'_> {
@@ -125,8 +157,24 @@ impl Client<'_> {
         self.target.objects.get(name).ok_or(Fault::Missing)
     }
 
+    fn check_unprotected(&self, name: &str) -> Result<(), Fault> {
+        let Target { objects, protection, held, .. } = &*self.target;
+        let is_young =
+            objects.get(name).is_some_and(|it| self.now.saturating_sub(it.created) < *protection);
+        match is_young || held.as_deref() == Some(name) {
+            true => Err(Fault::Unavailable("the object is protected".into())),
+            false => Ok(()),
+        }
+    }
+
     fn put(&mut self, name: String, bytes: Bytes, key: Option<Key>) -> Result<(), Fault> {
         self.transmit(Verb::Write)?;
+        self.check_unprotected(&name)?;
+        if self.target.quota.is_some_and(|quota| self.target.bytes() + bytes.len() > quota) {
+            self.rejected_floors.extend(name.contains("-floor-").then_some(name));
+            return Err(Fault::Full("the quota is exceeded".into()));
+        }
+        self.rejected_floors.retain(|floor| *floor != name);
         self.target.objects.insert(name.clone(), Object { bytes, key, created: self.now });
         self.changes.push(Change::Created(name, key));
         self.transmit(Verb::Write)
@@ -190,6 +238,7 @@ impl Store for Client<'_> {
 
     fn delete(&mut self, name: &str) -> Result<(), Fault> {
         self.transmit(Verb::Delete)?;
+        self.check_unprotected(name)?;
         self.changes.extend(self.target.objects.remove(name).map(|_| Change::Deleted(name.into())));
         self.transmit(Verb::Delete)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorra_core::backup::{Fitness, Goal, Progress, Request, Series};
+use quorra_core::backup::{Fitness, Goal, Progress, Refusal, Request, Series};
 use quorra_core::replica::Replica;
 
 use super::model::{Origin, Write};
@@ -47,7 +47,9 @@ impl BackupWorld {
                 self.check_size(number)?;
             } else {
                 self.trace.count("reported losses");
-                let has_cause = !self.model.harmed.is_empty() || self.model.has_twin(number);
+                let has_cause = !self.model.harmed.is_empty()
+                    || self.model.has_twin(number)
+                    || self.target.lacks_floor;
                 Rule::BackupHealth.require(has_cause, || {
                     format!("c{number} reports {:?} of an intact target", progress.losses)
                 })?;
@@ -123,7 +125,8 @@ impl BackupWorld {
         Ok(())
     }
 
-    /// A restore must include this revision. Only a wrong clock lets it refuse, and only a time.
+    /// A restore must include this revision. It may refuse only a time after a wrong clock, and the end
+    /// of a child without writes.
     fn demand(&mut self, goal: Goal, series: Option<Series>, revision: i64) -> Verdict {
         let mut request = Request::new(goal);
         request.series = series.map(|series| series.to_string());
@@ -135,9 +138,19 @@ impl BackupWorld {
                 let mut writes = self.model.histories[*number].all_writes();
                 let is_late =
                     |it: &Write| (revision..=*found).contains(&it.revision) && it.stamp > time;
-                *found >= revision && !writes.any(is_late)
+                // A child's clock may lag into its ancestor's life. That time rightly means the ancestor.
+                let mut later =
+                    self.model.histories[*number + 1..].iter().flat_map(|it| &it.writes);
+                let is_ancestor = self.model.has_wrong_clocks
+                    && later.any(|it| (it.revision, it.stamp) == (revision, time));
+                is_ancestor || *found >= revision && !writes.any(is_late)
             }
             (Ok((_, found)), _) => *found == revision,
+            (Err(refused), _) if let Refusal::Unused(child, _) = *refused.refusal => {
+                self.model.writers[&child]
+                    .iter()
+                    .all(|it| self.model.histories[*it].writes.is_empty())
+            }
             (Err(_), _) => matches!(goal, Goal::Time(_)) && self.model.has_wrong_clocks,
         };
         Rule::BackupHealth.require(holds, || {
@@ -162,7 +175,7 @@ impl BackupWorld {
         // Wrong clocks invent days. A daily backup is dated by the last heartbeat of each term since.
         let fulls = 3 + days * if self.model.has_wrong_clocks { 12 } else { 1 };
         let term = self.clusters[number].replicas().map(|it| it.raft().term().0).max();
-        let most = 12 + 6 * fulls + days * 3 * term.unwrap_or(0) as usize;
+        let most = 12 + 7 * fulls + days * 3 * term.unwrap_or(0) as usize;
         let holds = self.wait(time, |world| {
             let files = files(world);
             files.len() <= most && files.iter().all(|name| !name.contains("-log-"))

@@ -4,13 +4,16 @@
 //! strike while restores are tried. Then the faults end, and each backup must be as good as its cluster
 //! reports. Disks and messages never fail here: the core world backs up under their faults.
 
+mod advice;
 mod cluster;
 mod health;
+mod items;
 mod model;
 mod nemesis;
 mod operator;
 mod restores;
 mod schedule;
+mod space;
 
 use std::time::Duration;
 
@@ -51,6 +54,8 @@ impl Settings {
             slice_keys: 1_000,
             tail_bytes_max: 1 << 20,
             quota_bytes: None,
+            // A cluster with leases has to become idle too.
+            lease_checkpoint_interval: None,
             ..knobs.clone()
         };
         let policy = Policy {
@@ -117,7 +122,8 @@ impl BackupWorld {
             self.end_trouble()?;
             self.check_health()?;
         }
-        self.check_schedule()
+        self.check_schedule()?;
+        self.check_full_target()
     }
 
     fn note(&mut self, text: String) {

@@ -11,6 +11,7 @@ use quorra_core::store::v3;
 use quorra_core::time::WallTime;
 
 use super::cluster::Sender;
+use super::items::Item;
 use crate::backup_target::{Change, Key};
 use crate::check::{Rule, Verdict};
 
@@ -51,6 +52,8 @@ pub(super) struct History {
     /// The writes of its ancestors that it has begun with.
     pub(super) inherited: Vec<Write>,
     pub(super) writes: Vec<Write>,
+    /// Each with the entry that has created it, or zero if it came with a restore.
+    pub(super) items: Vec<(Index, Item)>,
     pub(super) revision: i64,
     pub(super) applied: Index,
     /// When its first piece reached the target, and its last file.
@@ -98,9 +101,11 @@ impl History {
     pub(super) fn on_applied(&mut self, now: u64, entry: &Entry) {
         assert_eq!(entry.index, self.applied.next(), "the model sees every entry");
         self.applied = entry.index;
-        if let Ok(Command { stamp, body: Body::V3(v3::Write::Put(put)), .. }) =
-            Command::decode(entry.payload.clone())
-        {
+        let Ok(Command { stamp, body, .. }) = Command::decode(entry.payload.clone()) else {
+            return;
+        };
+        self.items.extend(Item::created_by(&body).map(|item| (entry.index, item)));
+        if let Body::V3(v3::Write::Put(put)) = body {
             self.revision += 1;
             self.writes.push(Write {
                 index: self.applied,

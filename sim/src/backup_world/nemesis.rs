@@ -6,6 +6,7 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Put, Write};
 
 use super::cluster::Destination;
+use super::items::Item;
 use super::model::WRONG_KEY;
 use super::{BackupWorld, SECOND, STEP};
 use crate::chance::Chance;
@@ -22,6 +23,8 @@ pub(super) struct Hazards {
     wrong_flags: bool,
     lost_pieces: bool,
     lost_notes: bool,
+    runs_full: bool,
+    protects: bool,
     pub(super) forks: bool,
     /// The cluster was upgraded, and stays at format level 2.
     pub(super) old_format: bool,
@@ -36,6 +39,8 @@ impl Hazards {
             wrong_flags: chance.per_mille(400),
             lost_pieces: chance.per_mille(250),
             lost_notes: chance.per_mille(100),
+            runs_full: chance.per_mille(300),
+            protects: chance.per_mille(300),
             forks: chance.per_mille(500),
             old_format: chance.per_mille(150),
         }
@@ -54,6 +59,12 @@ impl BackupWorld {
 
     pub(super) fn make_trouble(&mut self) -> Verdict {
         self.target.failure_rate = self.hazards.failure_rate;
+        if self.hazards.runs_full {
+            self.target.quota = Some(self.target.bytes() * self.chance.pick(&[9, 10, 12, 20]) / 10);
+        }
+        if self.hazards.protects {
+            self.target.protection = self.chance.pick(&[1, 4, 1_000]) * SECOND;
+        }
         let living = self.living();
         let busy = Vec::from_iter(living.iter().copied().filter(|_| self.chance.per_mille(750)));
         for _ in 0..self.chance.between(10, 50) {
@@ -62,6 +73,11 @@ impl BackupWorld {
                 self.strike(number)?;
             }
             busy.iter().for_each(|number| self.write(*number));
+            if self.chance.per_mille(200) {
+                let cluster = &mut self.clusters[self.chance.pick(&living)];
+                let seat = self.chance.index(cluster.members.len());
+                cluster.ask(seat, Request::Write(Item::draw(&mut self.chance)));
+            }
             self.pass(STEP)?;
             if self.chance.per_mille(200) {
                 self.try_any_restore()?;
@@ -167,7 +183,7 @@ impl BackupWorld {
 
     pub(super) fn end_trouble(&mut self) -> Verdict {
         self.note("the faults end".into());
-        self.target.failure_rate = 0;
+        (self.target.failure_rate, self.target.quota, self.target.protection) = (0, None, 0);
         // Late tasks arrive, and members that were asked to stop exit.
         self.pass(3 * SECOND)?;
         for number in self.living() {

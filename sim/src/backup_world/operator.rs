@@ -3,6 +3,7 @@
 use quorra_core::backup::{Goal, Recovered, Request};
 use quorra_core::format::Level;
 use quorra_core::identity::ClusterId;
+use quorra_core::raft::Index;
 use quorra_core::store::membership::Membership;
 
 use super::cluster::{Cluster, Destination, Flags, Member};
@@ -52,6 +53,10 @@ impl BackupWorld {
         let writes =
             history.parent().into_iter().flat_map(|it| self.model.histories[it].all_writes());
         history.inherited.extend(writes.filter(|it| it.revision <= kept).cloned());
+        if let Origin::Forced(parent) | Origin::Copied(parent) = origin {
+            let items = self.model.histories[parent].items.iter();
+            history.items.extend(items.filter(|(index, _)| *index <= applied).cloned());
+        }
         self.model.histories.push(history);
         self.clusters.push(cluster);
         if is_old {
@@ -163,7 +168,9 @@ impl BackupWorld {
     fn restore_cluster(&mut self, number: usize) -> Verdict {
         for _ in 0..8 {
             let request = self.draw_request(number);
-            let Ok((parent, recovered)) = self.restore(&request, None)? else { continue };
+            let Some((parent, recovered)) = self.restore_as_advised(&request, None)? else {
+                continue;
+            };
             let Recovered { restored, revision_bound, .. } = recovered;
             let (kept, mut state) = (restored.state.revision(), restored.state);
             state.leave_history(restored.point.index, kept);
@@ -179,7 +186,12 @@ impl BackupWorld {
                 restore::install(&mut member.disk, &mut state, &member.bootstrap);
             }
             self.trace.count("restored clusters");
-            return self.launch(members, Origin::Restored(parent), kept);
+            let items =
+                self.model.histories[parent].items.iter().filter(|it| it.0 <= restored.point.index);
+            let items = Vec::from_iter(items.map(|(_, item)| (Index(0), item.clone())));
+            self.launch(members, Origin::Restored(parent), kept)?;
+            self.model.histories[self.clusters.len() - 1].items.extend(items);
+            return Ok(());
         }
         self.create_cluster()
     }

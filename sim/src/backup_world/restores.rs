@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorra_core::backup::{Goal, Recovered, Refusal, Request};
+use quorra_core::backup::{Goal, Recovered, Refused, Request};
 use quorra_core::store::Outcome;
 use quorra_core::store::v3::{Answer, Interval, Range};
 use quorra_core::time::WallTime;
@@ -39,7 +39,7 @@ impl BackupWorld {
         let number = self.chance.index(self.clusters.len());
         let request = self.draw_request(number);
         let place = self.chance.index(2 * self.target.objects.len() + 1);
-        self.restore(&request, self.target.objects.keys().nth(place).cloned()).map(drop)
+        self.restore_as_advised(&request, self.target.objects.keys().nth(place).cloned()).map(drop)
     }
 
     /// Restores without the permission to read `denied`, and checks the result. Returns it with the
@@ -48,11 +48,11 @@ impl BackupWorld {
         &mut self,
         request: &Request,
         denied: Option<String>,
-    ) -> Result<Result<(usize, Recovered), Refusal>, Violation> {
+    ) -> Result<Result<(usize, Recovered), Refused>, Violation> {
         let keys = [&[WRONG_KEY][..], &self.model.keys].concat();
         let mut client = self.target.client(self.now, &keys);
         client.denied = denied;
-        let result = request.restore(&mut client);
+        let result = request.restore_or_offer(&mut client);
         let shown = result.as_ref().map(|it| (it.series.to_string(), it.restored.state.revision()));
         let text =
             format!("a restore of {:?} in {:?} gives {shown:?}", request.goal, request.series);
@@ -90,6 +90,20 @@ impl Model {
         };
         let keys = BTreeMap::from_iter(range.records.iter().map(|it| (it.key(), it.value())));
         require(keys == history.keys_at(revision), || format!("c{number} had other keys then"))?;
+        let point = found.restored.point.index;
+        let wrong = history.items.iter().find(|(at, item)| item.is_in(state) != (*at <= point));
+        require(wrong.is_none(), || format!("c{number} differs at entry {point} in {wrong:?}"))?;
+        if self.harmed.is_empty() && !self.has_twin(number) {
+            let (least, unread, last) = found
+                .omitted
+                .map_or((0, 0, history.confirmed), |it| (it.writes, it.unread, it.last.index));
+            let all =
+                history.writes.iter().map(|it| it.index).chain(history.items.iter().map(|it| it.0));
+            let later = all.filter(|index| point < *index && *index <= last).count() as u64;
+            require((least..=least + unread).contains(&later), || {
+                format!("it leaves {later} writes behind, and reports {:?}", found.omitted)
+            })?;
+        }
         let next = history.all_writes().find(|write| write.revision > revision);
         match request.goal {
             Goal::Revision(wanted) => require(revision == wanted, || "that is another one".into())?,

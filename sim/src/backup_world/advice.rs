@@ -1,0 +1,46 @@
+//! The operator takes a point that a refusal offers, by its printed name.
+
+use quorra_core::backup::{Goal, PointName, Recovered, Refusal, Refused, Request};
+
+use super::BackupWorld;
+use crate::check::{Rule, Violation};
+
+impl BackupWorld {
+    /// The restored point and the number of its history. None if even the advice gives nothing.
+    pub(super) fn restore_as_advised(
+        &mut self,
+        request: &Request,
+        denied: Option<String>,
+    ) -> Result<Option<(usize, Recovered)>, Violation> {
+        let Refused { refusal, offers, .. } = match self.restore(request, denied)? {
+            Ok(found) => return Ok(Some(found)),
+            Err(refused) if refused.offers.is_empty() => return Ok(None),
+            Err(refused) => refused,
+        };
+        let printed = self.chance.pick(&offers).to_string();
+        let name = PointName::parse(&printed).expect("a printed name can be read");
+        let result = self.restore(&Request::new(Goal::Point(name)), None)?;
+        self.trace.count("advised restores");
+        let has_twin = self.model.writers[&name.series].iter().any(|it| self.model.has_twin(*it));
+        let is_intact = self.model.harmed.is_empty() && !has_twin;
+        let promises_end = request.series.is_none()
+            && matches!(*refusal, Refusal::Uncovered { .. } | Refusal::Unused(..));
+        let holds = match &result {
+            Ok((number, _)) => {
+                !(promises_end && is_intact)
+                    || name.index >= self.model.histories[*number].confirmed
+            }
+            Err(again) => match *again.refusal {
+                Refusal::Unlisted(_) | Refusal::Unreadable(_) => self.target.failure_rate > 0,
+                _ => !is_intact,
+            },
+        };
+        Rule::ExactRestore.require(holds, || {
+            format!(
+                "{refusal:?} offers {printed}, which lacks writes or is refused: {:?}",
+                result.as_ref().err()
+            )
+        })?;
+        Ok(result.ok())
+    }
+}

@@ -1,0 +1,51 @@
+//! Retention frees a full target, also past an object that it cannot delete.
+
+use quorra_core::backup::{Goal, Piece};
+use quorra_core::replica::Request;
+
+use super::{BackupWorld, SECOND, STEP};
+use crate::check::{Rule, Verdict};
+
+/// For a failed upload, and the audits after it.
+const PATIENCE: u64 = 10 * SECOND;
+
+impl BackupWorld {
+    pub(super) fn check_full_target(&mut self) -> Verdict {
+        let is_plain = self.model.window <= 10 * SECOND && self.model.harmed.is_empty();
+        let number = self.living().into_iter().find(|it| is_plain && !self.model.has_twin(*it));
+        let found = number.and_then(|it| Some((it, self.clusters[it].leader()?)));
+        let Some((number, leader)) = found else { return Ok(()) };
+        self.write(number);
+        self.pass(SECOND)?;
+        self.clusters[number].ask(leader, Request::Backup);
+        self.pass(SECOND)?;
+        let Some(series) = self.clusters[number].progress().and_then(|it| it.series) else {
+            return Ok(());
+        };
+        let (revision, catalog) = (self.model.histories[number].revision, self.target.catalog());
+        let mut pieces = catalog.pieces_of(series).iter();
+        self.target.held = pieces.next().map(Piece::to_string);
+        let newest = catalog.fulls(series).next_back().map(|full| full.end.index);
+        let is_replaced = |it: &&Piece| it.taken().is_none() && Some(it.end.index) <= newest;
+        let logs = Vec::from_iter(pieces.filter(is_replaced).map(Piece::to_string));
+        self.target.quota = Some(self.target.bytes() - self.chance.index(2));
+        self.note(format!("the target is full, and protects {:?}", self.target.held));
+        self.write(number);
+        self.pass(STEP)?;
+        let is_freed = |world: &Self| logs.iter().all(|it| !world.target.objects.contains_key(it));
+        let holds = self.wait(self.model.window + PATIENCE, is_freed)?;
+        Rule::Retention
+            .require(holds, || format!("c{number} keeps some of {logs:?} on a full target"))?;
+        self.trace.count("full targets");
+        let mut request = quorra_core::backup::Request::new(Goal::Latest);
+        request.series = self.clusters[number]
+            .progress()
+            .and_then(|it| it.series)
+            .or(Some(series))
+            .map(|it| it.to_string());
+        let last = self.restore(&request, None)?.map(|(_, it)| it.restored.state.revision());
+        Rule::Retention.require(last.as_ref().is_ok_and(|last| *last >= revision), || {
+            format!("c{number} has given up revision {revision} on a full target: {last:?}")
+        })
+    }
+}
