@@ -14,6 +14,7 @@ pub mod client_limits;
 pub mod command;
 pub mod downgrade;
 pub mod export;
+mod fragmentation;
 mod hash;
 pub mod import;
 pub mod live_import;

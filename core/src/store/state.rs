@@ -266,6 +266,13 @@ impl State {
         self.v2.bytes() + self.v3.bytes()
     }
 
+    /// An upper estimate of the additional memory that it takes to delete and compact all data, to
+    /// verify a checkpoint, or to load one. A member keeps this much free.
+    #[must_use]
+    pub fn cleanup_bytes(&self) -> u64 {
+        self.v2.cleanup_bytes() + self.v3.cleanup_bytes()
+    }
+
     /// The hash of everything replicated, equal on every member at the same index; none while a
     /// removal is being carried out.
     #[must_use]

@@ -178,6 +178,7 @@ impl Loader {
         let mut event = if items.flag()? { Some(event(items, &self.history)?) } else { None };
         if let Some(event) = event.as_mut().filter(|_| self.verifies) {
             event.node.value = event.node.value.take().map(|_| Bytes::new());
+            event.node.path = Path::root();
             event.previous = None;
         }
         let event = event.map(Rc::new);
@@ -262,7 +263,11 @@ fn event(items: &mut Reader, history: &History) -> Result<Event, DecodeError> {
     let created = items.flag()?;
     let refresh = items.flag()?;
     let node = view(items, history)?;
-    let previous = if items.flag()? { Some(Box::new(view(items, history)?)) } else { None };
+    let mut previous = if items.flag()? { Some(Box::new(view(items, history)?)) } else { None };
+    // They shared one copy when the event was made.
+    if let Some(previous) = previous.as_mut().filter(|previous| previous.path == node.path) {
+        previous.path = node.path.clone();
+    }
     Ok(Event { action, node, previous, index, at, created, refresh })
 }
 

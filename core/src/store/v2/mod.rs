@@ -137,6 +137,11 @@ impl Store {
         self.tree.totals().bytes + self.auth.bytes() as u64
     }
 
+    /// See [`crate::store::State::cleanup_bytes`].
+    pub(super) fn cleanup_bytes(&self) -> u64 {
+        self.tree.cleanup_bytes()
+    }
+
     /// See [`State::difference`](crate::store::State::difference).
     pub(in crate::store) fn difference(&self, other: &Self) -> Option<&'static str> {
         let Self { index, tree, history, auth, watchers: _, statistics: _, gets: _, cursor: _ } =
@@ -233,6 +238,9 @@ impl Store {
     /// more; judges as many watches by new rules. Whether some are left. No answer depends on when
     /// this is called.
     pub fn work(&mut self, budget: usize) -> bool {
+        if self.tree.can_defragment() {
+            self.tree.defragment(budget);
+        }
         self.tree.sweep(budget);
         self.tree.past_mut().sweep(budget);
         self.watchers.judge(&self.auth, budget);
@@ -242,7 +250,10 @@ impl Store {
     /// Whether [`Self::work`] has something to do.
     #[must_use]
     pub fn has_work(&self) -> bool {
-        self.tree.has_detached() || self.tree.past().has_unwanted() || self.watchers.has_unjudged()
+        self.tree.has_detached()
+            || self.tree.can_defragment()
+            || self.tree.past().has_unwanted()
+            || self.watchers.has_unjudged()
     }
 
     /// Drops up to `budget` nodes of a store that nobody needs any more. Whether none is left.

@@ -38,6 +38,9 @@ impl<T> Blocks<T> {
     pub(super) fn push(&mut self, entry: T) {
         if self.open.len() == BLOCK_ENTRIES {
             self.full.push(Rc::new(core::mem::take(&mut self.open)));
+        } else if self.open.capacity() == 0 {
+            // Most deletions and reads have one key.
+            self.open.reserve_exact(1);
         }
         self.open.push(entry);
     }

@@ -23,6 +23,13 @@ struct Page {
     puts: Bits,
 }
 
+/// One bit for each of 32 consecutive operations of a transaction.
+#[derive(Debug, Default)]
+struct Operations {
+    any: u32,
+    removals: u32,
+}
+
 /// Counts changes, in any order.
 ///
 /// # Invariants
@@ -32,8 +39,8 @@ struct Page {
 pub(in crate::store) struct Census {
     compact_revision: i64,
     pages: BTreeMap<i64, Box<Page>>,
-    /// Removals, and puts by later operations; whether it is a removal.
-    others: BTreeMap<Revision, bool>,
+    /// Removals, and puts by later operations. Neighbors in a transaction share an entry.
+    others: BTreeMap<Revision, Operations>,
     revisions: i64,
 }
 
@@ -58,9 +65,11 @@ impl Census {
         let is_new = set(&mut page.any, at);
         self.revisions += i64::from(is_new && place.main > self.compact_revision);
         let is_first_put = place.sub == 0 && !is_tombstone;
-        let known = self.others.get(&place).copied();
+        let group = Revision { sub: place.sub / u32::BITS, ..place };
+        let bit = 1_u32 << (place.sub % u32::BITS);
+        let known = self.others.get(&group).filter(|it| it.any & bit != 0);
         let is_taken = match known {
-            Some(was_removal) => !(was_removal && is_tombstone),
+            Some(known) => known.removals & bit == 0 || !is_tombstone,
             None if is_first_put => !set(&mut page.puts, at),
             None => place.sub == 0 && is_set(&page.puts, at),
         };
@@ -68,7 +77,9 @@ impl Census {
             return Err("two changes have the same revision and sub-revision");
         }
         if !is_first_put {
-            self.others.insert(place, is_tombstone);
+            let operations = self.others.entry(group).or_default();
+            operations.any |= bit;
+            operations.removals |= if is_tombstone { bit } else { 0 };
         }
         Ok(())
     }

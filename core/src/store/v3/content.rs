@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use super::arena::Arena;
 use super::compaction::Compaction;
+use super::defragmentation::Defragmentation;
 use super::hashed::Remembered;
 use super::history::{History, Slot};
 use super::key_index::{Changes, KeyIndex, Lookup, Versions};
@@ -31,6 +32,7 @@ pub(super) struct Content {
     pub(super) index: KeyIndex,
     pub(super) history: History,
     pub(super) arena: Arena,
+    pub(super) defragmentation: Defragmentation,
     pub(super) removals: Removals,
     pub(super) leases: Leases,
     pub(super) live_hash: u64,
@@ -53,6 +55,7 @@ impl Content {
             index: KeyIndex::default(),
             history: History::starting_at(1),
             arena: Arena::new(slice_keys),
+            defragmentation: Defragmentation::default(),
             removals: Removals::default(),
             leases: Leases::default(),
             live_hash: 0,
@@ -68,7 +71,9 @@ impl Content {
     /// Lets go of what the compaction made superfluous: as far as `keys` go.
     pub(super) fn sweep(&mut self, keys: &mut usize) {
         let Self { index, history, compaction, compact_revision, statistics, .. } = self;
+        let before = history.bytes();
         compaction.sweep(index, history, statistics, *compact_revision, keys);
+        self.defragmentation.passes.resized(before, history.bytes());
         if !compaction.is_under_way() {
             self.arena.plan();
         }

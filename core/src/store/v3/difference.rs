@@ -14,6 +14,7 @@ impl Store {
             index: _,
             history: _,
             arena: _,
+            defragmentation: _,
             removals: _,
             leases,
             live_hash,

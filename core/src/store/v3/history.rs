@@ -22,6 +22,7 @@ use core::cmp::Reverse;
 use core::ops::Range;
 
 use self::remains::Remains;
+use super::cleanup_cost::KeyCount;
 use super::{Authorship, Blocks, Record, Revision};
 use crate::codec::DecodeError;
 
@@ -68,6 +69,7 @@ pub(super) struct History {
     first: i64,
     revision: i64,
     bytes: u64,
+    versions: KeyCount,
     /// Stands where a version was let go.
     forgotten: Record,
     /// Versions that forgotten removals have ended, to be dropped a slice at a time.
@@ -92,6 +94,7 @@ impl History {
             first,
             revision,
             bytes: 0,
+            versions: KeyCount::default(),
             forgotten: Record::default(),
             litter: Vec::new(),
         }
@@ -105,6 +108,23 @@ impl History {
     /// An estimate of the memory that versions and tombstones take, equal on every member.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The versions that clients wrote.
+    pub(super) fn versions(&self) -> KeyCount {
+        self.versions
+    }
+
+    fn count(&mut self, slot: &Slot) {
+        self.bytes += slot_bytes(slot);
+        self.versions += KeyCount::of_slot(slot);
+    }
+
+    fn uncount(&mut self, place: Revision) {
+        let slot = self.slot(place);
+        let (bytes, versions) = (slot_bytes(slot), KeyCount::of_slot(slot));
+        self.bytes -= bytes;
+        self.versions -= versions;
     }
 
     /// Counts one revision less, which only a planted bug does.
@@ -130,7 +150,7 @@ impl History {
 
     /// Adds the next operation's change to the newest main revision.
     pub(super) fn push(&mut self, slot: Slot) -> Revision {
-        self.bytes += slot_bytes(&slot);
+        self.count(&slot);
         let main = self.revision;
         let chunk = self.open_chunk();
         let start = *chunk.starts.last().expect("a main revision is open");
@@ -147,7 +167,7 @@ impl History {
             && self.remains.last_place().is_none_or(|last| last < place);
         if fits {
             let slot = Slot::Put(record.clone());
-            self.bytes += slot_bytes(&slot);
+            self.count(&slot);
             self.remains.push(place, place.sub, slot);
         }
         fits
@@ -273,7 +293,7 @@ impl History {
         let Slot::Put(record) = self.slot(place) else { return };
         assert!(!record.is_forgotten(), "a version is forgotten once");
         record.release();
-        self.bytes -= slot_bytes(self.slot(place));
+        self.uncount(place);
         if place.main <= self.settled {
             return self.remains.forget(place, &self.forgotten);
         }
@@ -301,7 +321,7 @@ impl History {
             ended.into_iter().for_each(|ended| self.discard(ended));
         }
         while self.settled < to {
-            if *keys == 0 {
+            if !self.clear_litter(keys) || *keys == 0 {
                 return false;
             }
             let main = self.settled + 1;
@@ -312,6 +332,12 @@ impl History {
                 self.chunks.pop_front();
                 self.first += 1;
             }
+        }
+        if self.settled == self.revision {
+            // The open chunk has only empty slots now, and may not be full for a long time.
+            let chunk = self.open_chunk();
+            chunk.slots = Blocks::default();
+            chunk.starts.fill(0);
         }
         self.clear_litter(keys)
     }
@@ -387,7 +413,7 @@ pub(super) struct Placed {
     /// By the number of the chunk.
     chunks: BTreeMap<i64, Vec<(Revision, Slot)>>,
     /// Tombstones in key order.
-    removals: BTreeMap<Revision, Removed>,
+    removals: BTreeMap<Revision, Box<Removed>>,
 }
 
 impl Placed {
@@ -412,7 +438,7 @@ impl Placed {
             && chunk_of(*first.key()) == number
         {
             let (place, removed) = first.remove_entry();
-            changes.push((place, Slot::Removal(Box::new(removed))));
+            changes.push((place, Slot::Removal(removed)));
         }
         changes.sort_unstable_by_key(|(place, _)| Reverse(*place));
         changes
@@ -470,7 +496,7 @@ impl Founding {
         }
         let history = &mut self.history;
         if place.main <= history.settled {
-            history.bytes += slot_bytes(&slot);
+            history.count(&slot);
             history.remains.push(place, place.sub, slot);
             return Ok(());
         }

@@ -15,190 +15,21 @@
 //! the bytes exist once; compaction, which lets that version go, puts a newer one in its place.
 
 mod page;
+mod versions;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use core::cell::Cell;
 use core::ops::{Bound, Deref, Range};
 
 use self::page::{PAGE_ENTRIES, Page, Summary};
+pub(super) use self::versions::Versions;
+use super::cleanup_cost::KeyCount;
 use super::history::Moved;
 use super::{Interval, Record, Revision};
 
 /// Skipping this many pages of deleted keys takes about as long as visiting one key.
 const SKIPPED_PAGES_PER_KEY: usize = if cfg!(test) { 2 } else { 16 };
-
-/// The changes of one key, oldest first.
-#[derive(Clone, Debug)]
-pub(super) enum Versions {
-    /// One put. (Not a `Revision`: its padding would cost eight bytes a key.)
-    One {
-        /// See [`Revision`].
-        main: i64,
-        /// See [`Revision`].
-        sub: u32,
-    },
-    /// Several changes, puts and tombstones.
-    Many(Box<Several>),
-}
-
-/// The list of a key with more than one change.
-#[derive(Clone, Debug)]
-pub(super) struct Several {
-    /// Ascending, without repetition.
-    all: Vec<Revision>,
-    /// So many of the first have gone: the rest is moved once they are half of the list, and not with
-    /// each slice of a compaction.
-    gone: usize,
-    /// The newest is a tombstone.
-    is_ended: bool,
-}
-
-impl Several {
-    fn revisions(&self) -> &[Revision] {
-        &self.all[self.gone..]
-    }
-}
-
-impl Versions {
-    /// A new key's only put.
-    pub(super) fn one(revision: Revision) -> Self {
-        Self::One { main: revision.main, sub: revision.sub }
-    }
-
-    /// The newest change.
-    pub(super) fn newest(&self) -> Revision {
-        match self {
-            Self::One { main, sub } => Revision { main: *main, sub: *sub },
-            Self::Many(several) => *several.revisions().last().expect("a key has a change"),
-        }
-    }
-
-    /// The oldest change.
-    pub(super) fn oldest(&self) -> Revision {
-        match self {
-            Self::One { .. } => self.newest(),
-            Self::Many(several) => *several.revisions().first().expect("a key has a change"),
-        }
-    }
-
-    /// How many changes there are.
-    pub(super) fn len(&self) -> usize {
-        match self {
-            Self::One { .. } => 1,
-            Self::Many(several) => several.revisions().len(),
-        }
-    }
-
-    /// Lets go of the oldest changes. At least one is left.
-    pub(super) fn forget(&mut self, count: usize) {
-        let Self::Many(several) = self else { return };
-        several.gone += count;
-        match *several.revisions() {
-            [only] if !several.is_ended => *self = Self::one(only),
-            [] => panic!("a key without changes has gone"),
-            _ if several.gone * 2 >= several.all.len() => {
-                several.all.drain(..several.gone);
-                several.gone = 0;
-                several.all.shrink_to(several.all.len() * 2);
-            }
-            _ => {}
-        }
-    }
-
-    /// How many changes there are before a place.
-    pub(super) fn count_before(&self, place: Revision) -> usize {
-        match self {
-            Self::One { .. } => usize::from(self.newest() < place),
-            Self::Many(several) => several.revisions().partition_point(|other| *other < place),
-        }
-    }
-
-    /// The newest change at or before a place.
-    pub(super) fn newest_at(&self, at: Revision) -> Option<Revision> {
-        if self.newest() <= at {
-            return Some(self.newest());
-        }
-        match self {
-            Self::One { .. } => None,
-            Self::Many(several) => {
-                let behind = several.revisions().partition_point(|revision| *revision <= at);
-                behind.checked_sub(1).map(|last| several.revisions()[last])
-            }
-        }
-    }
-
-    /// The change just before the one at a place.
-    pub(super) fn before(&self, place: Revision) -> Option<Revision> {
-        match self {
-            Self::One { .. } => None,
-            Self::Many(several) => {
-                let behind = several.revisions().partition_point(|revision| *revision < place);
-                behind.checked_sub(1).map(|last| several.revisions()[last])
-            }
-        }
-    }
-
-    /// Adds a put behind the newest change.
-    pub(super) fn put(&mut self, place: Revision) {
-        self.push(place, false);
-    }
-
-    /// Adds a tombstone behind the newest put.
-    pub(super) fn end(&mut self, place: Revision) {
-        assert!(!self.is_ended(), "a tombstone ends a version");
-        self.push(place, true);
-    }
-
-    fn push(&mut self, revision: Revision, is_ended: bool) {
-        assert!(self.newest() < revision, "changes of a key are added in order");
-        match self {
-            Self::One { .. } => {
-                let all = alloc::vec![self.newest(), revision];
-                *self = Self::Many(Box::new(Several { all, gone: 0, is_ended }));
-            }
-            Self::Many(several) => {
-                several.all.push(revision);
-                several.is_ended = is_ended;
-            }
-        }
-    }
-
-    /// Renames places, keeping their order.
-    pub(super) fn move_places(&mut self, moved: &Moved) {
-        let rename = |place: Revision| moved.get(&place).copied().unwrap_or(place);
-        match self {
-            Self::One { .. } => *self = Self::one(rename(self.newest())),
-            Self::Many(several) => {
-                several.all.iter_mut().for_each(|place| *place = rename(*place));
-            }
-        }
-    }
-
-    /// Whether the newest change is a tombstone.
-    pub(super) fn is_ended(&self) -> bool {
-        matches!(self, Self::Many(several) if several.is_ended)
-    }
-
-    /// All changes.
-    pub(super) fn iter(&self) -> impl Iterator<Item = Revision> + '_ {
-        self.behind(None)
-    }
-
-    /// The changes behind a place; all of them if there is none.
-    pub(super) fn behind(&self, place: Option<Revision>) -> impl Iterator<Item = Revision> + '_ {
-        let (one, many) = match self {
-            Self::One { .. } => (Some(self.newest()), &[][..]),
-            Self::Many(several) => {
-                let revisions = several.revisions();
-                let is_before = |revision: &Revision| Some(*revision) <= place;
-                (None, &revisions[revisions.partition_point(is_before)..])
-            }
-        };
-        one.filter(|one| Some(*one) > place).into_iter().chain(many.iter().copied())
-    }
-}
 
 /// The changes of one key, to be added to: its page counts the keys that are alive.
 #[derive(Debug)]
@@ -253,13 +84,13 @@ pub(super) enum Lookup<'a> {
 pub(super) struct Vacancy<'a> {
     page: &'a mut Page,
     at: usize,
-    len: &'a mut usize,
+    keys: &'a mut KeyCount,
 }
 
 impl Vacancy<'_> {
     /// `version` must have the key that was searched for.
     pub(super) fn fill(self, version: Record, versions: Versions) {
-        *self.len += 1;
+        *self.keys += KeyCount::of(&version);
         self.page.insert(self.at, version, versions);
     }
 }
@@ -273,7 +104,7 @@ impl Vacancy<'_> {
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
     pages: BTreeMap<Box<[u8]>, Page>,
-    len: usize,
+    keys: KeyCount,
 }
 
 impl KeyIndex {
@@ -318,13 +149,13 @@ impl KeyIndex {
         match page.search(key) {
             Ok(at) => Lookup::Found(page.changes(at..at + 1).next().expect("it was found").1),
             Err(_) if page.is_full() => Lookup::Absent(None),
-            Err(at) => Lookup::Absent(Some(Vacancy { page, at, len: &mut self.len })),
+            Err(at) => Lookup::Absent(Some(Vacancy { page, at, keys: &mut self.keys })),
         }
     }
 
     /// Adds a key, named by a version of it.
     pub(super) fn insert(&mut self, version: Record, versions: Versions) {
-        self.len += 1;
+        self.keys += KeyCount::of(&version);
         let below = (Bound::Unbounded, Bound::Included(version.key()));
         let Some((_, page)) = self.pages.range_mut::<[u8], _>(below).next_back() else {
             assert!(self.pages.is_empty(), "the first page lies under the lowest key there is");
@@ -354,7 +185,19 @@ impl KeyIndex {
 
     /// Keys that have a change.
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.keys.count
+    }
+
+    pub(super) fn keys(&self) -> KeyCount {
+        self.keys
+    }
+
+    /// The page that a key belongs in, and where the next page begins.
+    pub(super) fn page_and_next(&mut self, key: &[u8]) -> Option<(&mut Page, Option<Box<[u8]>>)> {
+        let mut above = self.pages.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
+        let next = above.next().map(|(next, _)| next.clone());
+        let below = (Bound::Unbounded, Bound::Included(key));
+        Some((self.pages.range_mut::<[u8], _>(below).next_back()?.1, next))
     }
 
     /// The keys of an interval behind `last`, each as a version that has the key.
@@ -470,8 +313,8 @@ impl KeyIndex {
         let mut last = self.pages.last_entry();
         match &mut last {
             Some(last) if !last.get().is_full() => {
+                self.keys += KeyCount::of(&version);
                 last.get_mut().push(version, versions);
-                self.len += 1;
             }
             _ => self.insert(version, versions),
         }
@@ -487,7 +330,7 @@ impl KeyIndex {
         let below = (Bound::Unbounded, Bound::Included(place));
         let (place, page) = self.pages.range_mut::<[u8], _>(below).next_back()?;
         let place = place.clone();
-        self.len -= page.retain(keeps);
+        self.keys -= page.retain(keeps);
         let entries = page.entries().len();
         let mut behind = self.pages.range::<[u8], _>((Bound::Excluded(&*place), Bound::Unbounded));
         let next = behind.next().map(|(next, _)| next.clone());
@@ -530,7 +373,7 @@ impl KeyIndex {
             assert!(last.is_none_or(|last| last.key() < &place[..]), "pages do not overlap");
             last = page.entries().last().map(|entry| &entry.version);
         }
-        assert!(self.iter().count() == self.len, "every key is counted");
+        assert!(self.iter().count() == self.len(), "every key is counted");
     }
 }
 

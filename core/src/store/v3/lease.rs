@@ -256,12 +256,16 @@ impl Leases {
         }
     }
 
+    /// Whether a lease has a handle to this copy of a version.
+    pub(super) fn holds(&self, record: &Record) -> bool {
+        let keys = self.keys.get(&LeaseId(record.lease()));
+        keys.and_then(|keys| keys.0.get(record.key())).is_some_and(|it| it.0.is_same_copy(record))
+    }
+
     /// Replaces the handle to a version that has moved, if a lease has one.
     pub(super) fn replace(&mut self, old: &Record, new: &Record) {
-        if let Some(keys) = self.keys.get_mut(&LeaseId(old.lease()))
-            && keys.0.get(old.key()).is_some_and(|attached| attached.0.is_same_copy(old))
-        {
-            keys.0.replace(Attached(new.clone()));
+        if self.holds(old) {
+            self.attach(new);
         }
     }
 

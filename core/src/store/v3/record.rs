@@ -16,6 +16,7 @@ use self::inline::Inline;
 pub(super) use self::large::{Large, Usage};
 use super::Authorship;
 use crate::codec::Write;
+use crate::store::fragmentation::CacheBypass;
 use crate::store::hash;
 
 /// A version of a key: a shared handle to its time, author, numbers, key and value.
@@ -101,9 +102,19 @@ impl Record {
         }
     }
 
-    /// Whether both are handles to the same copy of a large version.
+    /// Whether both are handles to the same copy of a version.
     pub(super) fn is_same_copy(&self, other: &Self) -> bool {
-        self.large().zip(other.large()).is_some_and(|(one, other)| core::ptr::eq(one, other))
+        match (&self.0, &other.0) {
+            (Layout::Inline(one), Layout::Inline(other)) => one.is_same_copy(other),
+            (Layout::Large(one), Layout::Large(other)) => Rc::ptr_eq(one, other),
+            _ => false,
+        }
+    }
+
+    /// A new copy of a small version. None if it has more than `handles`: a reader would keep the old one.
+    pub(super) fn reallocated(&self, handles: usize, cache: &mut CacheBypass) -> Option<Self> {
+        let Layout::Inline(inline) = &self.0 else { return None };
+        (inline.handles() <= handles).then(|| Self(Layout::Inline(inline.reallocated(cache))))
     }
 
     /// Tells its block, if it has one, that it has left the history.

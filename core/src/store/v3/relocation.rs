@@ -12,11 +12,10 @@ use super::history::Slot;
 use super::record::Usage;
 use super::{Record, Revision, Store};
 use crate::plant::Bug;
+use crate::store::fragmentation::BYTES_PER_KEY;
 
 /// How many keys of a slice it counts to find the handles of a version.
 const SEARCH_KEYS: usize = 3;
-/// Bytes that are copied in about the time that it takes to visit a key.
-const BYTES_PER_KEY: usize = 512;
 
 /// The memory that a store holds in shared blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

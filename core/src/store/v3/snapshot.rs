@@ -28,6 +28,7 @@ use super::arena::Arena;
 use super::census::Census;
 use super::compaction::Compaction;
 use super::content::Content;
+use super::defragmentation::Defragmentation;
 use super::hashed::Remembered;
 use super::history::{Founding, History, Placed, Slot};
 use super::key_index::{KeyIndex, Versions};
@@ -586,6 +587,7 @@ impl Made {
             index,
             history,
             arena,
+            defragmentation: Defragmentation::default(),
             removals: Removals::default(),
             leases,
             live_hash,

@@ -82,6 +82,11 @@ impl Store {
             keys -= share;
             self.content.relocate(&mut share);
             keys = (keys + share).max(1);
+        } else if self.content.can_defragment() {
+            let mut share = keys.div_ceil(2);
+            keys -= share;
+            self.content.defragment(&mut share);
+            keys = (keys + share).max(1);
         }
         if let Some(work) = self.lending.overdrawn() {
             self.cancel(work);
@@ -184,6 +189,7 @@ impl Store {
             || self.content.watches.is_untidy()
             || self.can_sweep()
             || self.content.can_relocate()
+            || self.content.can_defragment()
     }
 
     /// Nobody waits for this any more: a read is dropped, a write loses its answer only. What was

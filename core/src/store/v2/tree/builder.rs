@@ -63,6 +63,7 @@ impl Builder {
             }
             let record = Directory { parent, name: name.into(), below: Totals::default() };
             self.tree.directories.insert(id, record);
+            self.tree.directory_name_bytes += name.len();
             self.opened = (id, path.clone());
         }
         if let Some(time) = node.expiration.filter(|_| !self.forgets) {

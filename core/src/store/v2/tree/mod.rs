@@ -20,6 +20,7 @@
 //! ```
 
 mod builder;
+mod defragmentation;
 pub(super) mod fingerprint;
 mod image;
 mod listing;
@@ -34,6 +35,7 @@ use core::ops::Bound;
 use bytes::Bytes;
 
 use super::{Path, Seen};
+use crate::store::fragmentation::Passes;
 use crate::time::WallTime;
 pub(super) use builder::Builder;
 use image::Image;
@@ -42,6 +44,11 @@ pub(super) use node::{Content, DirectoryId, Key, Node, Totals, key, split};
 pub(super) use past::Hold;
 pub use past::ListingId;
 use past::{Moment, Past, Places};
+
+/// What a node takes in addition while a checkpoint is loaded.
+const LOADED_NODE_BYTES: usize = 96;
+/// What a directory takes beside its name while a checkpoint is verified.
+const VERIFIED_DIRECTORY_BYTES: usize = 160;
 
 #[derive(Clone, Debug)]
 struct Directory {
@@ -80,6 +87,9 @@ pub(super) struct Tree {
     last: DirectoryId,
     past: Past,
     image: Option<Image>,
+    passes: Passes,
+    /// The size of the names in `directories`.
+    directory_name_bytes: usize,
 }
 
 impl Tree {
@@ -94,12 +104,21 @@ impl Tree {
             last: DirectoryId::ROOT,
             past: Past::default(),
             image: None,
+            passes: Passes::default(),
+            directory_name_bytes: 0,
         }
     }
 
     /// Sums over all nodes.
     pub(super) fn totals(&self) -> Totals {
         self.directory(DirectoryId::ROOT).below
+    }
+
+    /// See [`crate::store::State::cleanup_bytes`]. Deleting a node takes no memory.
+    pub(super) fn cleanup_bytes(&self) -> u64 {
+        let directories = self.directories.len().saturating_sub(1) * VERIFIED_DIRECTORY_BYTES;
+        let names = self.directory_name_bytes + self.directory_name_bytes / 4;
+        (self.nodes.len() * LOADED_NODE_BYTES + directories + names) as u64
     }
 
     /// Sums over all nodes below a directory.
@@ -275,7 +294,7 @@ impl Tree {
         let mut was = node.totals(path.as_bytes(), path.name());
         if let Content::Directory(id) = node.content {
             was = was.plus(self.directory(id).below);
-            self.directories.remove(&id);
+            self.close_directory(id);
             if !self.is_empty(id) {
                 self.detached.push_back((id, now));
             }
@@ -298,7 +317,7 @@ impl Tree {
             };
             let node = self.remove_node(&key(directory, &name), since);
             if let Content::Directory(id) = node.content {
-                self.directories.remove(&id);
+                self.close_directory(id);
                 self.detached.push_back((id, since));
             }
         }
@@ -446,6 +465,11 @@ impl Tree {
         self.last = id;
         let record = Directory { parent, name: name.into(), below: Totals::default() };
         self.directories.insert(id, record);
+        self.directory_name_bytes += name.len();
+    }
+
+    fn close_directory(&mut self, id: DirectoryId) {
+        self.directory_name_bytes -= self.directories.remove(&id).map_or(0, |it| it.name.len());
     }
 
     fn insert(&mut self, key: Vec<u8>, node: Node) {
@@ -497,9 +521,11 @@ impl Tree {
         let mut id = directory;
         loop {
             let record = self.directory_mut(id);
+            let before = record.below.bytes;
             record.below = record.below.plus(is).minus(was);
             if id == DirectoryId::ROOT {
-                return;
+                let after = record.below.bytes;
+                return self.passes.resized(before, after);
             }
             id = record.parent;
         }

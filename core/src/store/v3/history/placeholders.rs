@@ -3,7 +3,7 @@
 //! The tombstones of that revision stay, because a watch can start there. Each needs a version to
 //! end, which holds its key. No read can reach that version, so a placeholder replaces it.
 
-use super::{History, Slot, slot_bytes};
+use super::{History, Slot};
 use crate::store::v3::{Record, Revision};
 
 impl History {
@@ -34,7 +34,8 @@ impl History {
         new: &Record,
     ) {
         let slot = Slot::Put(new.clone());
-        self.bytes = self.bytes - slot_bytes(self.slot(put)) + slot_bytes(&slot);
+        self.uncount(put);
+        self.count(&slot);
         *self.slot_mut(put) = slot;
         let Some(removal) = removal else { return };
         let Slot::Removal(removed) = self.slot_mut(removal) else {

@@ -16,6 +16,8 @@ use core::cell::Cell;
 use core::ops::Range;
 
 use super::{Changes, Versions};
+use crate::store::fragmentation::CacheBypass;
+use crate::store::v3::cleanup_cost::KeyCount;
 use crate::store::v3::{Record, Revision};
 
 /// Entries in a full page.
@@ -49,7 +51,7 @@ pub(super) struct Summary {
 /// - Keys ascend, and so do heads.
 /// - The first `skip` bytes of all keys are the same.
 #[derive(Debug, Default)]
-pub(super) struct Page {
+pub(in crate::store::v3) struct Page {
     skip: usize,
     entries: Vec<Entry>,
     summary: Summary,
@@ -82,6 +84,26 @@ impl Page {
         let at = self.search(key).ok()?;
         let Entry { version, versions, .. } = &mut self.entries[at];
         Some((version, versions))
+    }
+
+    /// The same for all keys from `key` on.
+    pub(in crate::store::v3) fn entries_from<'a>(
+        &'a mut self,
+        key: &[u8],
+    ) -> impl Iterator<Item = (&'a mut Record, &'a Versions)> + use<'a> {
+        let first = self.search(key).unwrap_or_else(|at| at);
+        self.entries[first..].iter_mut().map(|entry| (&mut entry.version, &entry.versions))
+    }
+
+    /// Moves the entries to new allocations without spare room. Returns the old ones, to be dropped.
+    pub(in crate::store::v3) fn reallocate(&mut self, cache: &mut CacheBypass) -> Self {
+        cache.prepare(size_of_val(&self.entries[..]));
+        let entries = Vec::from_iter(self.entries.iter_mut().map(|entry| Entry {
+            head: entry.head,
+            version: entry.version.clone(),
+            versions: entry.versions.reallocate(cache),
+        }));
+        core::mem::replace(self, Self { entries, ..*self })
     }
 
     /// Some of the keys, with their changes to be added to.
@@ -149,7 +171,7 @@ impl Page {
         let head = head(key, shared);
         self.summary = self.summary.with(&versions);
         if self.entries.len() == self.entries.capacity() {
-            self.entries.reserve_exact(PAGE_ENTRIES / 4);
+            self.entries.reserve_exact((PAGE_ENTRIES / 4).min(PAGE_ENTRIES - self.entries.len()));
         }
         self.entries.insert(at, Entry { head, version, versions });
         if shared < self.skip {
@@ -166,11 +188,17 @@ impl Page {
     pub(super) fn retain(
         &mut self,
         mut keeps: impl FnMut(&mut Record, &mut Versions) -> bool,
-    ) -> usize {
-        let before = self.entries.len();
-        self.entries.retain_mut(|entry| keeps(&mut entry.version, &mut entry.versions));
+    ) -> KeyCount {
+        let mut gone = KeyCount::default();
+        self.entries.retain_mut(|entry| {
+            let is_kept = keeps(&mut entry.version, &mut entry.versions);
+            if !is_kept {
+                gone += KeyCount::of(&entry.version);
+            }
+            is_kept
+        });
         self.summarize();
-        before - self.entries.len()
+        gone
     }
 
     /// Adds the keys of the page behind it, for which there is room.

@@ -8,6 +8,7 @@
 use alloc::rc::Rc;
 
 use super::{AUTHORSHIP_BYTES, Fields, array};
+use crate::store::fragmentation::CacheBypass;
 
 const REVISION_BITS: u32 = 48;
 const KEY_BYTES_MAX: usize = (1 << 14) - 1;
@@ -51,6 +52,20 @@ impl Inline {
             put(&lease.to_le_bytes());
         }
         Some(Self(bytes))
+    }
+
+    pub(super) fn is_same_copy(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(super) fn handles(&self) -> usize {
+        Rc::strong_count(&self.0)
+    }
+
+    pub(super) fn reallocated(&self, cache: &mut CacheBypass) -> Self {
+        // The allocation begins with two reference counts.
+        cache.prepare(2 * size_of::<usize>() + self.0.len());
+        Self(Rc::from(&*self.0))
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -139,7 +139,7 @@ fn a_slice_moves_a_bounded_number_of_bytes() {
     while state.has_work() {
         let before = records(&state);
         state.work();
-        let pairs = before.into_iter().zip(records(&state));
+        let pairs = before.into_iter().zip(records(&state)).filter(|it| it.0.large().is_some());
         most = most.max(pairs.filter(|(old, new)| !core::ptr::eq(old.key(), new.key())).count());
     }
     assert!((1..=20).contains(&most), "{most} records moved at once");
