@@ -8,12 +8,19 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use quorra_core::limits::LOG_TAIL_BYTES_MAX;
 use quorra_core::time::{Duration, Instant};
 
 use crate::process::page_bytes;
 
 /// How often it is measured: a system call of a few microseconds.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// A small limit is checked more often, so that writes of 1 GB/s pass it by about 2% at most.
+const LIMIT_BYTES_PER_MICROSECOND: u64 = 50_000;
+const INTERVAL_MIN: Duration = Duration::from_millis(2);
+/// The log entries in memory take at most this fraction of the limit, but may always take the minimum.
+const LOG_TAIL_PART: u64 = 32;
+const LOG_TAIL_BYTES_MIN: u64 = 4 << 20;
 
 /// How often the limit of the cgroup is read.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +63,8 @@ impl Memory {
         if now < self.next {
             return None;
         }
-        self.next = now + INTERVAL;
+        let interval = Duration::from_micros(self.bytes_max / LIMIT_BYTES_PER_MICROSECOND);
+        self.next = now + interval.clamp(INTERVAL_MIN, INTERVAL);
         if self.next_limit.is_some_and(|next| next <= now) {
             self.next_limit = Some(now + LIMIT_INTERVAL);
             self.bytes_max = suggested().unwrap_or(self.bytes_max);
@@ -67,6 +75,17 @@ impl Memory {
         let resident: u64 = text.split(' ').nth(1)?.parse().ok()?;
         Some((resident * page_bytes(), self.bytes_max))
     }
+}
+
+/// The limit that this value of the flag means now; `u64::MAX` if there is none.
+pub(crate) fn limit_bytes(flag: Option<u64>) -> u64 {
+    Memory::limited(flag).map_or(u64::MAX, |memory| memory.bytes_max())
+}
+
+/// How much of the log stays in memory for a lagging follower. Deletions add to it even at the limit.
+pub(crate) fn log_tail_bytes(flag: Option<u64>) -> usize {
+    (limit_bytes(flag) / LOG_TAIL_PART).clamp(LOG_TAIL_BYTES_MIN, LOG_TAIL_BYTES_MAX as u64)
+        as usize
 }
 
 /// Four fifths of what there is for this process.

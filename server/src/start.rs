@@ -173,7 +173,7 @@ fn run(
     let listens_early =
         discovers && config.histories.join.is_none() || conversion::is_needed(&data_dir);
     let early = listens_early.then(|| listen(config, &tls)).transpose()?;
-    let loading = Loading::begin(context.may_exit() && config.memory_bytes_max.is_some())?;
+    let loading = Loading::begin(config.memory_bytes_max, context.may_exit())?;
     conversion::convert(&mut data_dir, config.force_new_cluster)?;
     let data_dir =
         bootstrap::histories::leave_history(config, &tls, data_dir).map_err(|it| it.to_string())?;
@@ -457,7 +457,7 @@ pub(crate) fn replica_options(
             inflight_messages_max: limits::INFLIGHT_MESSAGES_MAX,
             inflight_bytes_max: limits::INFLIGHT_BYTES_MAX,
             append_bytes_target: limits::APPEND_BYTES_TARGET,
-            tail_bytes_max: limits::LOG_TAIL_BYTES_MAX,
+            tail_bytes_max: crate::memory::log_tail_bytes(config.memory_bytes_max),
             uncommitted_bytes_max: limits::UNCOMMITTED_BYTES_MAX,
         },
         incarnation,

@@ -1,6 +1,8 @@
 //! The server's allocator returns the pages of deleted small records, although survivors were among them.
 //! This is the only test of its process, because it measures the process.
 
+#![cfg(all(feature = "jemalloc", target_os = "linux"))]
+
 #[path = "../../core/tests/memory/data.rs"]
 mod data;
 

@@ -4,17 +4,28 @@
 //! before more is taken from the system. So a shortage is over when the system counts less, or when
 //! enough was deleted: then there is room again until the process grows beyond what it took. That has a
 //! ceiling, for it may be something else than the stores that grows.
+//!
+//! Deleting and compacting take memory before they free any, so their cost counts as used in advance.
 
+use quorra_core::replica;
 use quorra_core::time::Now;
-use quorra_core::{limits, replica};
 
 use super::{Host, Level};
 use crate::statistics::MemoryUse;
 
 /// The part of the stores, or of the limit, that must be free again: a twentieth.
 const FREED_PART: u64 = 20;
-/// How far the process may grow beyond where it first ran short. The log's tail must fit: no deletion frees it.
-const EXCESS_BYTES_MAX: u64 = 2 * limits::LOG_TAIL_BYTES_MAX as u64;
+/// After a deletion, writes are admitted up to this fraction above the limit.
+const EXCESS_PART: u64 = 32;
+/// A container has a quarter more than the limit. A cleanup may use half of that margin, less the
+/// buffers of a snapshot or a restart.
+const CLEANUP_PART: u64 = 8;
+const BUFFER_BYTES: u64 = 16 << 20;
+
+/// The part of the limit that is kept free, because a cleanup of this size does not fit in the margin.
+fn reserved_bytes(cleanup_bytes: u64, bytes_max: u64) -> u64 {
+    cleanup_bytes.saturating_sub((bytes_max / CLEANUP_PART).saturating_sub(BUFFER_BYTES))
+}
 
 /// What the measurements amount to.
 #[derive(Debug, Default)]
@@ -23,8 +34,6 @@ pub(super) struct Shortage {
     full_bytes: Option<u64>,
     /// What the process may take though it is beyond its limit.
     granted_bytes: u64,
-    /// Beyond this nothing is granted.
-    ceiling_bytes: Option<u64>,
 }
 
 impl Shortage {
@@ -34,13 +43,12 @@ impl Shortage {
         if resident <= below(bytes_max) {
             *self = Self::default();
         } else if self.full_bytes.is_some_and(|full| stored_bytes <= below(full))
-            && self.ceiling_bytes.is_some_and(|ceiling| resident <= ceiling)
+            && resident <= bytes_max.saturating_add(bytes_max / EXCESS_PART)
         {
             self.full_bytes = None;
             self.granted_bytes = resident + bytes_max / 100;
         } else if self.full_bytes.is_none() && resident > bytes_max.max(self.granted_bytes) {
             self.full_bytes = Some(stored_bytes);
-            self.ceiling_bytes.get_or_insert(resident + EXCESS_BYTES_MAX);
         }
         self.full_bytes.is_some()
     }
@@ -50,12 +58,15 @@ impl Host {
     /// The process was measured. While memory is short, nothing grows.
     pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
         let stored_bytes = self.replica.state().bytes();
+        let reserved = reserved_bytes(self.replica.state().cleanup_bytes(), bytes_max);
         // While a snapshot is loaded, the stores look empty although memory grows.
         let is_short = match self.replica.is_fenced() && self.replica.state().is_blocked() {
             true => self.clients.budget.is_short,
-            false => self.shortage.is_there(resident_bytes, bytes_max, stored_bytes),
+            false => self.shortage.is_there(resident_bytes + reserved, bytes_max, stored_bytes),
         };
-        let memory = MemoryUse { resident_bytes, limit_bytes: bytes_max, is_short };
+        // Warnings compare the resident memory with this, and must come before writes are rejected.
+        let limit_bytes = bytes_max.saturating_sub(reserved).max(1);
+        let memory = MemoryUse { resident_bytes, limit_bytes, is_short };
         self.statistics.vitals.memory = Some(memory);
         if is_short == self.clients.budget.is_short {
             return;
@@ -69,9 +80,12 @@ impl Host {
                 "--memory-limit is reached, so writes that add data are rejected. Delete keys and \
                  compact, or raise the limit",
             ),
-            false => (Level::Info, "memory is below --memory-limit again"),
+            false => (Level::Info, "--memory-limit no longer rejects writes"),
         };
-        let figures = format!("{line} ({resident_bytes} of {bytes_max} bytes are in use)");
+        let figures = format!(
+            "{line} ({resident_bytes} of {bytes_max} bytes are in use, and {reserved} are reserved \
+             for deleting and compacting)"
+        );
         self.log(level, figures);
     }
 }
@@ -105,6 +119,13 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_cleanup_is_reserved_as_far_as_it_exceeds_the_margin() {
+        for (cleanup, limit, reserved) in [(60, 100, 60), (60, 160, 56), (1_000, 8_192, 0)] {
+            assert_eq!(reserved_bytes(cleanup << 20, limit << 20), reserved << 20);
+        }
+    }
+
     /// Whoever put and deleted one key in turns was granted a little more each time.
     #[test]
     fn deletions_do_not_raise_the_limit_for_ever() {
@@ -114,7 +135,7 @@ mod tests {
             assert!(shortage.is_there(resident, limit, 100));
             shortage.is_there(resident, limit, 0)
         });
-        assert_eq!(stays_short, Some(limit + 1 + EXCESS_BYTES_MAX + (2 << 20)));
+        assert_eq!(stays_short, Some(limit + 1 + (4 << 20)));
         assert!(!shortage.is_there(limit + 1, limit, 0), "the system counts less again");
     }
 }

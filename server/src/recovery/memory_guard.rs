@@ -68,13 +68,15 @@ impl Room {
     /// Why the start must end, if it must.
     fn refusal(&self, (read, total): (u64, u64)) -> Option<String> {
         let Self { used_bytes, bytes_max, owner } = *self;
-        if used_bytes + (bytes_max / 16).min(MARGIN_BYTES_MAX) < bytes_max {
+        let margin = (bytes_max / 16).min(MARGIN_BYTES_MAX);
+        if used_bytes + margin < bytes_max {
             return None;
         }
         let megabytes = |bytes: u64| bytes / 1_000_000;
         let need = match megabytes(used_bytes).saturating_mul(total).checked_div(read) {
-            Some(estimate) => format!("about {estimate} MB"),
-            None => format!("more than {} MB", megabytes(used_bytes)),
+            // With one margin, the estimate could be the size that was just refused.
+            Some(estimate) => format!("about {} MB", estimate + megabytes(2 * margin)),
+            None => format!("more than {} MB", megabytes(used_bytes + margin)),
         };
         Some(format!(
             "the data does not fit in memory: this member needs {need}, but {owner} has only {} MB \
@@ -96,18 +98,19 @@ mod tests {
         let no_swap = GroupLimits { swap: Some(0), ..group };
         let rows = [
             ((900, 8_000, 0), group, 25, None),
-            ((950, 8_000, 0), group, 25, Some("about 3888 MB, but its cgroup has only 1024 MB")),
-            ((950, 8_000, 0), group, 0, Some("more than 972 MB, but its cgroup has only 1024 MB")),
+            ((950, 8_000, 0), group, 25, Some("about 4016 MB, but its cgroup has only 1024 MB")),
+            ((950, 8_000, 0), group, 0, Some("more than 1036 MB, but its cgroup has only 1024 MB")),
+            ((950, 8_000, 0), group, 100, Some("about 1100 MB, but its cgroup has only 1024 MB")),
             ((950, 8_000, 500), group, 25, None),
             (
                 (950, 8_000, 500),
                 no_swap,
                 25,
-                Some("about 3888 MB, but its cgroup has only 1024 MB"),
+                Some("about 4016 MB, but its cgroup has only 1024 MB"),
             ),
             ((950, 8_000, 0), none, 25, None),
             ((8_000, 200, 0), none, 50, None),
-            ((8_000, 100, 0), none, 50, Some("about 16384 MB, but its host has only 8294 MB")),
+            ((8_000, 100, 0), none, 50, Some("about 16652 MB, but its host has only 8294 MB")),
             ((5, 20, 0), group, 50, None),
         ];
         for ((used, available, swap), group, percent, expected) in rows {

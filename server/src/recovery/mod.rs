@@ -16,6 +16,7 @@ use quorra_core::replica::{Recovery, RecoveryStep, Replica};
 use quorra_core::wal::Found;
 
 use crate::data_dir::{DataDir, SetAside};
+use crate::memory;
 use crate::reactor::{EarlyProbes, Listening};
 use memory_guard::MemoryGuard;
 use progress::Progress;
@@ -26,19 +27,24 @@ pub(crate) use set_aside::watch as watch_set_aside;
 const QUIET_TIME: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// Below this memory limit nothing is read ahead, because the buffers would not fit in the margin.
+const READ_AHEAD_LIMIT_MIN: u64 = 2 << 30;
 
 /// The part of a start in which data is loaded into memory.
 pub(crate) struct Loading {
     progress: Arc<Progress>,
+    memory_limit: u64,
     _guard: Option<MemoryGuard>,
 }
 
 impl Loading {
-    /// If `guards_memory` is set, the process exits with an error before it runs out of memory.
-    pub(crate) fn begin(guards_memory: bool) -> Result<Self, String> {
+    /// With a limit and `may_exit`, the process exits with an error before it runs out of memory.
+    pub(crate) fn begin(limit_flag: Option<u64>, may_exit: bool) -> Result<Self, String> {
         let progress = Arc::new(Progress::default());
-        let guard = guards_memory.then(|| MemoryGuard::start(Arc::clone(&progress)));
-        Ok(Self { progress, _guard: guard.transpose().map_err(no_thread)? })
+        let guard =
+            limit_flag.filter(|_| may_exit).map(|_| MemoryGuard::start(Arc::clone(&progress)));
+        let memory_limit = memory::limit_bytes(limit_flag);
+        Ok(Self { progress, memory_limit, _guard: guard.transpose().map_err(no_thread)? })
     }
 
     /// The files that recovery is going to read.
@@ -70,7 +76,7 @@ impl Loading {
             };
             let builder = thread::Builder::new().name("recovery".into());
             builder.spawn_scoped(scope, report).map_err(no_thread)?;
-            run(recovery, data_dir, progress)
+            run(recovery, data_dir, progress, self.memory_limit)
         })
     }
 }
@@ -80,16 +86,27 @@ fn no_thread(error: std::io::Error) -> String {
 }
 
 /// Reads and writes what recovery asks for, until the replica is ready.
-fn run(recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Result<Replica, String> {
+fn run(
+    recovery: Recovery,
+    data_dir: &DataDir,
+    progress: &Progress,
+    memory_limit: u64,
+) -> Result<Replica, String> {
     let set_aside = || SetAside::list(data_dir.paths());
-    let mut recovery = recovery.with_set_aside(set_aside().len());
-    let mut reader = ReadAhead::start(data_dir.paths()).map_err(no_thread)?;
+    let mut recovery = recovery.with_set_aside(set_aside().len()).within_memory(memory_limit);
+    let read_ahead = || {
+        let fits = memory_limit >= READ_AHEAD_LIMIT_MIN;
+        fits.then(|| ReadAhead::start(data_dir.paths())).transpose().map_err(no_thread)
+    };
+    let mut reader = read_ahead()?;
     let mut bytes = None;
     loop {
-        match recovery.next_announcing(bytes.take(), &mut |read| reader.begin(read)) {
+        let mut announce = |read| reader.iter_mut().for_each(|it| it.begin(read));
+        match recovery.next_announcing(bytes.take(), &mut announce) {
             RecoveryStep::Read(read) => {
                 progress.reading(read);
-                let result = reader.take(read).map_or_else(|| data_dir.read(read), Ok);
+                let ready = reader.as_mut().and_then(|it| it.take(read));
+                let result = ready.map_or_else(|| data_dir.read(read), Ok);
                 bytes = result
                     .map_err(|error| log::error!(error:% = error; "cannot read {}", read.file))
                     .ok();
@@ -103,7 +120,7 @@ fn run(recovery: Recovery, data_dir: &DataDir, progress: &Progress) -> Result<Re
                     );
                 }
                 data_dir.write(operations.into_iter()).map_err(|error| error.to_string())?;
-                reader = ReadAhead::start(data_dir.paths()).map_err(no_thread)?;
+                reader = read_ahead()?;
             }
             RecoveryStep::Ready(mut replica) => {
                 replica.note_set_aside(set_aside().iter().map(|state| state.number));

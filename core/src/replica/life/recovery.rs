@@ -78,6 +78,7 @@ pub struct Recovery {
     former: Option<Former>,
     repairs: bool,
     skips_covered: bool,
+    memory_limit: usize,
     /// How many states earlier repairs have set aside.
     set_aside: usize,
     /// The damage for which a self-repair has just begun.
@@ -152,6 +153,7 @@ impl Recovery {
             former: None,
             repairs: false,
             skips_covered: false,
+            memory_limit: usize::MAX,
             set_aside: 0,
             repair_cause: None,
             obstacle: None,
@@ -183,6 +185,13 @@ impl Recovery {
     #[must_use]
     pub fn skipping_covered_wal(mut self, skips: bool) -> Self {
         self.skips_covered = skips;
+        self
+    }
+
+    /// Scales the log entries and v2 events that a replay keeps to the member's memory limit.
+    #[must_use]
+    pub fn within_memory(mut self, limit_bytes: u64) -> Self {
+        self.memory_limit = usize::try_from(limit_bytes).unwrap_or(usize::MAX);
         self
     }
 
@@ -521,7 +530,7 @@ impl Recovery {
                 }
                 wal::Step::Committed(entries) => {
                     replaying.log.upcoming().into_iter().for_each(&mut *announce);
-                    replaying.replayed.apply(entries)?;
+                    replaying.replayed.apply(entries, self.memory_limit)?;
                 }
                 wal::Step::Done(mut recovered) => {
                     self.dropped = recovered.dropped;

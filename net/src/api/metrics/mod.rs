@@ -288,8 +288,9 @@ fn own(families: &mut Families, view: View<'_>) {
          of work.",
         series().map(|(labels, seen)| (labels, seen.slow)),
     );
-    let limit = measured.memory_bytes_max.map_or(f64::INFINITY, |bytes| bytes as f64);
+    let lowered = view.statistics.vitals.memory.map(|memory| memory.limit_bytes);
+    let limit = lowered.or(measured.memory_bytes_max).map_or(f64::INFINITY, |bytes| bytes as f64);
     let help = "The resident memory above which writes that add data are rejected \
-                (--memory-limit), in bytes. +Inf means no limit.";
+                (--memory-limit, less the cleanup reserve), in bytes. +Inf means no limit.";
     families.gauge("quorra_memory_limit_bytes", help, limit);
 }

@@ -13,6 +13,10 @@ use crate::store::State;
 
 /// Committed entries that stay in memory after a start.
 const RECENT_BYTES_MAX: usize = 16 << 20;
+/// They take at most this fraction of the memory limit.
+const RECENT_PART: usize = 256;
+/// The same for v2's event history. The log does not say when a shortage of memory had trimmed it.
+const V2_HISTORY_PART: usize = 32;
 
 /// What checkpoint and log came to so far.
 pub(super) struct Replayed {
@@ -37,9 +41,13 @@ pub(super) struct Recent {
 
 impl Recent {
     pub(super) fn push(&mut self, entry: Entry) {
+        self.push_within(entry, RECENT_BYTES_MAX);
+    }
+
+    fn push_within(&mut self, entry: Entry, bytes_max: usize) {
         self.bytes += entry.payload.len();
         self.entries.push_back(entry);
-        while self.bytes > RECENT_BYTES_MAX
+        while self.bytes > bytes_max
             && let Some(oldest) = self.entries.pop_front()
         {
             self.bytes -= oldest.payload.len();
@@ -48,12 +56,17 @@ impl Recent {
 }
 
 impl Replayed {
-    pub(super) fn apply(&mut self, entries: Vec<Entry>) -> Result<(), RecoveryError> {
+    pub(super) fn apply(
+        &mut self,
+        entries: Vec<Entry>,
+        memory_limit: usize,
+    ) -> Result<(), RecoveryError> {
         for entry in entries {
             apply_fully(&mut self.state, &entry)?;
             self.applied = Position { term: entry.term, index: entry.index };
             self.life.take_if(|life| life.made(&entry));
-            self.recent.push(entry);
+            self.recent.push_within(entry, RECENT_BYTES_MAX.min(memory_limit / RECENT_PART));
+            self.state.v2_mut().forget_events(memory_limit / V2_HISTORY_PART);
         }
         Ok(())
     }
