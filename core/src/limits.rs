@@ -38,7 +38,7 @@ pub const ZEROS_AHEAD_BYTES: u64 = 4 << 20;
 /// What must be free on the disk beside room for a checkpoint of the state, or writes that take space
 /// are refused. Removals, and the log's next segments, live on it until a checkpoint frees the rest.
 pub const DISK_RESERVE_BYTES: u64 = 4 * ZEROS_AHEAD_BYTES;
-/// A checkpoint starts when the log since the last one exceeds this, or the state's size.
+/// A checkpoint is not due until it replaces this much of the log and of deleted data.
 pub const CHECKPOINT_LOG_BYTES_MIN: u64 = 256 << 20;
 /// A chunk of a checkpoint is closed when it holds this much.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 1 << 20;

@@ -1,15 +1,16 @@
 //! Taking checkpoints: when, how fast, and what may be forgotten afterwards.
 //!
-//! A checkpoint is due when the log behind the last one exceeds both a fixed size and the size of
-//! the state, so that its cost stays a constant share of the writing. It is pulled from the state
+//! A checkpoint is due when it would make a restart much shorter: see module `restart_cost`.
+//! It is pulled from the state
 //! in chunks while commands go on being applied, at most two chunks ahead of the disk. Only when
 //! the whole file was read back may the log below it go, and the checkpoint before it.
 
 use alloc::vec::Vec;
 
 use super::bulk_lane::{BulkLane, Purpose};
+use super::restart_cost::RestartCost;
 use crate::disk::{DiskOp, File};
-use crate::raft::Position;
+use crate::raft::{Index, Position};
 use crate::replica::Effects;
 use crate::replica::snapshots::outbound::Published;
 use crate::store::State;
@@ -49,6 +50,8 @@ pub(crate) struct Checkpoints {
     is_wanted: bool,
     not_before: Instant,
     taking: Option<Taking>,
+    /// The index of a checkpoint, and the size of the state in it.
+    measured: (Index, u64),
     published: Option<Published>,
     /// Older files, to be removed when nobody reads them any more.
     superseded: Vec<File>,
@@ -59,6 +62,7 @@ struct Taking {
     at: Position,
     offset: u64,
     complete: bool,
+    state_bytes: u64,
 }
 
 impl Checkpoints {
@@ -76,6 +80,7 @@ impl Checkpoints {
             is_wanted: false,
             not_before,
             taking: None,
+            measured: (Index(0), 0),
             published,
             superseded,
         }
@@ -127,9 +132,20 @@ impl Checkpoints {
         let freed = load.disk.saturating_sub(state.bytes());
         let frees =
             load.is_short && freed > (self.log_bytes_min / SHORT_PART).max(state.bytes() / 2);
-        let due = frees || self.is_wanted || load.log > self.log_bytes_min.max(state.bytes());
+        let base = self.base().index;
+        if self.measured.0 != base && !state.is_placeholder() {
+            // It was found at the start, or received. Its file also holds v2's events, which the state does not count.
+            self.measured = (base, self.disk_bytes().min(state.bytes()));
+        }
+        let restart = RestartCost {
+            checkpoint_bytes: self.measured.1,
+            log_bytes: load.log,
+            entries: applied.index.0.saturating_sub(base.0),
+        };
+        let due =
+            frees || self.is_wanted || restart.is_excessive(state.bytes(), self.log_bytes_min);
         let begins = due && now >= self.not_before && self.taking.is_none();
-        if !begins || applied.index <= self.base().index {
+        if !begins || applied.index <= base {
             return;
         }
         let begun = match load.is_short {
@@ -144,7 +160,8 @@ impl Checkpoints {
         }
         let create = DiskOp::Create(File::Checkpoint(applied.index.0));
         bulk.submit(Purpose::Checkpoint, Vec::from([create]), effects);
-        self.taking = Some(Taking { writer, at: applied, offset: 0, complete: false });
+        let state_bytes = state.bytes();
+        self.taking = Some(Taking { writer, at: applied, offset: 0, complete: false, state_bytes });
     }
 
     /// Writes the next chunk if the disk keeps up.
@@ -213,8 +230,9 @@ impl Checkpoints {
         effects: &mut Effects,
     ) {
         let Some(published) = self.named() else { return };
-        self.taking = None;
+        let state_bytes = self.taking.take().map_or(0, |taking| taking.state_bytes);
         if is_whole {
+            self.measured = (published.at.index, state_bytes);
             return self.publish(published);
         }
         self.not_before = now + RETRY_AFTER;
@@ -276,7 +294,7 @@ impl Checkpoints {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{Index, Term};
+    use crate::raft::Term;
     use crate::replica::Effect;
 
     /// A member whose state is wrong asks for another one once a second. If the checkpoint for it was

@@ -12,6 +12,7 @@ pub(super) mod mark;
 mod only_copy;
 mod outvoted;
 mod read_back;
+mod restart_cost;
 mod space;
 
 use alloc::collections::BTreeMap;

@@ -1,0 +1,50 @@
+//! Estimates how long a restart would take, to decide when a checkpoint is worth writing.
+//!
+//! The core has no clock, so the unit is the time that it takes to load one byte of a checkpoint.
+//! Replaying a byte of the WAL counts as one and a half. A checkpoint is due when a restart would take
+//! one and a half times as long as from a new one. So data that is rewritten gets one after a third of
+//! its size, and data that only grows gets few, because they would save little.
+
+/// What decoding and applying an entry counts for beside its bytes.
+const ENTRY_COST: u64 = 512;
+
+/// What a restart would read now.
+pub(super) struct RestartCost {
+    /// The size of the state in the newest checkpoint.
+    pub(super) checkpoint_bytes: u64,
+    /// The WAL after it.
+    pub(super) log_bytes: u64,
+    pub(super) entries: u64,
+}
+
+impl RestartCost {
+    /// Whether a checkpoint of a state of this size is due. It must replace more than `bytes_min`.
+    pub(super) fn is_excessive(&self, state_bytes: u64, bytes_min: u64) -> bool {
+        let replaced = self.log_bytes + self.checkpoint_bytes.saturating_sub(state_bytes);
+        let replay = self.log_bytes + self.log_bytes / 2 + self.entries * ENTRY_COST;
+        replaced > bytes_min && self.checkpoint_bytes + replay > state_bytes + state_bytes / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_is_due_when_it_shortens_a_restart_by_a_third() {
+        for (case, [checkpoint, log, state], entries, expected) in [
+            ("little was written", [1, 256, 1], 1_000_000, false),
+            ("a small state", [1, 257, 1], 1_000, true),
+            ("less than a third was rewritten", [3_000, 990, 3_000], 1_000, false),
+            ("a third was rewritten", [3_000, 1_000, 3_000], 1_000, true),
+            ("many small entries", [3_000, 300, 3_000], 3_000_000, true),
+            ("only growth", [1_000, 3_000, 4_000], 1_000, false),
+            ("a WAL larger than the state", [0, 3_001, 3_000], 1, true),
+            ("half was deleted", [3_000, 0, 1_500], 2, true),
+        ] {
+            let cost =
+                RestartCost { checkpoint_bytes: checkpoint << 20, log_bytes: log << 20, entries };
+            assert_eq!(cost.is_excessive(state << 20, 256 << 20), expected, "{case}");
+        }
+    }
+}
