@@ -137,7 +137,7 @@ def kubernetes(bench: Bench) -> Rows:
 
 
 def reach_end_of_cycle(bench: Bench, cluster: Cluster, count: int) -> None:
-    """Rewrites keys until there is a snapshot, a WAL as large as the data, and most of the next snapshot."""
+    """Rewrites keys until there is a snapshot, the longest WAL after it, and most of the next snapshot."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     for _ in range(20):
         while written := sum(cluster.snapshots("*.snap.tmp").values()):
@@ -194,7 +194,7 @@ def watchers(bench: Bench) -> Rows:
 
 
 def members(bench: Bench) -> Rows:
-    for count in bench.wanted((1, 3, 5)):
+    for count in bench.wanted((3, 5)):
         yield str(count), bench.on_new_cluster("put", members=count, connections=15)
 
 
@@ -228,11 +228,18 @@ def limited(bench: Bench) -> Rows:
 
 
 def audit(bench: Bench) -> Rows:
-    for level, flags in ("off", []), ("all", ["--audit-log=audit", "--audit-level=all"]):
+    def measure(flags: list[str]) -> dict[str, Figures]:
         with running(bench.server, flags=flags) as cluster:
             bench.fill(cluster)
-            for operation in "put", "get":
-                yield f"{operation.title()}, {level}", bench.load(cluster, operation)
+            return {operation: bench.load(cluster, operation) for operation in ("put", "get")}
+
+    plain, audited = measure([]), measure(["--audit-log=audit", "--audit-level=all"])
+    for operation, figures in audited.items():
+        # A very short load can measure no CPU time.
+        yield operation.title(), {
+            f"relative_{name}": 100 * figures[name] / max(plain[operation][name], 0.01)
+            for name in ("rate", "cpu", "p99")
+        }
 
 
 # These do not run on etcd.

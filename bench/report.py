@@ -19,6 +19,7 @@ HEADINGS = {
     "rate": "Requests/s", "cpu": "CPU per request, µs", "p99": "p99 latency, ms", "worst": "Worst latency, ms",
     "memory": "Memory, MB", "disk": "Disk, MB", "fill": "Loading, s", "restart": "Restart, s",
     "worst_restart": "Worst restart, s",
+    "relative_rate": "Requests/s, %", "relative_cpu": "CPU per request, %", "relative_p99": "p99 latency, %",
 }
 
 
@@ -38,10 +39,10 @@ LAYOUTS = {
     "values": Layout("Value size, bytes", has_plot=True),
     "connections": Layout("Connections", ("rate", "cpu", "p99", "memory"), has_plot=True),
     "watchers": Layout("Watchers", has_plot=True),
-    "members": Layout("Members", has_plot=True),
+    "members": Layout("Members"),
     "floods": Layout("Flood", ("p99", "worst")),
     "limited": Layout("Limited flood", ("p99", "worst")),
-    "audit": Layout("Request, audit level"),
+    "audit": Layout("Request", ("relative_rate", "relative_cpu", "relative_p99")),
 }
 # The README's table: label, section, row and figure.
 HEADLINES = [

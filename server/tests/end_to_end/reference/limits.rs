@@ -26,7 +26,8 @@ fn storage() -> Vec<Row> {
     vec![
         row(
             "Resident memory (`--memory-limit`)",
-            "80% of the memory of the host or cgroup",
+            "80% of the memory of the host or cgroup, less the \
+             [cleanup reserve](../runbooks/memory-limit.md#the-cleanup-reserve)",
             format!(
                 "The cluster [rejects writes that add data](../runbooks/memory-limit.md). The member \
                  at its limit also rejects new watches, and accepts at most {} client \
@@ -43,14 +44,15 @@ fn storage() -> Vec<Row> {
             "Free disk space",
             format!("At least the size of the data plus {}", size(DISK_RESERVE_BYTES)),
             "With less, there is no room for the next snapshot file. Writes that add data fail \
-             with `database space exceeded` (v2: `etcdserver: no space`), and deletes still work. \
+             with `database space exceeded` (v2: `etcdserver: no space`), and deletes still work \
+             (but on a btrfs that is completely full, the member exits). \
              The space of deleted data is freed soon, also after a restart. Writes resume by \
              themselves.",
         ),
         row(
             "WAL written since the last snapshot file",
             format!(
-                "{} or the size of the data, whichever is larger",
+                "{}, and enough to [slow a restart by half](../performance.md#when-a-snapshot-is-written)",
                 size(CHECKPOINT_LOG_BYTES_MIN)
             ),
             "The member writes a new snapshot file, and deletes the files that it no longer needs.",
@@ -58,7 +60,8 @@ fn storage() -> Vec<Row> {
         row(
             "Log kept for a lagging follower (`--snapshot-count`)",
             format!(
-                "The number of entries that the flag sets, and at most {}",
+                "The number of entries that the flag sets, and at most 1/32 of the memory limit \
+                 (between 4 MiB and {})",
                 size(LOG_TAIL_BYTES_MAX)
             ),
             "A follower that lags further can be sent a snapshot instead.",
@@ -361,7 +364,8 @@ fn watches() -> Vec<Row> {
         row(
             "v2 event history",
             format!(
-                "{} events or {}, whichever is less; {} at the memory limit",
+                "{} events or {}, whichever is less; {} at the memory limit, and 1/32 of that limit \
+                 during a restart",
                 count(V2_HISTORY_EVENTS),
                 size(V2_HISTORY_BYTES_MAX),
                 size(V2_SHORT_HISTORY_BYTES_MAX)
