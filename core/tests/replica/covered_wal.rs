@@ -21,7 +21,13 @@ fn only_segments_that_the_checkpoint_covers_are_removed_unread() {
     let mut cluster = Cluster::started(1);
     cluster.is_checked = false;
     let mut all_segments = std::collections::BTreeMap::new();
-    for n in 0..100 {
+    for n in 0..130 {
+        if n == 100 {
+            // No checkpoint may cover the last segments.
+            cluster.kill(ONE);
+            cluster.checkpoint_log_bytes = 1 << 30;
+            cluster.start(ONE);
+        }
         put_revision(&cluster.call(ONE, put(&format!("k{n}"), &[7; 10_000])));
         let files = &cluster.nodes[&ONE].files;
         all_segments.extend(segments(&cluster).into_iter().map(|it| (it, files[&it].clone())));
@@ -38,7 +44,7 @@ fn only_segments_that_the_checkpoint_covers_are_removed_unread() {
     }
     flip(&mut cluster, File::Segment(1), 5_000);
     cluster.start(ONE);
-    for key in ["k0", "k99"] {
+    for key in ["k0", "k129"] {
         assert_eq!(value_of(&cluster.call(ONE, range(key, false))), Some(vec![7; 10_000]));
     }
     cluster.wait(|it| segments(it)[0] >= kept[0]);
