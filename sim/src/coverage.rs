@@ -9,8 +9,11 @@ use std::sync::LazyLock;
 
 use bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
+use quorra_net::proto::Declared;
 use quorra_net::proto::schema::{Descriptor, Enumeration, FieldKind};
 
+use crate::check::Rule;
+use crate::exclusions;
 use crate::faults::Fault;
 use crate::options::World;
 
@@ -93,6 +96,37 @@ rare! {
     LongRangeStream,
 }
 
+/// An operation that takes a while, and must meet each [`Hazard`] in some run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    Import,
+    Replace,
+    Rejoin,
+    Restore,
+    Upgrade,
+}
+
+impl Activity {
+    const ALL: [Self; 5] =
+        [Self::Import, Self::Replace, Self::Rejoin, Self::Restore, Self::Upgrade];
+}
+
+/// What happens to some member during an [`Activity`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Hazard {
+    /// It writes to a disk that has no free space.
+    FullDisk,
+    FailedSync,
+    /// It misses a turn.
+    Pause,
+    /// It uploads a piece of a backup.
+    Backup,
+}
+
+impl Hazard {
+    const ALL: [Self; 4] = [Self::FullDisk, Self::FailedSync, Self::Pause, Self::Backup];
+}
+
 /// One row of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
@@ -138,11 +172,34 @@ impl fmt::Display for Item {
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     runs: BTreeMap<Item, u64>,
+    met: BTreeMap<(Activity, Hazard), u64>,
+    /// A message and two of its fields, which a successful request has had together.
+    options: BTreeMap<[&'static str; 3], u64>,
+    /// How often each rule was judged and excused, in all runs together.
+    rules: BTreeMap<String, [u64; 2]>,
 }
 
 impl Coverage {
     pub(crate) fn reach(&mut self, item: Item) {
         self.runs.entry(item).or_insert(1);
+    }
+
+    pub(crate) fn meet(&mut self, activity: Activity, hazard: Hazard) {
+        self.met.insert((activity, hazard), 1);
+    }
+
+    /// This request has succeeded, and its response was compared with the model.
+    pub(crate) fn success(&mut self, request: &dyn Declared) {
+        let (descriptor, mut sent) = (request.descriptor(), Self::default());
+        sent.fields(descriptor, &request.protobuf());
+        let is_sent = |field| sent.runs.contains_key(&Item::Field(descriptor.name, field));
+        let pairs = option_pairs(descriptor).filter(|&[_, a, b]| is_sent(a) && is_sent(b));
+        self.options.extend(pairs.map(|pair| (pair, 1)));
+    }
+
+    /// Takes over what the rules have counted in this run.
+    pub(crate) fn count_rules(&mut self) {
+        self.rules.extend(Rule::take_tallies().map(|(rule, it)| (format!("{rule:?}"), it)));
     }
 
     /// A client has sent this message to the RPC of this path.
@@ -199,6 +256,12 @@ impl Coverage {
         for (item, runs) in &other.runs {
             *self.runs.entry(*item).or_default() += runs;
         }
+        other.met.iter().for_each(|(it, runs)| *self.met.entry(*it).or_default() += runs);
+        other.options.iter().for_each(|(it, runs)| *self.options.entry(*it).or_default() += runs);
+        for (rule, [judged, excused]) in &other.rules {
+            let sum = self.rules.entry(rule.clone()).or_default();
+            *sum = [sum[0] + judged, sum[1] + excused];
+        }
     }
 
     /// One line: how much of each table was reached.
@@ -227,8 +290,38 @@ impl Coverage {
             };
             lines.push(format!("{:<15} {item}: {status}", item.table()));
         }
+        if world == World::Fleet {
+            gaps += self.list_pairs(&mut lines);
+            lines.extend(exclusions::describe().map(|it| format!("{:<15} {it}", "excluded")));
+        }
+        for (rule, [judged, excused]) in &self.rules {
+            lines.push(format!("{:<15} {rule}: {judged} judged, {excused} excused", "rules"));
+        }
         (lines, gaps)
     }
+
+    /// Returns how many activities and hazards have not met. Some options exclude each other.
+    fn list_pairs(&self, lines: &mut Vec<String>) -> usize {
+        for activity in Activity::ALL {
+            for hazard in Hazard::ALL {
+                let runs = self.met.get(&(activity, hazard));
+                let status = runs.map_or_else(|| "NOT REACHED".into(), |it| format!("{it} runs"));
+                lines.push(format!("{:<15} {activity:?} and {hazard:?}: {status}", "met"));
+            }
+        }
+        let requests = ["Range", "Put", "DeleteRange", "Txn"]
+            .map(|it| REQUESTS[&format!("/etcdserverpb.KV/{it}")]);
+        for pair @ [message, a, b] in requests.into_iter().flat_map(option_pairs) {
+            let runs = self.options.get(&pair).unwrap_or(&0);
+            lines.push(format!("{:<15} {message}.{a} and {b}: {runs} runs", "options"));
+        }
+        Activity::ALL.len() * Hazard::ALL.len() - self.met.len()
+    }
+}
+
+fn option_pairs(descriptor: &'static Descriptor) -> impl Iterator<Item = [&'static str; 3]> {
+    let names = || descriptor.fields.iter().map(|field| field.name).filter(|it| *it != "key");
+    names().flat_map(move |a| names().filter(move |b| a < *b).map(move |b| [descriptor.name, a, b]))
 }
 
 /// Everything that a world should reach. The core world has no API.
@@ -236,22 +329,22 @@ fn items(world: World) -> BTreeSet<Item> {
     if matches!(world, World::Backup | World::Api) {
         return BTreeSet::new();
     }
-    if world == World::Import {
-        return Fault::OF_IMPORT_WORLD.into_iter().map(Item::Fault).collect();
-    }
-    if world == World::Operator {
-        return Fault::OF_OPERATOR_WORLD.into_iter().map(Item::Fault).collect();
+    if matches!(world, World::Import | World::Operator | World::Requests) {
+        return Fault::drawn()
+            .filter(|it| exclusions::allows(world, *it))
+            .map(Item::Fault)
+            .collect();
     }
     let faults = Fault::all().map(Item::Fault);
-    let rare = Rare::ALL.iter().filter(|it| world == World::Host || **it <= Rare::QuotaFreed);
+    let rare = Rare::ALL.iter().filter(|it| world != World::Core || **it <= Rare::QuotaFreed);
     let mut items: BTreeSet<Item> = faults.chain(rare.copied().map(Item::Rare)).collect();
-    if world == World::Host {
+    if world != World::Core {
         for (path, descriptor) in REQUESTS.iter() {
             items.insert(Item::Rpc(path));
             add_fields(descriptor, &mut items);
         }
         items.extend(ERRORS.iter().copied().map(Item::Error));
-        items.extend(crate::host_world::v2_error_codes().map(Item::V2Error));
+        items.extend(v2_error_codes().map(Item::V2Error));
     }
     items
 }
@@ -279,7 +372,15 @@ fn accepted() -> impl Iterator<Item = [&'static str; 3]> {
 
 fn reason(world: World, item: Item) -> Option<&'static str> {
     let (world, item) = (world.name(), item.to_string());
-    accepted().find(|[known, name, _]| *known == world && *name == item).map(|[.., reason]| reason)
+    // What the whole fleet does not reach, its host workload does not either.
+    let applies = |known| known == world || (known, world) == ("fleet", "host");
+    accepted().find(|[known, name, _]| applies(*known) && *name == item).map(|[.., reason]| reason)
+}
+
+/// The codes in the v2 API's own table of errors.
+fn v2_error_codes() -> impl Iterator<Item = u64> {
+    let source = include_str!("../../net/src/api/v2/errors.rs");
+    source.lines().filter_map(|line| line.trim().split_once(" => \"")?.0.parse().ok())
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use quorra_core::store::v3::{Answer, Interval, Record, Write};
 use quorra_core::store::{membership, v2};
 
 use crate::history::Outcome;
-use crate::tenants::{Ask, Told};
 
 /// Longer texts are cut.
 const TEXT_CHARS_MAX: usize = 140;
@@ -178,35 +177,6 @@ impl Describe for Outcome {
             Response::Lease(Some(time)) => format!("OK, {} s left", time.remaining),
             Response::Lease(None) => "no such lease".into(),
             Response::Done | Response::Members(_) => "OK".into(),
-            other => shortened(other),
-        }
-    }
-}
-
-impl Describe for (&Ask, &Option<String>) {
-    fn describe(&self) -> String {
-        let asked = match self.0 {
-            Ask::Store(request) => request.describe(),
-            Ask::Watch(interval) => format!("watch {}", interval.describe()),
-            Ask::Change(change, password) if change.user().is_some() => {
-                format!("set the password of {} to {password}", change.user().unwrap_or_default())
-            }
-            Ask::Change(change, _) => shortened(change),
-            Ask::LogIn { user, password } => format!("log in as {user} with password {password}"),
-            other => shortened(other),
-        };
-        self.1.iter().fold(asked, |asked, token| format!("{asked}, with token {token}"))
-    }
-}
-
-impl Describe for Told {
-    fn describe(&self) -> String {
-        match self {
-            Self::Done => "OK".into(),
-            Self::At(revision) => format!("OK at revision {revision}"),
-            Self::Answer(answer) => answer.describe(),
-            Self::Restored(restored) => format!("a snapshot of log index {}", restored.index),
-            Self::Refused(error) => format!("error {error:?}"),
             other => shortened(other),
         }
     }

@@ -150,6 +150,8 @@ pub struct Disk {
     lacks_log: bool,
     /// See [`Self::suffer`].
     has_suffered: bool,
+    /// See [`Self::has_failed`].
+    has_failed: bool,
     /// See [`Self::may_have_lost`].
     may_have_lost: bool,
     /// Files were set aside, and the member has not fetched its data yet.
@@ -179,6 +181,7 @@ impl Disk {
             bulk,
             lacks_log,
             has_suffered,
+            has_failed: false,
             may_have_lost: false,
             is_repairing: false,
             set_aside: set_aside::SetAside::default(),
@@ -340,6 +343,7 @@ impl Disk {
 
     /// Something is not written, or the sync behind it fails.
     fn fail(&mut self, batches: &[Batch]) {
+        self.has_failed = true;
         self.leave_behind(batches);
         for image in self.files.values_mut().filter_map(Slot::current) {
             image.fail_sync(&mut self.chance);

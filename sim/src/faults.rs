@@ -93,13 +93,10 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Those that strike during a simulated import.
-    pub(crate) const OF_IMPORT_WORLD: [Self; 4] =
-        [Self::Partition, Self::Kill, Self::PowerCut, Self::Reset];
-
-    /// Those that strike while the simulated operator works.
-    pub(crate) const OF_OPERATOR_WORLD: [Self; 4] =
-        [Self::Partition, Self::Kill, Self::PowerCut, Self::Reset];
+    /// Those that a seed can draw.
+    pub(crate) fn drawn() -> impl Iterator<Item = Self> {
+        Self::all().filter(|fault| *fault <= Self::BadMoment)
+    }
 
     /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
@@ -499,7 +496,7 @@ mod tests {
     fn a_thousand_seeds_draw_every_fault_and_some_draw_none() {
         let mut chance = Chance::new(1);
         let swarms: Vec<Swarm> = (0..1_000).map(|_| Swarm::draw(&mut chance)).collect();
-        for fault in Fault::all().filter(|fault| *fault <= Fault::BadMoment) {
+        for fault in Fault::drawn() {
             assert!(swarms.iter().any(|swarm| swarm.faults.contains_key(&fault)), "{fault:?}");
         }
         assert!(swarms.iter().any(Swarm::is_calm));

@@ -2,13 +2,10 @@
 //! seed a world.
 //!
 //! The one idea: a member is a function of its inputs, so a world that makes up every input from
-//! one seed can be lived through again, step by step, on any machine. Two worlds share faults,
-//! workloads, models and checkers: the [`core_world`] drives replicas by messages, the
-//! [`host_world`] drives whole hosts by the bytes of their connections. A third, the operator world,
-//! runs the production procedures on such hosts, and has rules of its own for several histories. The
-//! backup world has several clusters on one backup target.
-//! The import world runs a live import between two clusters of them. The API world sends generated
-//! requests to one host, and compares every field of the responses.
+//! one seed can be lived through again, step by step, on any machine. The [`core_world`] drives replicas
+//! by messages, for speed, and the backup world does so for several clusters on one target. Everything
+//! else is a workload on the `fleet`, which drives whole hosts by the bytes of their connections:
+//! `presets` combines workloads by the seed, and `scenario` scripts the fleet for regression tests.
 //!
 //! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
 //! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
@@ -24,17 +21,22 @@ pub mod callers;
 pub mod case;
 pub mod chance;
 pub mod check;
+mod clock;
 pub mod core_world;
 pub mod coverage;
 pub mod describe;
 pub mod disk;
+mod exclusions;
 pub mod faults;
+mod fleet;
 pub mod historians;
 pub mod history;
 pub mod host_world;
+mod http;
 #[cfg(madsim)]
 mod import_world;
 pub mod leaseholders;
+mod member;
 pub mod model;
 pub mod network;
 #[cfg(madsim)]
@@ -42,11 +44,18 @@ mod operator_world;
 pub mod options;
 pub mod page;
 pub mod plants;
+#[cfg(madsim)]
+mod presets;
 mod queue;
 mod remedy;
+#[cfg(madsim)]
+mod requests_world;
 mod restore;
+mod restored;
 mod rollback;
 pub mod runner;
+#[cfg(madsim)]
+pub mod scenario;
 pub mod shrink;
 pub mod story;
 #[cfg(madsim)]
@@ -55,5 +64,6 @@ mod tenants;
 pub mod timeline;
 pub mod trace;
 mod versions;
+mod wires;
 pub mod workload;
 mod world;

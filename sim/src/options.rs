@@ -23,6 +23,10 @@ pub enum World {
     Import,
     /// One whole host under generated requests.
     Api,
+    /// A cluster of whole hosts under generated requests and faults.
+    Requests,
+    /// The workloads of whole hosts, combined by the seed.
+    Fleet,
 }
 
 impl World {
@@ -36,6 +40,8 @@ impl World {
             Self::Backup => "backup",
             Self::Import => "import",
             Self::Api => "api",
+            Self::Requests => "requests",
+            Self::Fleet => "fleet",
         }
     }
 }
@@ -131,13 +137,11 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
        cargo plants ...    the same, with bugs planted in the members' code
        cargo plants --all  find a seed for every planted bug
 
-  --world WORLD      core: replicas and messages (default); host: whole servers and bytes;
-                     operator: first starts and procedures, which odd host seeds run as well;
-                     backup: restores and forks, which core seeds that end in 3 run as well;
-                     import: a live import, which every fourth host seed runs as well;
-                     api: generated requests, which all host seeds run as well
+  --world WORLD      core: replicas and messages (default); backup: restores and forks, which core
+                     seeds that end in 3 run as well; fleet: whole servers, with workloads that the
+                     seed combines; host, operator, import, api, requests: one workload of the fleet
   --plant BUG        plant one of the bugs below
-  --coverage         list the RPCs, fields, errors, faults and rare events reached; fail on a gap
+  --coverage         list what was reached, what has met, and what each rule judged; fail on a gap
   --twice            run each seed twice, and compare the runs
   --shrink           find a smaller case that breaks the same rule
   --shrink-seconds N print the best case so far after N seconds (default: 60)
@@ -250,6 +254,8 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
         "backup" => Ok(World::Backup),
         "import" => Ok(World::Import),
         "api" => Ok(World::Api),
+        "requests" => Ok(World::Requests),
+        "fleet" => Ok(World::Fleet),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use crate::api_world::ApiWorld;
 use crate::backup_world::BackupWorld;
 use crate::check::memory::{self, Healed};
 use crate::check::{Rule, Under, Verdict, Violation};
@@ -14,12 +13,9 @@ use crate::core_world::CoreWorld;
 use crate::coverage::Coverage;
 use crate::describe::Time;
 use crate::faults::Swarm;
-use crate::host_world::HostWorld;
-#[cfg(madsim)]
-use crate::import_world::ImportWorld;
-#[cfg(madsim)]
-use crate::operator_world::OperatorWorld;
 use crate::options::{Options, World};
+#[cfg(madsim)]
+use crate::presets::Preset;
 use crate::story::Story;
 use crate::timeline::Timeline;
 use crate::trace::{Counts, Struck, Trace};
@@ -127,26 +123,17 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
-/// Some seeds of the host world and the core world go on in another one, so that their gates cover it.
+/// Some seeds of the core world go on in the backup world.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
-    let next: &[World] = match options.world {
-        World::Host if seed % 2 == 1 => &[World::Operator, World::Api],
-        World::Host if seed.is_multiple_of(4) => &[World::Import, World::Api],
-        World::Host => &[World::Api],
-        World::Core if seed % 10 == 3 => &[World::Backup],
-        _ => &[],
-    };
-    if report.verdict.is_err() {
-        return report;
-    }
-    for world in next {
-        let second = live_in(*world, seed, options);
+    if options.world == World::Core && seed % 10 == 3 && report.verdict.is_ok() {
+        let second = live_in(World::Backup, seed, options);
         if second.verdict.is_err() {
             return second;
         }
         report.hash ^= second.hash;
         report.counts.extend(second.counts);
+        report.coverage.add(&second.coverage);
     }
     report
 }
@@ -162,35 +149,20 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
             let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm().clone(), world.trace, world.healed)
         }
-        World::Host => {
-            let mut world = HostWorld::of_case(seed, options.plant, &options.case, trace);
-            let verdict = in_madsim(seed, async { world.run() });
-            (verdict, world.swarm().clone(), world.trace, world.healed)
-        }
-        World::Api => {
-            let mut world = ApiWorld::of_case(seed, &options.case, trace);
-            let verdict = in_madsim(seed, async { world.run() });
-            (verdict, world.swarm, world.trace, Vec::new())
-        }
         World::Backup => {
             let mut world = BackupWorld::of_case(seed, &options.case, trace);
             let verdict = in_madsim(seed, async { world.run() });
             (verdict, world.swarm, world.trace, Vec::new())
         }
         #[cfg(madsim)]
-        World::Operator => {
-            let mut world = OperatorWorld::of_case(seed, &options.case, trace);
-            let verdict = in_madsim(seed, world.run());
-            (verdict, world.swarm, world.trace, Vec::new())
-        }
-        #[cfg(madsim)]
-        World::Import => {
-            let mut world = ImportWorld::of_case(seed, &options.case, trace);
-            let verdict = in_madsim(seed, world.run());
-            (verdict, world.swarm, world.servers.trace, Vec::new())
+        _ => {
+            let mut preset = Preset::draw(world, seed, options, trace);
+            let verdict = in_madsim(seed, preset.run());
+            let (fleet, healed) = preset.into_parts();
+            (verdict, fleet.swarm, fleet.trace, healed)
         }
         #[cfg(not(madsim))]
-        World::Operator | World::Import => unreachable!("{NEEDS_MADSIM}"),
+        _ => unreachable!("{NEEDS_MADSIM}"),
     };
     let weigh = |healed: Vec<Healed>| healed.into_iter().try_for_each(memory::check);
     let verdict = verdict.under(Rule::Protocol);
@@ -212,6 +184,7 @@ fn in_madsim(_: u64, _: impl Future<Output = Verdict>) -> Verdict {
 }
 
 fn report(seed: u64, verdict: Verdict, swarm: Swarm, mut trace: Trace) -> Report {
+    trace.coverage.count_rules();
     let ended = verdict.as_ref().err().and_then(Violation::time).unwrap_or_else(|| trace.now());
     let verdict = verdict.map_err(|violation| {
         let (rule, observed) = violation.parts();

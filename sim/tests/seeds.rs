@@ -27,6 +27,8 @@ fn remembered() -> impl Iterator<Item = (World, u64)> {
             Some("backup") => World::Backup,
             Some("import") => World::Import,
             Some("api") => World::Api,
+            Some("requests") => World::Requests,
+            Some("fleet") => World::Fleet,
             other => panic!("{other:?} is not a world"),
         };
         let seed = words.next().and_then(|word| word.parse().ok());
@@ -47,8 +49,8 @@ fn the_core_world_keeps_every_rule() {
 }
 
 #[test]
-fn the_host_world_keeps_every_rule() {
-    let options = Options { seeds: 0..40, ..options(World::Host, None) };
+fn the_fleet_keeps_every_rule() {
+    let options = Options { seeds: 0..44, ..options(World::Fleet, None) };
     runner::run(&options, |report| passes(&report, &options));
 }
 
@@ -62,11 +64,9 @@ fn seeds_that_found_a_bug_find_none_any_more() {
 
 #[test]
 fn a_seed_fixes_its_world() {
-    for world in
-        [World::Core, World::Host, World::Operator, World::Backup, World::Import, World::Api]
-    {
+    for world in [World::Core, World::Backup, World::Fleet] {
         let options = Options { twice: true, ..options(world, None) };
-        let reports: Vec<Report> = (0..6).map(|seed| runner::run_seed(seed, &options)).collect();
+        let reports: Vec<Report> = (0..11).map(|seed| runner::run_seed(seed, &options)).collect();
         reports.iter().for_each(|report| passes(report, &options));
         let differ = reports.windows(2).all(|pair| pair[0].hash != pair[1].hash);
         assert!(differ, "different seeds are different worlds");

@@ -5,8 +5,8 @@ use quorra_core::store::v3::auth::{Caller, ROOT};
 use quorra_net::proto::admin::LimitDeleteRequest;
 use quorra_net::proto::{self, AlarmAction, AlarmType, PermissionType};
 
+use super::activity::{Activity, Client};
 use super::admin::{Request, alarm_member};
-use super::clients::{Activity, Client};
 use super::generator::{ROLES, USERS};
 use super::session::Session;
 use super::tokens::Credential;

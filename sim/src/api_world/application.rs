@@ -14,17 +14,18 @@ use quorra_core::store::v3::{Compare, CompareTarget, DeleteRange, Interval, Leas
 use quorra_core::time::WallTime;
 use quorra_net::proto;
 
-use super::checker::{Checker, Entry, Request};
+use super::call::{Entry, Request};
+use super::checker::Checker;
 use super::counters::DELETES;
 use super::ledger::State;
-use super::permissions::failure;
-use super::server::clock;
+use super::peer::clock;
 use super::store::{Origin, Store};
 use super::tokens::Login;
 use super::v3;
 use super::validation::Failure;
+use super::validation::failure;
 use crate::check::{Rule, Verdict, Violation};
-use crate::host_world::talk::Token;
+use crate::http::talk::Token;
 
 impl Checker {
     /// Reads the entries that a turn has appended, and applies those that it has applied.

@@ -2,46 +2,17 @@
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
+use quorra_net::proto::KeyValue;
 use quorra_net::proto::insight::{
     Change, ChangesRequest, ChangesResponse, ChildrenRequest, ChildrenResponse, FindRequest,
     FindResponse, HistoryRequest, HistoryResponse, Revisions, Row,
 };
-use quorra_net::proto::{Declared, KeyValue};
 
-use super::operations::Operation;
+use super::query::Query;
 use super::response::{Received, Response, one_of};
 use super::store::Store;
 use super::v3::Oracle;
 use crate::check::{Verdict, require};
-
-#[derive(Debug)]
-pub(super) enum Query {
-    Children(ChildrenRequest),
-    Find(FindRequest),
-    History(HistoryRequest),
-    Changes(ChangesRequest),
-}
-
-impl Query {
-    /// See [`super::v3::Request::route`].
-    pub(super) fn route(&self) -> (&'static str, &'static str, &dyn Declared) {
-        match self {
-            Self::Children(it) => ("Insight/Children", "quorra/children", it),
-            Self::Find(it) => ("Insight/Find", "quorra/find", it),
-            Self::History(it) => ("Insight/History", "quorra/history", it),
-            Self::Changes(it) => ("Insight/Changes", "quorra/changes", it),
-        }
-    }
-
-    pub(super) fn operation(&self) -> Operation {
-        match self {
-            Self::Children(ChildrenRequest { prefix, .. })
-            | Self::Find(FindRequest { prefix, .. })
-            | Self::Changes(ChangesRequest { prefix, .. }) => Operation::of_prefix(prefix),
-            Self::History(history) => Operation::read("get", &history.key, &Bytes::new()),
-        }
-    }
-}
 
 impl Oracle<'_> {
     pub(super) fn check_query(&self, query: &Query, response: &mut Response) -> Verdict {

@@ -5,9 +5,10 @@ use quorra_core::replica::AutoCompaction;
 use quorra_core::store::command::Body;
 use quorra_net::proto::{self, Declared, RequestOpKind as Op, WatchRequest, WatchRequestKind};
 
-use super::browsing::Query;
-use super::checker::Request;
+use super::activity::{Activity, Client};
+use super::call::Request;
 use super::counters::PAGES;
+use super::query::Query;
 
 use super::session::Session;
 use super::tokens::Credential;
@@ -16,94 +17,19 @@ use super::validation::TXN_OPS_MAX;
 use super::watches::WatchStream;
 use super::{MILLISECOND, SECOND, v2, v3};
 use crate::chance::nanos;
-use crate::faults::Part;
-use crate::host_world::habits::Habits;
-use crate::host_world::http1;
-use crate::host_world::process::host_options;
-use crate::host_world::protocol::Talk;
-use crate::host_world::talk::{Call, Token};
+use crate::fleet::machine::host_options;
+use crate::http::habits::Habits;
+use crate::http::http1;
+use crate::http::protocol::Talk;
+use crate::http::talk::{Call, Token};
 
 /// So many connections speak HTTP/2, and as many after them speak HTTP/1.1.
 pub(super) const CONNECTIONS: usize = 2;
 /// Below the member's `--max-request-bytes`.
 const REQUEST_BYTES_MAX: usize = 60_000;
 
-/// Where a call is sent, and with which token.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Client {
-    pub(super) connection: usize,
-    pub(super) token: Option<usize>,
-    pub(super) prefers_json: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
-    Put,
-    /// Puts many keys, so that later requests take several slices.
-    Fill,
-    Range,
-    RangeStream,
-    Delete,
-    Txn,
-    Compact,
-    Hash,
-    Snapshot,
-    Browse,
-    Lease,
-    KeepAlive,
-    Watch,
-    V2,
-    V2Watch,
-    /// Reads or changes users and roles.
-    Auth,
-    LogIn,
-    Alarm,
-    Limit,
-    Cancel,
-    /// Stops reading from a connection for a while.
-    Stall,
-}
-
-impl Activity {
-    /// Each with its usual weight.
-    pub(super) const ALL: [(Self, usize); 21] = [
-        (Self::Put, 5),
-        (Self::Fill, 2),
-        (Self::Range, 4),
-        (Self::RangeStream, 2),
-        (Self::Delete, 2),
-        (Self::Txn, 8),
-        (Self::Compact, 2),
-        (Self::Hash, 1),
-        (Self::Snapshot, 1),
-        (Self::Browse, 4),
-        (Self::Lease, 6),
-        (Self::KeepAlive, 1),
-        (Self::Watch, 5),
-        (Self::V2, 10),
-        (Self::V2Watch, 3),
-        (Self::Auth, 8),
-        (Self::LogIn, 2),
-        (Self::Alarm, 2),
-        (Self::Limit, 1),
-        (Self::Cancel, 1),
-        (Self::Stall, 1),
-    ];
-
-    fn part(self) -> Option<Part> {
-        match self {
-            Self::Compact => Some(Part::Compaction),
-            Self::Lease | Self::KeepAlive => Some(Part::Leases),
-            Self::Watch => Some(Part::V3Watchers),
-            Self::V2Watch => Some(Part::V2Watchers),
-            _ => None,
-        }
-    }
-}
-
 impl Session<'_> {
     pub(super) fn connect(&mut self) {
-        let now = self.now();
         for connection in 0..2 * CONNECTIONS {
             let mut habits = Habits::draw(&mut self.world.chance);
             // The pings of a client that reads late would count as too many.
@@ -115,11 +41,7 @@ impl Session<'_> {
                 true => Talk::http2(habits),
                 false => Talk::Http1(http1::Talk::with_chunks(chunk_bytes)),
             };
-            self.server.connect(
-                talk,
-                self.world.setup.certificate.filter(|_| connection == 1),
-                now,
-            );
+            self.server.connect(talk, self.world.setup.certificate.filter(|_| connection == 1));
         }
     }
 
@@ -291,10 +213,10 @@ impl Session<'_> {
                 Some(format!("{scheme}{}", self.world.checker.tokens.issued[token].text));
         }
         match &request {
-            Request::V3(request) => self.world.note(token, &(peer, &call.authorization, request)),
-            _ => self.world.note(token, &(peer, &call)),
+            Request::V3(request) => self.note(token, &(peer, &call.authorization, request)),
+            _ => self.note(token, &(peer, &call)),
         }
-        self.world.trace.count("generated calls");
+        self.server.fleet.trace.count("generated calls");
         match (&mut self.server.connections[connection].talk, &request) {
             (Talk::Http2(talk), Request::Watch(_) | Request::KeepAlive) => talk.open(token, &call),
             (talk, _) => talk.ask(token, &call),
@@ -314,7 +236,7 @@ impl Session<'_> {
     }
 
     fn say(&mut self, token: Token, message: &impl Declared) {
-        self.world.note(token, message);
+        self.note(token, message);
         let connection = self.world.checker.calls[&token].peer.connection;
         if let Talk::Http2(talk) = &mut self.server.connections[connection].talk {
             talk.say(token, &message.protobuf());
@@ -399,7 +321,7 @@ impl Session<'_> {
         let call = &self.world.checker.calls[&token];
         if call.awaits.is_none() && self.server.connections[call.peer.connection].talk.cancel(token)
         {
-            self.world.note(token, &format_args!("canceled"));
+            self.note(token, &format_args!("canceled"));
             self.world.checker.abandon(token);
         }
     }

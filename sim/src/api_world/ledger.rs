@@ -7,7 +7,7 @@ use quorra_core::store::v2::Event;
 use quorra_net::proto::ResponseHeader;
 
 use super::admin::Admin;
-use super::server::CLUSTER;
+use super::peer::CLUSTER;
 use super::store::Store;
 use crate::model;
 

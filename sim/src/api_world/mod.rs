@@ -1,37 +1,44 @@
-//! The API world: one whole server under generated requests, with every field of its responses compared.
+//! The API workload: one whole server under generated requests, with every field of its responses compared.
 //!
-//! The host world has regular clients and many faults. This one has irregular clients, and power cuts
+//! The host workload has regular clients and many faults. This one has irregular clients, and power cuts
 //! as its only fault, so it knows exactly what each response must be and when each timer must fire.
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `server` | drives the host |
+//! | `connections`, `peer` | connect the clients to the fleet |
+//! | `generated` | runs the generator and the model of the store against any cluster, under faults |
 //! | `session`, `clients`, `administrator`, `generator`, `gateway` | when requests are sent, which ones, and with which fields |
 //! | `scenes` | overloads and sizes that the generator does not reach |
 //! | `application`, `ledger` | follow the log with the models |
 //! | `store`, `validation`, `operations`, `permissions`, `tokens` | the model of the v3 API |
-//! | `checker`, `v2`, `v3`, `admin`, `browsing`, `snapshots`, `response` | compare responses; `response` lists the exceptions |
+//! | `checker`, `v2`, `v3`, `admin_responses`, `browsing`, `snapshots`, `response` | compare responses; `response` lists the exceptions |
 //! | `watches`, `watch`, `v2_watches` | compare streams |
 //! | `leases`, `schedule`, `counters`, `audit` | check expiry, automatic compaction, metrics and the audit log |
 
+mod activity;
 mod admin;
+mod admin_responses;
 mod administrator;
 mod application;
 mod audit;
 mod browsing;
+mod call;
 mod checker;
 mod clients;
+mod connections;
 mod counters;
 mod gateway;
+pub(crate) mod generated;
 mod generator;
 mod leases;
 mod ledger;
 mod operations;
+mod peer;
 mod permissions;
+mod query;
 mod response;
 mod scenes;
 mod schedule;
-mod server;
 mod session;
 mod snapshots;
 mod store;
@@ -53,27 +60,30 @@ use quorra_net::host::AuditLevel;
 use crate::case::Case;
 use crate::chance::{Chance, nanos};
 use crate::check::Verdict;
-use crate::disk::{Condition, Crash, Disk};
+use crate::disk::Crash;
 use crate::faults::{Fault, Swarm};
-use crate::host_world::talk::Token;
+use crate::fleet::{Fleet, MILLISECOND, SECOND};
+use crate::http::talk::Token;
 use crate::story::Kind;
 use crate::trace::{self, Trace};
-use crate::world::Step;
+use crate::world::World;
+use activity::Activity;
 use administrator::Setup;
 use checker::Checker;
-use clients::Activity;
+use connections::Server;
 use generator::{Aim, Generator};
-use server::Server;
 use session::Session;
 use tokens::Tokens;
 
-const MILLISECOND: u64 = 1_000_000;
-const SECOND: u64 = 1_000 * MILLISECOND;
-
-/// Everything that outlives a restart of the member.
+/// One member and its clients.
 pub(crate) struct ApiWorld {
-    pub(crate) swarm: Swarm,
-    pub(crate) trace: Trace,
+    pub(crate) server: Server,
+    actors: Actors,
+}
+
+/// The clients and the models, which outlive a restart of the member.
+struct Actors {
+    swarm: Swarm,
     checker: Checker,
     generator: Generator,
     /// Each activity, as often as its weight in this run.
@@ -81,6 +91,26 @@ pub(crate) struct ApiWorld {
     setup: Setup,
     last_token: Token,
     chance: Chance,
+}
+
+impl Actors {
+    fn next_token(&mut self) -> Token {
+        self.last_token += 1;
+        self.last_token
+    }
+}
+
+impl Session<'_> {
+    /// Records what a client sends.
+    fn note(&mut self, token: Token, request: &dyn fmt::Debug) {
+        let (now, step) = (self.server.fleet.now, Traffic::Request(token, request));
+        self.server.fleet.trace.record(now, &step);
+        self.server.fleet.trace.note(now, Kind::Member(0), || step.to_string());
+    }
+
+    fn record_response(&mut self, token: Token, bytes: &Bytes) {
+        self.server.fleet.trace.record(self.server.fleet.now, &Traffic::Response(token, bytes));
+    }
 }
 
 impl ApiWorld {
@@ -105,19 +135,28 @@ impl ApiWorld {
         let level = aside.per_mille(700).then(|| aside.pick(&levels));
         let checker =
             Checker::new(&swarm.knobs, Tokens::new(setup.token_ttl, setup.signs_tokens), level);
-        Self { swarm, trace, checker, generator, mix, setup, last_token: 0, chance }
+        let mut fleet = Fleet::new(swarm.clone(), Vec::new(), trace, chance.fork());
+        fleet.deploy(0..1, peer::CLUSTER);
+        let (flags, tokens) = (&mut fleet.machines[0].flags, &checker.tokens);
+        flags.token_ttl = (!tokens.are_signed).then(|| Duration::from_nanos(tokens.ttl));
+        flags.txn_ops_max = validation::TXN_OPS_MAX;
+        flags.audit = level.map(|level| (level, checker.audit.log()));
+        flags.delegates = |_| true;
+        let server = Server::new(fleet, tokens.ttl);
+        Self {
+            server,
+            actors: Actors { swarm, checker, generator, mix, setup, last_token: 0, chance },
+        }
     }
 
     /// Runs up to the first rule that breaks.
     pub(crate) fn run(&mut self) -> Verdict {
-        let mut disk = Disk::new(Condition::good(self.swarm.disk_latency), self.chance.fork());
-        let starts = if self.swarm.draws(Fault::PowerCut) { 2 } else { 1 };
-        let duration = nanos(self.swarm.trouble) / starts;
+        let Self { server, actors } = self;
+        let starts = if actors.swarm.draws(Fault::PowerCut) { 2 } else { 1 };
+        let duration = nanos(actors.swarm.trouble) / starts;
         for incarnation in 1..=starts {
-            let chance = self.chance.fork();
-            let server =
-                Server::start(disk, &self.swarm.knobs, &self.checker, incarnation, chance)?;
-            let mut session = Session { world: self, server };
+            server.fleet.start(0)?;
+            let mut session = Session { world: actors, server };
             session.begin()?;
             if incarnation == 1 {
                 session.set_up()?;
@@ -128,29 +167,13 @@ impl ApiWorld {
                 return session.finish();
             }
             session.end()?;
-            disk = session.server.cut_power();
-            self.trace.strike(Fault::PowerCut);
-            self.trace
-                .record(self.checker.ledger.now, &Step::Crashed { seat: 0, how: Crash::Power });
-            self.checker.ledger.now += nanos(self.chance.spell());
+            server.connections.clear();
+            server.fleet.crash(0, Crash::Power);
+            server.fleet.trace.strike(Fault::PowerCut);
+            actors.checker.ledger.now += nanos(actors.chance.spell());
+            server.turn(actors.checker.ledger.now)?;
         }
         Ok(())
-    }
-
-    fn next_token(&mut self) -> Token {
-        self.last_token += 1;
-        self.last_token
-    }
-
-    /// Records what a client sends.
-    fn note(&mut self, token: Token, request: &dyn fmt::Debug) {
-        let (now, step) = (self.checker.ledger.now, Traffic::Request(token, request));
-        self.trace.record(now, &step);
-        self.trace.note(now, Kind::Member(0), || step.to_string());
-    }
-
-    fn record_response(&mut self, token: Token, bytes: &Bytes) {
-        self.trace.record(self.checker.ledger.now, &Traffic::Response(token, bytes));
     }
 }
 

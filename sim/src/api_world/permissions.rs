@@ -10,35 +10,8 @@ use super::ledger::{Ledger, Sent, State};
 use super::operations::Operation;
 use super::tokens::{Credential, Tokens};
 use super::v3::Request;
-use super::validation::Failure;
+use super::validation::failure;
 use crate::model::rights::Need;
-
-pub(super) fn failure(refusal: Refusal) -> Failure {
-    match refusal {
-        Refusal::NoRootUser => (9, "etcdserver: root user does not exist"),
-        Refusal::NoRootRole => (9, "etcdserver: root user does not have root role"),
-        Refusal::UserExists => (9, "etcdserver: user name already exists"),
-        Refusal::NoSuchUser => (9, "etcdserver: user name not found"),
-        Refusal::Nameless => (3, "etcdserver: user name is empty"),
-        Refusal::RoleExists => (9, "etcdserver: role name already exists"),
-        Refusal::NoSuchRole => (9, "etcdserver: role name not found"),
-        Refusal::NamelessRole => (3, "etcdserver: role name is empty"),
-        Refusal::RoleNotGranted => (9, "etcdserver: role is not granted to the user"),
-        Refusal::PermissionNotGranted => (9, "etcdserver: permission is not granted to the role"),
-        Refusal::InvalidManagement => (3, "etcdserver: invalid auth management"),
-        Refusal::WrongPassword => {
-            (3, "etcdserver: authentication failed, invalid user ID or password")
-        }
-        Refusal::NoPassword => {
-            (2, "auth: authentication failed, password was given for no password user")
-        }
-        Refusal::NotEnabled => (9, "etcdserver: authentication is not enabled"),
-        Refusal::UnknownToken => (16, "etcdserver: invalid auth token"),
-        Refusal::OldRevision => (3, "etcdserver: revision of auth store is old"),
-        Refusal::NotPermitted => (7, "etcdserver: permission denied"),
-        Refusal::NoSigningKey | Refusal::TooLarge => unreachable!("no model gives {refusal:?}"),
-    }
-}
 
 /// Whether an error says that authentication or authorization has failed.
 pub(super) fn is_denial(text: &str) -> bool {
@@ -97,7 +70,7 @@ impl Request {
             Self::Leases(_) => {
                 state.v3.leases.keys().map(readable).chain([Need::Name]).collect::<Vec<_>>()
             }
-            Self::Admin(request) => request.needs(caller, state),
+            Self::Admin(request) => request.needs(caller, &state.admin),
         };
         state.judge(caller, &needs)
     }

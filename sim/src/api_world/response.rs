@@ -24,7 +24,7 @@ use serde_json::Value;
 
 use super::validation::Failure;
 use crate::check::{Verdict, Violation, require};
-use crate::host_world::talk::{Fields, field, take_message};
+use crate::http::talk::{Fields, field, take_message};
 
 /// A message, or a gRPC status code and its text.
 pub(super) type Received<M> = Result<M, (u64, String)>;

@@ -4,7 +4,7 @@ use quorra_core::replica::AutoCompaction;
 
 use super::SECOND;
 use super::ledger::Ledger;
-use super::server::clock;
+use super::peer::clock;
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
 

@@ -2,23 +2,27 @@
 
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::Write;
-use quorra_net::proto::{LeaseTimeToLiveRequest, RangeRequest, RequestOpKind as Op};
+use quorra_net::proto::{
+    LeaseTimeToLiveRequest, RangeRequest, RangeStreamResponse, RequestOpKind as Op,
+};
 
-use super::clients::{Activity, Client};
+use super::activity::{Activity, Client};
+use super::call::{Call, Request};
+use super::connections::Server;
 use super::generator::USERS;
-use super::server::Server;
-use super::{ApiWorld, MILLISECOND, SECOND, admin, v3};
+use super::{Actors, MILLISECOND, SECOND, admin, v3};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
-use crate::host_world::TURN;
-use crate::host_world::talk::Heard;
+use crate::coverage::Rare;
+use crate::fleet::TURN;
+use crate::http::talk::{Heard, field};
 
 /// The time for a start, or to finish all open calls.
 const PATIENCE: u64 = 5 * SECOND;
 
 pub(super) struct Session<'a> {
-    pub(super) world: &'a mut ApiWorld,
-    pub(super) server: Server,
+    pub(super) world: &'a mut Actors,
+    pub(super) server: &'a mut Server,
 }
 
 impl Session<'_> {
@@ -28,17 +32,25 @@ impl Session<'_> {
 
     /// Runs the member's next turn. If none is due before `limit`, time passes until then.
     pub(super) fn step(&mut self, limit: u64) -> Verdict {
-        let due = self.server.deadline().max(self.now() + TURN);
-        self.world.checker.ledger.now = due.min(limit);
-        if due > limit {
-            return Ok(());
-        }
-        self.world.trace.record(due, &"m0 takes a turn");
-        let heard = self.server.turn(due)?;
+        let heard = self.server.turn(limit)?;
+        self.world.checker.ledger.now = self.server.fleet.now;
+        let Some(heard) = heard else { return Ok(()) };
         self.world.checker.follow(self.server.replica())?;
         for part in heard {
             if let Heard::Body(token, bytes) = &part {
-                self.world.record_response(*token, bytes);
+                self.record_response(*token, bytes);
+            }
+            if let Heard::End(token, trailers) = &part
+                && field(trailers, "grpc-status") == Some("0")
+                && let Some(Call { request: Request::V3(request), response, .. }) =
+                    self.world.checker.calls.get(token)
+            {
+                self.server.fleet.trace.coverage.success(request.route().2);
+                if matches!(request, v3::Request::RangeStream(_))
+                    && response.clone().messages::<RangeStreamResponse>()?.len() > 1
+                {
+                    self.server.fleet.trace.sometimes(Rare::LongRangeStream);
+                }
             }
             self.world.checker.on_heard(part, self.server.replica())?;
         }
@@ -65,8 +77,7 @@ impl Session<'_> {
             !checker.calls.values().any(|call| call.is_waiting())
                 && checker.leases.renewals.is_empty()
                 && checker.proposed.is_empty()
-                && server.deadline() > checker.ledger.now
-                && server.connections.iter().all(|it| it.stalled_until < checker.ledger.now)
+                && server.is_idle()
         })
     }
 
@@ -182,7 +193,7 @@ impl Session<'_> {
     }
 
     pub(super) fn burst(&mut self, name: &'static str, activities: &[Activity]) {
-        self.world.trace.count(name);
+        self.server.fleet.trace.count(name);
         for _ in 0..self.world.chance.between(0, self.world.swarm.clients as u64) {
             let activity = self.world.chance.pick(activities);
             self.act(activity);

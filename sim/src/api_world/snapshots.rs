@@ -6,13 +6,14 @@ use quorra_core::store::v3::auth::Refusal;
 use quorra_net::proto::{EventType, KeyValue, SnapshotResponse};
 
 use super::ledger::{Ledger, Sent, State};
-use super::permissions::failure;
+use super::peer::clock;
 use super::response::{Response, one_of, owned};
-use super::server::clock;
+use super::validation::failure;
 use crate::chance::Chance;
 use crate::check::{Rule, Under, Verdict, require};
 use crate::faults::Knobs;
-use crate::restore::{Restored, restore};
+use crate::restore::restore;
+use crate::restored::Restored;
 
 /// A snapshot lacks the v2 store if v2 authentication is enabled and the client is not its root.
 pub(super) fn check(

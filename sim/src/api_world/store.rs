@@ -15,20 +15,13 @@ use quorra_net::proto::{
     ResponseHeader, ResponseOp, ResponseOpKind, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 
+pub(super) use super::validation::contains;
 use super::validation::{Failure, KEY_NOT_FOUND, has_filter, ops, reject_if};
 
 pub(super) const COMPACTED: Failure =
     (11, "etcdserver: mvcc: required revision has been compacted");
 const FUTURE: Failure = (11, "etcdserver: mvcc: required revision is a future revision");
 pub(super) const NO_LEASE: Failure = (5, "etcdserver: requested lease not found");
-
-pub(super) fn contains(start: &[u8], end: &[u8], key: &[u8]) -> bool {
-    match end {
-        [] => key == start,
-        [0] => key >= start,
-        _ => key >= start && key < end,
-    }
-}
 
 /// The header of an operation within a transaction.
 fn header(revision: i64) -> Option<ResponseHeader> {

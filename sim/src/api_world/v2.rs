@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use super::SECOND;
 use super::generator::Generator;
 use super::ledger::{Ledger, Sent, State};
+use super::peer::{CLUSTER, clock};
 use super::response::{Response, one_of};
-use super::server::{CLUSTER, clock};
 use crate::check::{Verdict, require};
-use crate::host_world::talk::{Call, field};
 use crate::host_world::v2::{FORM, parse, time};
+use crate::http::talk::{Call, field};
 use crate::model::v2::Model;
 
 #[derive(Clone, Copy)]

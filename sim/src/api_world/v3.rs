@@ -11,20 +11,20 @@ use quorra_net::proto::{
     self, Declared, RangeRequest, RangeResponse, RequestOpKind as Op, ResponseOpKind,
 };
 
-use super::browsing::Query;
 use super::leases::Leases;
 use super::ledger::{Ledger, Sent, State};
 use super::operations::Operation;
-use super::permissions::failure;
+use super::query::Query;
 use super::response::{Received, Response, one_of, owned};
 use super::store::{COMPACTED, NO_LEASE, Store, sort_and_strip};
 use super::tokens::Tokens;
+use super::validation::failure;
 use super::validation::{Failure, is_read_only, reject_if, validate, validate_stream};
 use super::{SECOND, admin, gateway, snapshots};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation, require};
 use crate::faults::Knobs;
-use crate::host_world::talk::{Call, with_prefix};
+use crate::http::talk::{Call, with_prefix};
 
 const TTL_MAX: i64 = 9_000_000_000;
 

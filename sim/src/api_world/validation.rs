@@ -1,12 +1,11 @@
 //! What etcd rejects without a look at its store, in its order.
 
 use bytes::Bytes;
+use quorra_core::store::v3::auth::Refusal;
 use quorra_net::proto::{
     DeleteRangeRequest, RangeRequest, RequestOp, RequestOpKind as Op, SortOrder, SortTarget,
     TxnRequest,
 };
-
-use super::store::contains;
 
 /// `--max-txn-ops`. Nested transactions reach it.
 pub(super) const TXN_OPS_MAX: usize = 8;
@@ -124,5 +123,40 @@ impl<'a> Written<'a> {
         )?;
         self.puts.extend(keys);
         Ok(())
+    }
+}
+
+pub(super) fn contains(start: &[u8], end: &[u8], key: &[u8]) -> bool {
+    match end {
+        [] => key == start,
+        [0] => key >= start,
+        _ => key >= start && key < end,
+    }
+}
+
+pub(super) fn failure(refusal: Refusal) -> Failure {
+    match refusal {
+        Refusal::NoRootUser => (9, "etcdserver: root user does not exist"),
+        Refusal::NoRootRole => (9, "etcdserver: root user does not have root role"),
+        Refusal::UserExists => (9, "etcdserver: user name already exists"),
+        Refusal::NoSuchUser => (9, "etcdserver: user name not found"),
+        Refusal::Nameless => (3, "etcdserver: user name is empty"),
+        Refusal::RoleExists => (9, "etcdserver: role name already exists"),
+        Refusal::NoSuchRole => (9, "etcdserver: role name not found"),
+        Refusal::NamelessRole => (3, "etcdserver: role name is empty"),
+        Refusal::RoleNotGranted => (9, "etcdserver: role is not granted to the user"),
+        Refusal::PermissionNotGranted => (9, "etcdserver: permission is not granted to the role"),
+        Refusal::InvalidManagement => (3, "etcdserver: invalid auth management"),
+        Refusal::WrongPassword => {
+            (3, "etcdserver: authentication failed, invalid user ID or password")
+        }
+        Refusal::NoPassword => {
+            (2, "auth: authentication failed, password was given for no password user")
+        }
+        Refusal::NotEnabled => (9, "etcdserver: authentication is not enabled"),
+        Refusal::UnknownToken => (16, "etcdserver: invalid auth token"),
+        Refusal::OldRevision => (3, "etcdserver: revision of auth store is old"),
+        Refusal::NotPermitted => (7, "etcdserver: permission denied"),
+        Refusal::NoSigningKey | Refusal::TooLarge => unreachable!("no model gives {refusal:?}"),
     }
 }

@@ -8,10 +8,11 @@ use quorra_net::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, Watc
 use super::SECOND;
 use super::ledger::{Ledger, Sent, State};
 use super::operations::Operation;
-use super::permissions::{Asking, failure};
+use super::permissions::Asking;
 use super::response::one_of;
 use super::store::{COMPACTED, contains};
 use super::validation::THROTTLED;
+use super::validation::failure;
 use super::watch::{Watch, modified, revision};
 use crate::check::{Rule, Verdict, Violation, require};
 

@@ -12,7 +12,7 @@ use super::{Rule, Verdict};
 use crate::history::{History, Outcome};
 
 /// Only one member is audited, so that each run also has members without an audit log.
-const SEAT: usize = 0;
+pub(crate) const SEAT: usize = 0;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Audit(Rc<RefCell<Seen>>);
@@ -58,9 +58,9 @@ impl AuditQueue for Queue {
 }
 
 impl Audit {
-    /// The queue for a new process, if its member is audited.
-    pub(crate) fn queue(&self, seat: usize) -> Option<Box<dyn AuditQueue>> {
-        (seat == SEAT).then(|| Box::new(Queue { audit: self.clone(), offers: 0, dropped: 0 }) as _)
+    /// The queue for a new process.
+    pub(crate) fn queue(&self) -> Box<dyn AuditQueue> {
+        Box::new(Queue { audit: self.clone(), offers: 0, dropped: 0 })
     }
 
     /// Matches each successful read and write with a record of its own.

@@ -25,10 +25,12 @@ pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
 pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) -> Verdict {
     let Some((applied, _)) = replica.state_hash() else { return Ok(()) };
     if ledger.range(..=applied).count() as u64 != applied.0 || Bug::DivergentApply.is_planted() {
+        Rule::Checkpoint.excuse();
         return Ok(());
     }
     check_lease_checkpoints(replica, ledger, applied)?;
     let source = replay(replica.membership().cluster, ledger, applied)?;
+    Rule::Checkpoint.judge();
     replica.state().difference(&source).map_or(Ok(()), |part| {
         Err(Rule::Checkpoint.broken(&format!(
             "the state of {} at entry {applied} differs from a replay of the log in its {part}",
@@ -38,7 +40,7 @@ pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) ->
 }
 
 /// The state after the committed log up to `applied`.
-pub(super) fn replay(
+pub(crate) fn replay(
     cluster: ClusterId,
     ledger: &BTreeMap<Index, Entry>,
     applied: Index,

@@ -152,6 +152,11 @@ impl Durability {
         self.members.get(&member).is_none_or(|disk| !disk.is_open)
     }
 
+    /// A disk that is not watched here may acknowledge entries under this ID.
+    pub(crate) fn excuse_acknowledgements(&mut self, member: MemberId) {
+        self.members.entry(member).or_default().lost_up_to = Index(u64::MAX);
+    }
+
     /// A batch of its log lane has failed.
     pub(crate) fn failed(&mut self, member: MemberId) {
         self.members.entry(member).or_default().has_failed = true;

@@ -45,7 +45,11 @@ pub(crate) fn check(history: &History, swarm: &Swarm, causes: Causes) -> Verdict
             }
             _ => (Rule::Answered, is_slow),
         };
-        rule.require_at(operation.ended, has_cause, || {
+        if has_cause {
+            rule.excuse();
+            continue;
+        }
+        rule.require_at(operation.ended, false, || {
             format!(
                 "call {} fails with {failure:?}, and nothing in this run explains that",
                 operation.call

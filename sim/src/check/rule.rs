@@ -4,6 +4,8 @@
 //! names members as `m1` and calls as `call 57`, like the trace. It starts with `At 1.234567 s: ` if
 //! the rule was broken earlier than the run ended.
 
+use std::cell::RefCell;
+
 use super::{Verdict, Violation};
 use crate::describe::Time;
 
@@ -82,6 +84,15 @@ pub enum Rule {
     Counted,
     Throttle,
     StableLeader,
+    Diagnosis,
+}
+
+/// How often a rule was judged, and how often it was excused.
+type Tally = (Rule, [u64; 2]);
+
+thread_local! {
+    /// By the number of the rule. Each run has a thread of its own.
+    static TALLIES: RefCell<Vec<Option<Tally>>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Rule {
@@ -109,6 +120,7 @@ impl Rule {
                 "An encrypted backup never continues in plaintext or with a wrong key."
             }
             Self::LastUpload => "A cluster that is stopped cleanly uploads the rest of its log.",
+            Self::Diagnosis => "A cluster is reported as healthy if, and only if, it works.",
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
             Self::LogMatching => "An index and a term identify one log entry, and all before it.",
@@ -228,7 +240,46 @@ impl Rule {
     /// # Errors
     /// If it does not.
     pub fn require(self, condition: bool, observed: impl FnOnce() -> String) -> Verdict {
+        self.judge();
         if condition { Ok(()) } else { Err(self.broken(&observed())) }
+    }
+
+    /// The same, unless something in the run explains that it does not.
+    pub(crate) fn require_unless(
+        self,
+        is_excused: bool,
+        condition: bool,
+        observed: impl FnOnce() -> String,
+    ) -> Verdict {
+        if is_excused {
+            self.excuse();
+            return Ok(());
+        }
+        self.require(condition, observed)
+    }
+
+    /// Counts a case in which the rule could have failed the run.
+    pub(crate) fn judge(self) {
+        self.count(0);
+    }
+
+    /// Counts a case in which the rule was not applied.
+    pub(crate) fn excuse(self) {
+        self.count(1);
+    }
+
+    fn count(self, column: usize) {
+        TALLIES.with_borrow_mut(|all| {
+            if all.len() <= self as usize {
+                all.resize(self as usize + 1, None);
+            }
+            all[self as usize].get_or_insert((self, [0; 2])).1[column] += 1;
+        });
+    }
+
+    /// Takes what this thread has counted.
+    pub(crate) fn take_tallies() -> impl Iterator<Item = Tally> {
+        TALLIES.take().into_iter().flatten()
     }
 
     /// The same of something that happened earlier, at this time.
@@ -267,6 +318,7 @@ pub(crate) trait Under {
 
 impl<T> Under for Result<T, Violation> {
     fn under(self, rule: Rule) -> Self {
+        rule.judge();
         self.map_err(|violation| match violation.parts() {
             (None, observed) => rule.broken(observed),
             (Some(_), _) => violation,

@@ -15,7 +15,7 @@ use super::{Rule, Verdict};
 use crate::describe::Describe;
 use crate::model::rights::{Need, needs, needs_of_txn};
 use crate::model::{contest, v3::Change};
-use crate::restore::Authorship;
+use crate::restored::Authorship;
 use crate::tenants::{Ask, Told, hash};
 
 /// Something that a tenant was told, and when.

@@ -73,9 +73,11 @@ impl CoreWorld {
     fn replace_state(&mut self, seat: usize, index: Index) -> Verdict {
         let read = self.witness(seat, Workload::read_all(true));
         let is_replaced = |world: &Self| world.applied_by(seat) != Some(index);
-        let condition = &mut self.members[seat].disk.condition;
-        condition.full = self.swarm.draws(Fault::FullDisk) && self.chance.per_mille(500);
-        condition.unreadable = self.swarm.draws(Fault::FailedReads) && self.chance.per_mille(500);
+        for fault in [Fault::FullDisk, Fault::FailedReads] {
+            if self.swarm.draws(fault) && self.chance.per_mille(500) {
+                self.members[seat].disk.harm(fault, &mut self.chance);
+            }
+        }
         let longest = self.chance.pick(&[SECOND / 50, 4 * SECOND]);
         let end = self.now + self.chance.between(0, longest);
         self.run_until(|world| is_replaced(world) || world.now >= end)?;

@@ -1,27 +1,20 @@
 //! A member of a core world: its disk, its clock and, while it runs, its replica.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
-use bytes::Bytes;
 use quorra_core::disk::{DiskOp, DiskRead};
-use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::identity::MemberId;
 use quorra_core::peer_key::PeerKey;
-use quorra_core::raft::{self, Index};
-use quorra_core::replica::{
-    Bootstrap, Input, Options, Recovery, RecoveryError, RecoveryStep, Replica, Request,
-    needs_bootstrap,
-};
+use quorra_core::raft::{self};
+use quorra_core::replica::{Input, Replica, Request};
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::Member as Identity;
-use quorra_core::time::{Duration, Now};
 
 use super::clock::Clock;
 use crate::chance::Chance;
 use crate::check::inherited_leases::InheritedLeases;
-use crate::check::view::View;
 use crate::disk::Disk;
-use crate::faults::Knobs;
+pub(crate) use crate::member::{Standing, bootstrap, options, recover};
 use crate::world::Handicap;
 
 /// What waits for a member's next turn, by the order in which a driver takes it.
@@ -50,38 +43,6 @@ pub(crate) struct Process {
     pub(crate) leases: InheritedLeases,
     /// The IDs of all disk reads that it has requested.
     pub(crate) reads: BTreeSet<u64>,
-}
-
-/// Whether a member is meant to run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// Not added yet.
-    Spare,
-    /// The same, and to be added soon: in the place of one that lost its disk.
-    Successor,
-    /// A member of the cluster.
-    Member,
-    /// Its disk is lost; it is not to come back.
-    Wiped,
-    /// It left for good.
-    Removed,
-}
-
-impl Standing {
-    /// Whether it may be added.
-    pub(crate) fn is_free(self) -> bool {
-        matches!(self, Self::Spare | Self::Successor)
-    }
-
-    /// Whether the cluster lacks a member here until an operator has replaced it.
-    pub(crate) fn leaves_a_gap(self) -> bool {
-        matches!(self, Self::Wiped | Self::Successor)
-    }
-
-    /// Whether nobody runs here who belongs to the cluster.
-    pub(crate) fn is_gone(self) -> bool {
-        self == Self::Removed || self.leaves_a_gap()
-    }
 }
 
 /// A seat of the world.
@@ -128,136 +89,8 @@ impl Member {
     }
 }
 
-/// The options of one start.
-pub(crate) fn options(knobs: &Knobs, id: MemberId, incarnation: u64, seed: u64) -> Options {
-    Options {
-        raft: raft::Options {
-            id,
-            election_timeout: knobs.election_timeout,
-            heartbeat_interval: knobs.heartbeat_interval,
-            pre_vote: knobs.pre_vote,
-            check_quorum: true,
-            inflight_messages_max: knobs.inflight_messages_max,
-            inflight_bytes_max: knobs.inflight_bytes_max,
-            append_bytes_target: knobs.append_bytes_target,
-            tail_bytes_max: knobs.tail_bytes_max,
-            uncommitted_bytes_max: knobs.uncommitted_bytes_max,
-        },
-        incarnation: Incarnation(incarnation),
-        seed,
-        segment_bytes: knobs.segment_bytes,
-        checkpoint_log_bytes: knobs.checkpoint_log_bytes,
-        entries_kept: knobs.entries_kept(id),
-        // Two members' checkpoints of one state need not be equal: some have smaller chunks.
-        checkpoint_chunk_bytes: knobs.snapshot_part_bytes / if id.0 % 2 == 1 { 2 } else { 1 },
-        snapshot_part_bytes: knobs.snapshot_part_bytes,
-        v2_history_events: knobs.v2_history_events,
-        slice_keys: knobs.slice_keys,
-        request_bytes_max: 64 << 10,
-        quota_bytes: knobs.quota_bytes,
-        auto_compaction: knobs.auto_compaction,
-        learners: Default::default(),
-        lease_checkpoint_interval: knobs.lease_checkpoint_interval,
-        strict_reconfig_check: knobs.strict_reconfig_check,
-        token_ttl: Some(Duration::from_secs(300)),
-        version: "3.7.4".into(),
-    }
-}
-
 /// What a host asks of a leader that [lacks a cluster key](Replica::lacks_key).
 pub(crate) fn propose_key(replica: &Replica, chance: &mut Chance) -> Request {
     let random = PeerKey::of_text(&chance.bits().to_le_bytes());
     Request::Write(Body::ClusterKey(replica.first_key(random)))
-}
-
-/// What a member is started with when its disk is empty.
-pub(crate) fn bootstrap(cluster: ClusterId, member: MemberId, members: Vec<Identity>) -> Bootstrap {
-    Bootstrap { cluster, member, members }
-}
-
-/// What a start says that was given no flags: the member founds a cluster of its own.
-fn without_flags(member: MemberId) -> Bootstrap {
-    let peer_urls = vec!["http://localhost:2380".into()];
-    let (name, client_urls, is_learner) = ("default".into(), Vec::new(), false);
-    let alone = Identity { id: member, name, peer_urls, client_urls, is_learner };
-    bootstrap(ClusterId::of(&[member]), member, vec![alone])
-}
-
-/// Why a member does not start.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum StartError {
-    /// What it wrote could not be synced, or it did not live that long.
-    Disk,
-    /// What the disk holds, or gives, cannot be gone on with.
-    Content(RecoveryError),
-}
-
-impl StartError {
-    /// Whether another start may find the disk better.
-    pub(crate) fn passes(self, disk: &Disk) -> bool {
-        disk.condition.unreadable || matches!(self, Self::Disk)
-    }
-}
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk => f.write_str("its disk takes nothing"),
-            Self::Content(error) => error.fmt(f),
-        }
-    }
-}
-
-/// Recovers a replica from a disk. Only the first start is told the truth: later ones must go by
-/// what the disk says.
-///
-/// # Errors
-/// When the disk does not work, or holds what no crash can leave behind.
-pub(crate) fn recover(
-    disk: &mut Disk,
-    options: Options,
-    (bootstrap, is_forced): (Option<Bootstrap>, bool),
-    now: Now,
-) -> Result<Box<Replica>, StartError> {
-    let found = disk.open();
-    let bootstrap = if needs_bootstrap(&found, disk.has_run, is_forced) {
-        bootstrap
-    } else {
-        (!found.is_empty()).then(|| without_flags(options.raft.id))
-    };
-    let mut recovery = Recovery::start(options, found, bootstrap, now)
-        .skipping_covered_wal(!disk.is_backed_up)
-        .with_set_aside(disk.set_aside_numbers().len());
-    recovery = if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() };
-    let mut bytes: Option<Bytes> = None;
-    loop {
-        match recovery.next(bytes.take()) {
-            RecoveryStep::Read(read) => bytes = disk.read(read).ok(),
-            RecoveryStep::Write(ops) if disk.write_at_start(ops.clone()) => {}
-            RecoveryStep::Write(_) => return Err(StartError::Disk),
-            RecoveryStep::Ready(mut replica) => {
-                replica.note_set_aside(disk.set_aside_numbers());
-                assert!(!disk.lacks_log(), "a member has started although its log was deleted");
-                disk.has_run = true;
-                return Ok(replica);
-            }
-            RecoveryStep::Failed(error) => return Err(StartError::Content(error)),
-        }
-    }
-}
-
-/// What a replica shows to the checkers. The state's hash is left out where nothing was applied
-/// since `known`.
-pub(crate) fn view(replica: &Replica, known: Option<Index>) -> View {
-    let status = replica.status();
-    let changed = known != Some(status.applied_index);
-    View {
-        term: status.term,
-        leads: status.role == raft::RoleName::Leader,
-        commit_index: status.commit_index,
-        applied_index: status.applied_index,
-        last_index: replica.raft().last().index,
-        base_index: replica.raft().base().index,
-        state_hash: if changed { replica.state_hash() } else { None },
-    }
 }

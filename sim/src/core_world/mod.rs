@@ -16,7 +16,6 @@
 mod backups;
 mod claims;
 mod clients;
-pub(crate) mod clock;
 mod connections;
 mod divergence;
 mod effects;
@@ -47,9 +46,11 @@ use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
 use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
+pub(crate) use crate::clock;
 use crate::disk::{Condition, Disk};
 use crate::faults::{Fault, Part, Swarm};
 use crate::history::History;
+pub(crate) use crate::member::identity;
 use crate::network::Network;
 use crate::options::Plant;
 use crate::queue::Queue;
@@ -244,13 +245,6 @@ impl CoreWorld {
             Event::Dial => self.on_dial(),
         }
     }
-}
-
-/// Who sits in a seat.
-pub(crate) fn identity(seat: usize) -> Identity {
-    let peer_urls = vec![format!("http://10.0.0.{seat}:2380")];
-    let id = MemberId::of_bootstrap(&peer_urls, "simulated");
-    Identity { id, name: String::new(), peer_urls, client_urls: Vec::new(), is_learner: false }
 }
 
 fn make_member(

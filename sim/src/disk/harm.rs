@@ -63,6 +63,22 @@ impl Disk {
         self.may_have_lost
     }
 
+    /// The next start need not find what this member ID has synced before.
+    pub(crate) fn excuse_losses(&mut self) {
+        self.may_have_lost = true;
+    }
+
+    /// A fault makes its condition worse.
+    pub(crate) fn harm(&mut self, fault: Fault, chance: &mut Chance) {
+        self.condition.harm(fault, chance);
+        self.has_failed |= matches!(fault, Fault::FullDisk | Fault::FailedReads);
+    }
+
+    /// Whether it has ever been full or unreadable, or has failed a sync.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// A member has started from it.
     pub(crate) fn started(&mut self) {
         self.may_have_lost &= self.is_damaged();

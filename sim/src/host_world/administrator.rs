@@ -12,14 +12,14 @@ use quorra_net::proto::insight::ClusterTopResponse;
 use quorra_net::proto::{HashKvResponse, StatusResponse};
 
 use super::errands::{self, Line};
-use super::habits::Habits;
 use super::listening::{Ear, Told};
-use super::talk::field;
-use super::{Guest, HostWorld, services};
+use super::{Guest, HISTORY, HostWorld, services};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::shortened;
 use crate::faults::Fault;
+use crate::http::habits::Habits;
+use crate::http::talk::field;
 use crate::world::{Step, World};
 
 /// How long a call may take, in nanoseconds.
@@ -80,7 +80,7 @@ impl HostWorld {
             let silent_since = errand.ear.heard_at.max(asked);
             self.check_silence((call, seat, wire), silent_since)?;
             self.drop_errand(guest);
-        } else if self.troubled {
+        } else if self.fleet.troubled {
             self.begin_errand(guest);
         }
         self.listen(guest)
@@ -91,26 +91,26 @@ impl HostWorld {
         let is_possible = |(condition, _): &(&str, &str)| match *condition {
             "NOSPACE" => raises == Some(Kind::NoSpace),
             "CORRUPT" => raises == Some(Kind::Corrupt),
-            "transfers" => self.swarm.draws(Fault::Transfer),
-            "fixed members" => !self.swarm.draws(Fault::Membership),
+            "transfers" => self.fleet.swarm.draws(Fault::Transfer),
+            "fixed members" => !self.fleet.swarm.draws(Fault::Membership),
             _ => true,
         };
         let (condition, script) =
-            self.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
-        if condition == "finalizes" && !self.versions.request_finalization() {
-            return self.rest(guest, self.swarm.think_max * 4);
+            self.fleet.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
+        if condition == "finalizes" && !self.fleet.versions.request_finalization() {
+            return self.rest(guest, self.fleet.swarm.think_max * 4);
         }
-        let [seat, other] = [(); 2].map(|()| self.chance.index(self.members.len()));
-        let seat = self.leader().filter(|_| self.chance.per_mille(400)).unwrap_or(seat);
-        let newest = self.members.iter().map(|member| member.told.0).max().unwrap_or(0);
+        let [seat, other] = [(); 2].map(|()| self.fleet.chance.index(self.fleet.machines.len()));
+        let seat = self.fleet.leader().filter(|_| self.fleet.chance.per_mille(400)).unwrap_or(seat);
+        let newest = self.fleet.machines.iter().map(|member| member.told.0).max().unwrap_or(0);
         let variables = [
             ("$N", (1_000_000 + self.history.next_call()).to_string()),
-            ("$ME", self.members[seat].identity.id.0.to_string()),
-            ("$URL", self.members[seat].identity.peer_urls[0].clone()),
-            ("$OTHER", self.members[other].identity.id.0.to_string()),
+            ("$ME", self.fleet.machines[seat].identity.id.0.to_string()),
+            ("$URL", self.fleet.machines[seat].identity.peer_urls[0].clone()),
+            ("$OTHER", self.fleet.machines[other].identity.id.0.to_string()),
             // Round, so that several members are asked for the same one.
             ("$REVISION", (newest / 16 * 16).max(1).to_string()),
-            ("$LARGE", "x".repeat(if self.wires.is_narrow() { 0 } else { 70_000 })),
+            ("$LARGE", "x".repeat(if self.fleet.wires.is_narrow() { 0 } else { 70_000 })),
             ("$MANY", ["{\"key\":\"k\"}"; 129].join(",")),
         ];
         let script =
@@ -118,7 +118,7 @@ impl HostWorld {
         let lines = script.lines().filter(|line| !line.contains("\"value\":\"\""));
         let lines = lines.map(|line| Line(line.into())).collect();
         let wire = self.call_up(guest, seat, Listener::Client);
-        let ear = Ear::over_http2(wire, Habits::draw(&mut self.chance));
+        let ear = Ear::over_http2(wire, Habits::draw(&mut self.fleet.chance));
         let errand =
             Errand { ear, seat, lines, call: 0, asked: 0, status: 0, response: Vec::new() };
         self.administrator(guest).errand = Some(Box::new(errand));
@@ -131,21 +131,23 @@ impl HostWorld {
         else {
             return;
         };
-        let Some(line) = errand.lines.front().filter(|_| self.troubled) else {
+        let Some(line) = errand.lines.front().filter(|_| self.fleet.troubled) else {
             return self.drop_errand(guest);
         };
-        (errand.call, errand.asked) = (self.history.next_call(), self.now);
+        (errand.call, errand.asked) = (self.history.next_call(), self.fleet.now);
         errand.response.clear();
         errand.ear.ask(errand.call as u64, &line.call());
         let request = &line.request().get(..100).unwrap_or_else(|| line.request());
-        self.trace.record(self.now, &Step::Asked { seat: errand.seat, call: errand.call, request });
-        self.wait(guest, self.now + PATIENCE);
+        self.fleet
+            .trace
+            .record(self.fleet.now, &Step::Asked { seat: errand.seat, call: errand.call, request });
+        self.wait(guest, self.fleet.now + PATIENCE);
     }
 
     pub(super) fn drop_errand(&mut self, guest: usize) {
         if let Some(errand) = self.administrator(guest).errand.take() {
             self.disconnect(errand.ear.wire);
-            self.rest(guest, self.swarm.think_max * 4);
+            self.rest(guest, self.fleet.swarm.think_max * 4);
         }
     }
 
@@ -184,9 +186,12 @@ impl HostWorld {
         let Some(line) = errand.lines.pop_front() else { return Ok(()) };
         let response = Bytes::from(std::mem::take(&mut errand.response));
         let (call, seat, asked) = (errand.call, errand.seat, errand.asked);
-        self.trace.record(self.now, &Step::Told { call, outcome: &error.unwrap_or("OK") });
+        self.fleet
+            .trace
+            .record(self.fleet.now, &Step::Told { call, outcome: &error.unwrap_or("OK") });
         if !line.expects(error.map_or(Ok(&response), Err)) {
-            let may_be_slow = !self.swarm.is_fast() || asked < self.consensus.led_from();
+            let may_be_slow =
+                !self.fleet.swarm.is_fast() || asked < self.fleet.histories[HISTORY].led_from();
             let has_cause = error.is_some_and(|text| {
                 services::is_unavailable(text) && (may_be_slow || !text.contains("timed out"))
             });
@@ -219,8 +224,11 @@ impl HostWorld {
     }
 
     fn check_status(&self, (call, seat): (usize, usize), status: &StatusResponse) -> Verdict {
-        let leader = self.consensus.leader_of(Term(status.raft_term)).map_or(0, |leader| leader.0);
-        let applied = self.consensus.ledger().last_key_value().map_or(0, |(index, _)| index.0);
+        let leader = self.fleet.histories[HISTORY]
+            .leader_of(Term(status.raft_term))
+            .map_or(0, |leader| leader.0);
+        let applied =
+            self.fleet.histories[HISTORY].ledger().last_key_value().map_or(0, |(index, _)| index.0);
         let is_right = [0, leader].contains(&status.leader)
             && status.raft_applied_index <= status.raft_index.min(applied);
         Rule::Explained.require(is_right, || format!("m{seat} answers call {call} with {status:?}"))

@@ -9,19 +9,20 @@ use quorra_core::store::command::Body;
 use quorra_core::store::v2::ErrorKind;
 use quorra_net::host::Listener;
 
-use super::habits::Habits;
 use super::liveness::FAST_SILENCE;
-use super::protocol::{Exchanged, Talk};
-use super::step::Traffic;
-use super::talk::{Call, Fields, Heard, Token};
-use super::wires::{Owner, WireId};
-use super::{Event, Guest, HostWorld, http1, leases, v2, v3 as words};
+use super::{Guest, HostWorld, leases, v2, v3 as words};
 use crate::callers;
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict};
 use crate::coverage::Rare;
+use crate::fleet::step::Traffic;
 use crate::history::{Operation, Outcome};
+use crate::http::habits::Habits;
+use crate::http::http1;
+use crate::http::protocol::{Exchanged, Talk};
+use crate::http::talk::{Call, Fields, Heard, Token};
 use crate::remedy;
+use crate::wires::{Owner, WireId};
 use crate::world::{Step, World};
 
 /// Which API a client speaks, and over which protocol.
@@ -124,14 +125,14 @@ impl Client {
 impl HostWorld {
     /// A guest waits a while, then goes on.
     pub(super) fn rest(&mut self, guest: usize, most: Duration) {
-        let wait = self.chance.between(1, nanos(most).max(1));
-        self.wait(guest, self.now + wait);
+        let wait = self.fleet.chance.between(1, nanos(most).max(1));
+        self.wait(guest, self.fleet.now + wait);
     }
 
     /// A guest goes on then, unless it is disturbed before.
     pub(super) fn wait(&mut self, guest: usize, until: u64) {
         self.epochs[guest] += 1;
-        self.queue.push(until, Event::Client(guest, self.epochs[guest]));
+        self.fleet.set_timer(until, guest, self.epochs[guest]);
     }
 
     /// A guest's own time has come.
@@ -177,10 +178,10 @@ impl HostWorld {
 
     /// Begins a connection to a member.
     pub(super) fn call_up(&mut self, guest: usize, seat: usize, listener: Listener) -> WireId {
-        let place = self.members.len() + guest;
+        let place = self.fleet.machines.len() + guest;
         let owner = Owner::Client(guest);
-        let wire = self.wires.dial((place, owner), (seat, Owner::Member(seat, 0)), listener);
-        self.trace.record(self.now, &Traffic::Calls { client: guest, seat, wire });
+        let wire = self.fleet.wires.dial((place, owner), (seat, Owner::Member(seat, 0)), listener);
+        self.fleet.trace.record(self.fleet.now, &Traffic::Calls { client: guest, seat, wire });
         wire
     }
 
@@ -193,20 +194,24 @@ impl HostWorld {
 
     /// What the operator has to do about a full store or an alarm, and the leader's seat.
     pub(super) fn next_remedy(&self) -> Option<(usize, Request)> {
-        let leader = self.leader().filter(|_| self.tenants.is_none())?;
-        let step =
-            remedy::next_step(self.members[leader].replica()?, self.swarm.knobs.quota_bytes)?;
+        let leader = self.fleet.leader().filter(|_| self.tenants.is_none())?;
+        let step = remedy::next_step(
+            self.fleet.machines[leader].replica()?,
+            self.fleet.swarm.knobs.quota_bytes,
+        )?;
         Some((leader, step))
     }
 
     fn on_client(&mut self, guest: usize) -> Verdict {
-        let now = self.now;
+        let now = self.fleet.now;
         self.check_line(guest)?;
         let frees_space = self.client(guest).frees_space;
         // While faults strike, the operator is slow, so that stores stay full.
         if frees_space && self.open_calls(guest) == 0 {
             self.leave(guest);
-            if self.next_remedy().is_none() || self.troubled && self.chance.per_mille(700) {
+            if self.next_remedy().is_none()
+                || self.fleet.troubled && self.fleet.chance.per_mille(700)
+            {
                 self.rest(guest, Duration::from_millis(300));
                 return Ok(());
             }
@@ -214,7 +219,7 @@ impl HostWorld {
         }
         let client = self.client(guest);
         if client.line.is_none() {
-            if !self.troubled && self.client(guest).probes.is_none() {
+            if !self.fleet.troubled && self.client(guest).probes.is_none() {
                 return Ok(());
             }
             self.open_line(guest);
@@ -233,7 +238,10 @@ impl HostWorld {
         }
         self.ask_more(guest);
         self.converse(guest)?;
-        if self.client(guest).line.is_some() && self.troubled && self.chance.per_mille(15) {
+        if self.client(guest).line.is_some()
+            && self.fleet.troubled
+            && self.fleet.chance.per_mille(15)
+        {
             self.leave(guest);
         }
         self.plan(guest);
@@ -244,7 +252,7 @@ impl HostWorld {
     fn check_line(&mut self, guest: usize) -> Verdict {
         let Some((operation, seat, wire, since)) = self.patient_call(guest) else { return Ok(()) };
         self.check_silence((self.history.operations()[operation].call, seat, wire), since)?;
-        if self.now >= self.silence_ends(since) {
+        if self.fleet.now >= self.silence_ends(since) {
             self.leave(guest);
         }
         Ok(())
@@ -259,21 +267,25 @@ impl HostWorld {
 
     /// When the client looks up next.
     fn plan(&mut self, guest: usize) {
-        let think = self.now + self.chance.between(1, nanos(self.swarm.think_max));
-        let look = self.now + FAST_SILENCE / 4;
+        let think =
+            self.fleet.now + self.fleet.chance.between(1, nanos(self.fleet.swarm.think_max));
+        let look = self.fleet.now + FAST_SILENCE / 4;
         let client = self.client(guest);
         let full = client.line.as_ref().filter(|line| line.calls.len() >= client.depth);
         let due =
             full.and_then(|line| line.calls.values().map(|it| it.until.unwrap_or(look)).min());
-        self.wait(guest, due.unwrap_or(think).max(self.now + 1));
+        self.wait(guest, due.unwrap_or(think).max(self.fleet.now + 1));
     }
 
     fn open_line(&mut self, guest: usize) {
-        let seat =
-            if self.client(guest).frees_space { self.leader() } else { self.client(guest).probes };
-        let seat = seat.unwrap_or_else(|| self.chance.index(self.members.len()));
+        let seat = if self.client(guest).frees_space {
+            self.fleet.leader()
+        } else {
+            self.client(guest).probes
+        };
+        let seat = seat.unwrap_or_else(|| self.fleet.chance.index(self.fleet.machines.len()));
         let wire = self.call_up(guest, seat, Listener::Client);
-        let (habits, active_at) = (Habits::draw(&mut self.chance), self.now);
+        let (habits, active_at) = (Habits::draw(&mut self.fleet.chance), self.fleet.now);
         let client = self.client(guest);
         let talk = match client.dialect {
             Dialect::V3 => Talk::http2(habits),
@@ -288,7 +300,7 @@ impl HostWorld {
         loop {
             let probes = self.client(guest).probes.is_some();
             let frees_space = self.client(guest).frees_space;
-            if !self.troubled && !probes && !frees_space {
+            if !self.fleet.troubled && !probes && !frees_space {
                 return;
             }
             let client = self.client(guest);
@@ -308,21 +320,24 @@ impl HostWorld {
                 None => self.question(dialect, probes),
             };
             if matches!(request, Request::Write(Body::Alarm(_))) {
-                self.trace.sometimes(Rare::QuotaFreed);
+                self.fleet.trace.sometimes(Rare::QuotaFreed);
             }
             let stream = words::stream_call(&request)
-                .filter(|_| dialect == Dialect::V3 && self.chance.per_mille(400));
+                .filter(|_| dialect == Dialect::V3 && self.fleet.chance.per_mille(400));
             let (is_streamed, call) = (stream.is_some(), stream.unwrap_or(call));
-            let operation = self.history.begin(seat, self.now, request.clone());
+            let operation = self.history.begin(seat, self.fleet.now, request.clone());
             let number = self.history.operations()[operation].call;
-            self.trace.record(self.now, &Step::Asked { seat, call: number, request: &request });
-            let (now, patience) = (self.now, self.chance.between(300_000_000, 12_000_000_000));
+            self.fleet
+                .trace
+                .record(self.fleet.now, &Step::Asked { seat, call: number, request: &request });
+            let (now, patience) =
+                (self.fleet.now, self.fleet.chance.between(300_000_000, 12_000_000_000));
             let open = Open {
                 operation,
                 request,
                 until: (!self.is_undisturbed()).then_some(now + patience),
                 is_streamed,
-                told: self.members[seat].told,
+                told: self.fleet.machines[seat].told,
                 status: 0,
                 fields: Vec::new(),
                 body: BytesMut::new(),
@@ -339,7 +354,7 @@ impl HostWorld {
 
     /// A request that can be said in a dialect.
     fn question(&mut self, dialect: Dialect, probes: bool) -> (Request, Call) {
-        let newest = self.members.iter().map(|member| member.told.0).max().unwrap_or(0);
+        let newest = self.fleet.machines.iter().map(|member| member.told.0).max().unwrap_or(0);
         loop {
             let request = match (probes, dialect) {
                 (true, Dialect::V2) => self.workload.v2_probe(),
@@ -367,10 +382,13 @@ impl HostWorld {
     fn converse(&mut self, guest: usize) -> Verdict {
         while let Guest::Client(Client { line: Some(line), .. }) = &mut self.guests[guest] {
             let unsent = line.talk.output().len();
-            let exchanged =
-                line.talk.exchange(line.wire, &mut self.wires, &mut self.trace.coverage)?;
+            let exchanged = line.talk.exchange(
+                line.wire,
+                &mut self.fleet.wires,
+                &mut self.fleet.trace.coverage,
+            )?;
             if matches!(exchanged, Exchanged::Heard(_)) || line.talk.output().len() < unsent {
-                line.active_at = self.now;
+                line.active_at = self.fleet.now;
             }
             match exchanged {
                 Exchanged::Heard(parts) => {
@@ -424,17 +442,17 @@ impl HostWorld {
             Dialect::V3 if open.is_streamed => {
                 let (outcome, messages) = words::stream_outcome(&open.request, open.body, fields)?;
                 if messages > 1 {
-                    self.trace.sometimes(Rare::LongRangeStream);
+                    self.fleet.trace.sometimes(Rare::LongRangeStream);
                 }
                 outcome
             }
             Dialect::V3 => words::outcome(&open.request, &open.body.freeze(), fields)?,
         };
         let (operation, call) = (open.operation, self.history.operations()[open.operation].call);
-        self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
+        self.fleet.trace.record(self.fleet.now, &Step::Told { call, outcome: &outcome });
         self.keeps_up((call, seat), open.told, &outcome)?;
         self.client(guest).served += usize::from(Self::serves(&outcome));
-        self.history.end(operation, self.now, outcome);
+        self.history.end(operation, self.fleet.now, outcome);
         if self.epochs[guest] > 0 {
             self.plan(guest);
         }
@@ -469,7 +487,7 @@ impl HostWorld {
                 ),
             },
         )?;
-        let told = &mut self.members[seat].told;
+        let told = &mut self.fleet.machines[seat].told;
         told.0 = if revision < i64::MAX { told.0.max(revision) } else { told.0 };
         told.1 = if index < u64::MAX { told.1.max(index) } else { told.1 };
         Ok(())
@@ -502,8 +520,8 @@ impl HostWorld {
 
     fn lose(&mut self, operation: usize) {
         let (call, outcome) = (self.history.operations()[operation].call, Outcome::Lost);
-        self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
-        self.history.end(operation, self.now, outcome);
+        self.fleet.trace.record(self.fleet.now, &Step::Told { call, outcome: &outcome });
+        self.history.end(operation, self.fleet.now, outcome);
     }
 
     /// The client goes away in the middle of everything.
@@ -516,18 +534,18 @@ impl HostWorld {
     /// The connection has ended.
     fn hang_up(&mut self, guest: usize) {
         if let Some(wire) = self.client(guest).line.as_ref().map(|line| line.wire) {
-            self.wires.close(wire, 0);
+            self.fleet.wires.close(wire, 0);
             self.forget_line(guest, "ended");
         }
     }
 
     fn forget_line(&mut self, guest: usize, how: &'static str) {
         let Some(line) = self.client(guest).line.take() else { return };
-        self.trace.record(self.now, &Traffic::Leaves { client: guest, how });
+        self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: guest, how });
         for open in line.calls.into_values() {
             self.lose(open.operation);
         }
-        self.rest(guest, self.swarm.think_max);
+        self.rest(guest, self.fleet.swarm.think_max);
     }
 
     /// Operations of a client that are open.

@@ -5,8 +5,8 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use quorra_net::proto::schema::{Descriptor, FieldKind};
 use serde_json::Value;
 
-use super::talk::Call;
 use super::v3::grpc_call;
+use crate::http::talk::Call;
 
 /// One line of an errand, after its variables were replaced.
 #[derive(Clone, Debug)]

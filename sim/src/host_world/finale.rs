@@ -10,19 +10,21 @@ use quorra_core::store::v2::ErrorKind;
 
 use super::client::{Client, Dialect};
 use super::operator::Operator;
-use super::wires::WireId;
-use super::{Guest, HostWorld, Member, watcher};
+use super::{Guest, HISTORY, HostWorld, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
 use crate::check::refusals::{self, Causes};
 use crate::check::size::{check_chunks, overgrown};
 use crate::check::{Rule, Under, Verdict, leases, replay, require, services};
-use crate::core_world::member::Standing;
 use crate::disk::Crash;
 use crate::faults::Fault;
+use crate::fleet::machine::Machine;
+use crate::fleet::{BACKUP_PATIENCE, SECOND, Workload};
 use crate::history::Outcome;
-use crate::world::{Step, World, disks, idle, nemesis, processes, slow_disks};
+use crate::member::Standing;
+use crate::wires::WireId;
+use crate::world::{Step, World, disks, idle, processes, slow_disks};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -30,132 +32,158 @@ const PATIENCE: Duration = Duration::from_secs(60);
 impl HostWorld {
     /// Heals, demands progress, and judges.
     pub(super) fn finish(&mut self) -> Verdict {
-        if self.swarm.is_calm() {
-            self.consensus.was_quiet()?;
+        if self.fleet.swarm.is_calm() {
+            self.fleet.histories[HISTORY].was_quiet()?;
         }
         let raised = self.raised_alarm();
         if let Some(leader) = self
+            .fleet
             .leader()
-            .filter(|_| self.swarm.is_fast() && self.tenants.is_none() && raised.is_none())
-            && let Some(leader) = self.members[leader].replica()
+            .filter(|_| self.fleet.swarm.is_fast() && self.tenants.is_none() && raised.is_none())
+            && let Some(leader) = self.fleet.machines[leader].replica()
         {
-            leases::check_timely(self.now, leader, &self.history, &self.consensus.whole_ledger()?)?;
+            leases::check_timely(
+                self.fleet.now,
+                leader,
+                &self.history,
+                &self.fleet.histories[HISTORY].whole_ledger()?,
+            )?;
         }
-        let causes = Causes { raised, led_from: self.consensus.led_from() };
-        refusals::check(&self.history, &self.swarm, causes)?;
+        let causes = Causes { raised, led_from: self.fleet.histories[HISTORY].led_from() };
+        refusals::check(&self.history, &self.fleet.swarm, causes)?;
         self.audit.check(&self.history)?;
-        self.troubled = false;
-        nemesis::end(self);
-        if self.swarm.is_calm() {
+        self.fleet.end_faults();
+        if self.fleet.swarm.is_calm() {
             // A later write would wake a stream that hangs.
             self.await_watches()?;
         }
+        // The rest of the run stops members and slows disks.
+        self.fleet.is_disturbed = true;
         self.end_succession();
         self.hold_minority_down();
         self.settle("a majority is healed").under(Rule::Recovers)?;
-        self.members.iter_mut().for_each(|member| member.held_down = false);
+        self.fleet.machines.iter_mut().for_each(|member| member.held_down = false);
         // Whoever will not start again must say so while there is somebody to replace it.
-        for seat in 0..self.members.len() {
-            if self.members[seat].disk.is_damaged() {
-                self.crash(seat, Crash::Process);
+        for seat in 0..self.fleet.machines.len() {
+            if self.fleet.machines[seat].disk.is_damaged() {
+                self.fleet.crash(seat, Crash::Process);
             }
         }
         self.settle("everyone is healed").under(Rule::Recovers)?;
         self.write_to_slow_disks()?;
         self.settle_watches()?;
         self.send_guests_home().under(Rule::Bounded)?;
+        self.await_backup()?;
         self.stay_idle()?;
-        processes::check_states(self)?;
-        for member in self.members.iter().filter(|member| !member.disk.is_damaged()) {
-            check_chunks(&member.disk, &self.swarm.knobs).under(Rule::Bounded)?;
+        processes::check_states(&mut self.fleet)?;
+        for member in self.fleet.machines.iter().filter(|member| !member.disk.is_damaged()) {
+            check_chunks(&member.disk, &self.fleet.swarm.knobs).under(Rule::Bounded)?;
         }
         // Connections give back their room when they were idle for a second.
-        let idle = self.now + nanos(Duration::from_millis(1_300));
-        self.run_until(|world| world.now >= idle)?;
-        let found = self.members.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
-        for seat in 0..self.members.len() {
-            if let Some(process) = self.members[seat].process.take() {
+        let idle = self.fleet.now + nanos(Duration::from_millis(1_300));
+        self.run_until(|world| world.fleet.now >= idle)?;
+        let found =
+            self.fleet.machines.iter().map(|member| member.disk.most_found()).max().unwrap_or(0);
+        for seat in 0..self.fleet.machines.len() {
+            if let Some(process) = self.fleet.machines[seat].process.take() {
                 let most = memory::bound(
                     process.host.replica(),
-                    &self.swarm.knobs,
-                    self.consensus.ledger(),
-                    (found, self.members.len() - 1),
+                    &self.fleet.swarm.knobs,
+                    self.fleet.histories[HISTORY].ledger(),
+                    (found, self.fleet.machines.len() - 1),
                 );
                 self.healed.push(Healed { seat, most, process: Box::new(process.host) });
             }
-            self.crash(seat, Crash::Power);
+            self.fleet.crash(seat, Crash::Power);
         }
         self.settle("everyone lost power").under(Rule::Recovers)?;
-        let ledger = self.consensus.whole_ledger()?;
-        for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
-            self.consensus.left(member.identity.id)?;
+        let ledger = self.fleet.histories[HISTORY].whole_ledger()?;
+        for member in self.fleet.machines.iter().filter(|m| m.standing == Standing::Removed) {
+            self.fleet.histories[HISTORY].left(member.identity.id)?;
         }
-        self.members.iter().for_each(|member| self.skew.note(&member.clock, self.now));
-        let applied_at = self.consensus.applied_at();
-        let times = self.skew.times(applied_at, self.members.iter().map(|member| &member.clock));
+        self.fleet
+            .machines
+            .iter()
+            .for_each(|member| self.fleet.skew.note(&member.clock, self.fleet.now));
+        let applied_at = self.fleet.histories[HISTORY].applied_at();
+        let times = self
+            .fleet
+            .skew
+            .times(applied_at, self.fleet.machines.iter().map(|member| &member.clock));
         services::check(&ledger, &self.observations)?;
         replay::check(&ledger, &[], &self.history, times)?;
         let (changes, compactions) = replay::v3_past(&ledger)?;
         self.v3_watched.iter().try_for_each(|watch| watch.check(&changes, &compactions))?;
-        let window = self.swarm.knobs.v2_history_events as u64;
+        let window = self.fleet.swarm.knobs.v2_history_events as u64;
         watcher::check(&self.watched, &replay::v2_events(&ledger)?, window).under(Rule::Watch)?;
         watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?).under(Rule::Permission)
     }
 
+    fn await_backup(&mut self) -> Verdict {
+        let Some(goal) = self.fleet.backup_goal(0) else { return Ok(()) };
+        let end = self.fleet.now + BACKUP_PATIENCE;
+        while !self.fleet.is_backed_up(0, goal) && self.fleet.now < end {
+            let next = self.fleet.now + SECOND / 4;
+            self.run_until(|world| world.fleet.now >= next)?;
+        }
+        self.fleet.check_backup(0, goal)
+    }
+
     fn write_to_slow_disks(&mut self) -> Verdict {
-        let Some(scene) = slow_disks::Scene::begin(self) else { return Ok(()) };
+        let Some(scene) = slow_disks::Scene::begin(&mut self.fleet) else { return Ok(()) };
         let guest = self.guests.len();
         self.guests.push(Guest::Client(Client::probing(scene.writer, Dialect::V2)));
         self.epochs.push(0);
         self.rest(guest, Duration::from_millis(1));
-        self.settle_wires()?;
-        self.run_until(|world| scene.is_over(world, world.now))?;
-        scene.end(self)?;
+        self.react()?;
+        self.run_until(|world| scene.is_over(&world.fleet, world.fleet.now))?;
+        scene.end(&mut self.fleet)?;
         self.dismiss(guest);
         self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
     /// In some worlds, the settled cluster is left alone for a while.
     fn stay_idle(&mut self) -> Verdict {
-        if !self.chance.per_mille(300) {
+        // A backup takes checkpoints by the clock.
+        if self.fleet.backs_up() || !self.fleet.chance.per_mille(300) {
             return Ok(());
         }
-        let (settled, rest) = (idle::sample(self), self.now + idle::SETTLING);
-        self.run_until(|world| world.now >= rest)?;
-        let rested = idle::sample(self);
-        self.run_until(|world| world.now >= rest + idle::WATCHED)?;
-        idle::check(self, &settled, &rested)
+        let (settled, rest) = (idle::sample(&mut self.fleet), self.fleet.now + idle::SETTLING);
+        self.run_until(|world| world.fleet.now >= rest)?;
+        let rested = idle::sample(&mut self.fleet);
+        self.run_until(|world| world.fleet.now >= rest + idle::WATCHED)?;
+        idle::check(&mut self.fleet, &settled, &rested)
     }
 
     /// Who votes, by seat, as the member knows it that is furthest ahead.
     fn voting_seats(&self) -> Vec<usize> {
-        let replicas = self.members.iter().filter_map(Member::replica);
+        let replicas = self.fleet.machines.iter().filter_map(Machine::replica);
         let furthest = replicas.max_by_key(|replica| replica.status().applied_index);
         let voters = furthest.map(|replica| replica.membership().configuration().voters);
         let voters = voters.unwrap_or_default();
-        let seats = 0..self.members.len();
-        seats.filter(|seat| voters.contains(&self.members[*seat].identity.id)).collect()
+        let seats = 0..self.fleet.machines.len();
+        seats.filter(|seat| voters.contains(&self.fleet.machines[*seat].identity.id)).collect()
     }
 
     /// Half of the time, as many voters as may be missing stay away for now.
     fn hold_minority_down(&mut self) {
         let mut seats = self.voting_seats();
         // A change that is still under way may shrink the quorum's reserve by one.
-        let moves = usize::from(self.swarm.faults.contains_key(&Fault::Membership));
+        let moves = usize::from(self.fleet.swarm.faults.contains_key(&Fault::Membership));
         let may_miss = (seats.len().saturating_sub(1) / 2).saturating_sub(moves);
         // Who has just joined, and does not know it yet, helps nobody to a majority.
-        let joins = |m: &Member| {
+        let joins = |m: &Machine| {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
-        let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
-        let gone = self.members.iter().filter(is_gone).count()
-            + usize::from(self.shared.rolled_back.is_some());
-        seats.retain(|seat| self.members[*seat].standing == Standing::Member);
-        self.chance.shuffle(&mut seats);
-        if self.chance.per_mille(500) {
+        let is_gone = |m: &&Machine| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
+        let gone = self.fleet.machines.iter().filter(is_gone).count()
+            + usize::from(self.fleet.shared.rolled_back.is_some());
+        seats.retain(|seat| self.fleet.machines[*seat].standing == Standing::Member);
+        self.fleet.chance.shuffle(&mut seats);
+        if self.fleet.chance.per_mille(500) {
             for seat in seats.iter().take(may_miss.saturating_sub(gone)) {
-                self.crash(*seat, Crash::Process);
-                self.members[*seat].held_down = true;
+                self.fleet.crash(*seat, Crash::Process);
+                self.fleet.machines[*seat].held_down = true;
             }
         }
     }
@@ -163,7 +191,8 @@ impl HostWorld {
     /// An initial member that took writes under an older version, and was upgraded before it had the
     /// cluster key, cannot prove that its data is of this history. The operator has to replace it.
     fn refused_upgraded_member(&self) -> Option<usize> {
-        let all = || self.members.iter().map(|member| member.replica().map(|it| it.standing()));
+        let all =
+            || self.fleet.machines.iter().map(|member| member.replica().map(|it| it.standing()));
         all().position(|own| {
             let own = own.filter(|own| matches!(own.stage, Stage::Upgraded { proposed: None }));
             own.is_some_and(|own| {
@@ -175,9 +204,9 @@ impl HostWorld {
     /// A cluster that this version has bootstrapped with a peer secret refuses a new voter of an older
     /// version, and tells the operator to upgrade it.
     fn refused_old_voter(&self) -> Option<usize> {
-        let leader = self.members[self.leader()?].replica()?;
-        leader.standing().foundation().filter(|_| self.swarm.knobs.has_peer_secret)?;
-        self.members.iter().position(|member| {
+        let leader = self.fleet.machines[self.fleet.leader()?].replica()?;
+        leader.standing().foundation().filter(|_| self.fleet.swarm.knobs.has_peer_secret)?;
+        self.fleet.machines.iter().position(|member| {
             member.replica().is_some_and(|replica| {
                 let listed = leader.membership().members.get(&replica.id());
                 replica.levels().supported() < Level::CURRENT
@@ -189,26 +218,26 @@ impl HostWorld {
     /// Everyone who may runs, agrees on a leader, has what was committed, and serves a write of
     /// each API.
     fn settle(&mut self, phase: &'static str) -> Verdict {
-        self.trace.record(self.now, &Step::Phase(phase));
-        let patience = PATIENCE + self.swarm.knobs.election_timeout * 40;
-        let deadline = self.now + nanos(patience);
-        for seat in 0..self.members.len() {
-            self.start(seat)?;
-            self.wake(seat, self.now);
+        self.fleet.trace.record(self.fleet.now, &Step::Phase(phase));
+        let patience = PATIENCE + self.fleet.swarm.knobs.election_timeout * 40;
+        let deadline = self.fleet.now + nanos(patience);
+        for seat in 0..self.fleet.machines.len() {
+            self.fleet.start(seat)?;
+            self.fleet.wake(seat, self.fleet.now);
         }
-        self.settle_wires()?;
-        self.run_until(|world| world.now >= deadline || world.unsettled().is_empty())?;
+        self.react()?;
+        self.run_until(|world| world.fleet.now >= deadline || world.unsettled().is_empty())?;
         if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
-            self.versions.install_current(seat);
-            self.crash(seat, Crash::Process);
+            self.fleet.versions.install_current(seat);
+            self.fleet.crash(seat, Crash::Process);
             return self.settle(phase);
         }
         if let Some(seat) = self.refused_upgraded_member().filter(|_| !self.unsettled().is_empty())
         {
-            self.crash(seat, Crash::Power);
-            disks::empty(self, seat);
-            self.members[seat].standing = Standing::Wiped;
-            self.members.iter_mut().for_each(|member| member.held_down = false);
+            self.fleet.crash(seat, Crash::Power);
+            disks::empty(&mut self.fleet, seat);
+            self.fleet.machines[seat].standing = Standing::Wiped;
+            self.fleet.machines.iter_mut().for_each(|member| member.held_down = false);
             if !self.guests.iter().any(|guest| matches!(guest, Guest::Operator(_))) {
                 self.guests.push(Guest::Operator(Operator::default()));
                 self.epochs.push(0);
@@ -220,7 +249,7 @@ impl HostWorld {
             format!("{phase}, and still: {}", self.unsettled())
         })?;
         let mut serving = self.voting_seats();
-        serving.retain(|seat| self.members[*seat].process.is_some());
+        serving.retain(|seat| self.fleet.machines[*seat].process.is_some());
         let before = self.guests.len();
         let v3 = (!self.has_v3_users()).then_some(Dialect::V3);
         for seat in serving {
@@ -231,15 +260,15 @@ impl HostWorld {
             }
         }
         self.run_until(|world| {
-            world.now >= deadline
+            world.fleet.now >= deadline
                 || world.unserved(before).is_none() && world.unsettled().is_empty()
         })?;
         require(self.unserved(before).is_none(), || {
             format!("{phase}, and {:?} is not served", self.unserved(before))
         })?;
         self.dismiss(before);
-        self.settle_wires()?;
-        self.run_until(|world| world.now >= deadline || world.unsettled().is_empty())?;
+        self.react()?;
+        self.run_until(|world| world.fleet.now >= deadline || world.unsettled().is_empty())?;
         require(self.unsettled().is_empty(), || format!("{phase}, and later: {}", self.unsettled()))
     }
 
@@ -248,7 +277,7 @@ impl HostWorld {
         self.guests[before..].iter().find_map(|guest| match guest {
             Guest::Client(client) if client.served == 0 => {
                 let seat = client.probes.unwrap_or(0);
-                let stays = self.members[seat].standing == Standing::Member;
+                let stays = self.fleet.machines[seat].standing == Standing::Member;
                 stays.then_some((seat, client.dialect))
             }
             _ => None,
@@ -268,18 +297,18 @@ impl HostWorld {
     /// Whoever still watches hears of all that has happened.
     fn settle_watches(&mut self) -> Verdict {
         if let Some(leader) =
-            self.leader().filter(|_| !self.has_v3_users() && self.chance.per_mille(500))
+            self.fleet.leader().filter(|_| !self.has_v3_users() && self.fleet.chance.per_mille(500))
         {
             self.watch_whole_past(leader);
-            self.settle_wires()?;
-            let begun = self.now + nanos(Duration::from_millis(50));
-            self.run_until(|world| world.now >= begun)?;
+            self.react()?;
+            let begun = self.fleet.now + nanos(Duration::from_millis(50));
+            self.run_until(|world| world.fleet.now >= begun)?;
         }
         self.await_watches()
     }
 
     fn await_watches(&mut self) -> Verdict {
-        let ledger = self.consensus.whole_ledger()?;
+        let ledger = self.fleet.histories[HISTORY].whole_ledger()?;
         let (events, (changes, _)) = (replay::v2_events(&ledger)?, replay::v3_past(&ledger)?);
         let unaware = |world: &Self| {
             let poll = || world.unanswered_poll(&events).map(|it| format!("the v2 {it:?}"));
@@ -289,8 +318,8 @@ impl HostWorld {
                 .or_else(poll)
         };
         // The slowest reader takes 18 KB a second, and may want a past of large values three times.
-        let deadline = self.now + nanos(PATIENCE);
-        self.run_until(|world| world.now >= deadline || unaware(world).is_none())?;
+        let deadline = self.fleet.now + nanos(PATIENCE);
+        self.run_until(|world| world.fleet.now >= deadline || unaware(world).is_none())?;
         let Some(silent) = unaware(self) else { return Ok(()) };
         Err(Rule::Answered
             .broken(&format!("{silent} lacks an event or a confirmation, and gets nothing")))
@@ -299,12 +328,15 @@ impl HostWorld {
     /// Whether a member of the cluster runs, and keeps this connection.
     pub(super) fn is_served(&self, wire: WireId) -> bool {
         // One that was removed before its first entry came knows nobody who could tell it so.
-        let is_removed = |member: &Member| {
-            let mut replicas = self.members.iter().filter_map(Member::replica);
+        let is_removed = |member: &Machine| {
+            let mut replicas = self.fleet.machines.iter().filter_map(Machine::replica);
             replicas.any(|replica| replica.membership().removed.contains(&member.identity.id))
         };
-        let mut members =
-            self.members.iter().filter(|it| it.standing == Standing::Member && !is_removed(it));
+        let mut members = self
+            .fleet
+            .machines
+            .iter()
+            .filter(|it| it.standing == Standing::Member && !is_removed(it));
         members.any(|member| member.process.as_ref().is_some_and(|process| process.serves(wire)))
     }
 
@@ -322,10 +354,10 @@ impl HostWorld {
             }
         }
         for _ in 0..5 {
-            self.wires.probe_all();
-            self.settle_wires()?;
-            let deadline = self.now + nanos(PATIENCE / 5);
-            self.run_until(|world| world.now >= deadline || world.left_behind().is_none())?;
+            self.fleet.wires.probe_all();
+            self.react()?;
+            let deadline = self.fleet.now + nanos(PATIENCE / 5);
+            self.run_until(|world| world.fleet.now >= deadline || world.left_behind().is_none())?;
         }
         require(self.left_behind().is_none(), || {
             format!("guests left something behind: {:?}", self.left_behind())
@@ -334,8 +366,8 @@ impl HostWorld {
 
     /// A member that still keeps a guest's connection, or requests and watchers.
     fn left_behind(&self) -> Option<(usize, Option<WireId>, usize)> {
-        self.running().into_iter().find_map(|seat| {
-            let process = self.members[seat].process.as_ref()?;
+        self.fleet.running().into_iter().find_map(|seat| {
+            let process = self.fleet.machines[seat].process.as_ref()?;
             let (wire, requests) = (process.client(), process.host.requests_open());
             let state = process.host.replica().state();
             let requests =
@@ -346,8 +378,10 @@ impl HostWorld {
 
     /// What keeps the running members from agreeing, if anything does.
     fn unsettled(&self) -> String {
-        let Some(leader) = self.leader() else { return "nobody leads".into() };
-        let Some(replica) = self.members[leader].replica() else { return "nobody leads".into() };
+        let Some(leader) = self.fleet.leader() else { return "nobody leads".into() };
+        let Some(replica) = self.fleet.machines[leader].replica() else {
+            return "nobody leads".into();
+        };
         let lead = replica.status();
         let open: usize = (0..self.guests.len()).map(|guest| self.open_calls(guest)).sum();
         if open > 0 {
@@ -356,17 +390,18 @@ impl HostWorld {
         if self.next_remedy().is_some() {
             return "the store is full, or an alarm is active".into();
         }
-        if self.is_replacing() && !self.members.iter().any(|member| member.held_down) {
+        if self.is_replacing() && !self.fleet.machines.iter().any(|member| member.held_down) {
             return "a member that lost its disk is not replaced".into();
         }
-        let is_whole = self.members.iter().all(|it| !it.held_down && !it.standing.leaves_a_gap());
-        if is_whole && self.versions.is_raise_due(replica) {
+        let is_whole =
+            self.fleet.machines.iter().all(|it| !it.held_down && !it.standing.leaves_a_gap());
+        if is_whole && self.fleet.versions.is_raise_due(replica) {
             return "the format level has not risen".into();
         }
         if let Some((lease, _)) = replica.state().v3().leases(None).next() {
             return format!("nobody keeps {lease:?} alive, and it is still there");
         }
-        for (seat, member) in self.members.iter().enumerate() {
+        for (seat, member) in self.fleet.machines.iter().enumerate() {
             if !replica.membership().members.contains_key(&member.identity.id) {
                 continue;
             }
@@ -379,26 +414,26 @@ impl HostWorld {
                 }
                 return format!("m{seat} does not run");
             };
-            if self.shared.is_stopping(seat) {
+            if self.fleet.shared.is_stopping(seat) {
                 return format!("m{seat} was asked to stop, and has not");
             }
             if follower.is_repairing() {
                 return format!("m{seat} has not completed its self-repair");
             }
             let shown = follower.status();
-            let follows = follower.raft().leader() == Some(self.members[leader].identity.id);
+            let follows = follower.raft().leader() == Some(self.fleet.machines[leader].identity.id);
             if !follows || shown.applied_index != lead.applied_index {
                 let Index(applied) = shown.applied_index;
                 let commit = lead.commit_index;
                 return format!("m{seat} has applied {applied} of {commit}, follows {follows}");
             }
-            let history = (self.consensus.ledger(), member.incarnation);
-            let overgrown = overgrown(&member.disk, follower, &self.swarm.knobs, history);
+            let history = (self.fleet.histories[HISTORY].ledger(), member.incarnation);
+            let overgrown = overgrown(&member.disk, follower, &self.fleet.swarm.knobs, history);
             if !overgrown.is_empty() {
                 return format!("m{seat}: {overgrown}");
             }
         }
-        let time = replica.time(self.members[leader].clock.read(self.now));
+        let time = replica.time(self.fleet.machines[leader].clock.read(self.fleet.now));
         overdue(replica.state().v2(), time)
     }
 

@@ -18,14 +18,18 @@ impl HostWorld {
     /// A greeting in the name of a member or of a stranger, and an order behind it. None while the
     /// member has no key to tell them from each other.
     pub(super) fn forge(&mut self, seat: usize) -> Option<Bytes> {
-        let replica = self.members[seat].replica()?;
+        let replica = self.fleet.machines[seat].replica()?;
         replica.state().cluster_key()?;
         let status = replica.status();
         let levels = (replica.state().level(), replica.levels().supported());
         let mut membership = replica.membership().clone();
         let names: Vec<MemberId> = membership.members.keys().copied().collect();
-        let name = if self.chance.per_mille(500) { STRANGER } else { self.chance.pick(&names) };
-        let incarnation = Incarnation(self.chance.pick(&[1, u64::MAX]));
+        let name = if self.fleet.chance.per_mille(500) {
+            STRANGER
+        } else {
+            self.fleet.chance.pick(&names)
+        };
+        let incarnation = Incarnation(self.fleet.chance.pick(&[1, u64::MAX]));
         let own = Member {
             id: name,
             name: String::new(),
@@ -38,16 +42,16 @@ impl HostWorld {
         let mut links = Links::new(name, incarnation, 0);
         links.set_levels(levels.0, levels.1);
         links.set_members(now, &membership);
-        let url = &self.members[seat].identity.peer_urls[0];
+        let url = &self.fleet.machines[seat].identity.peer_urls[0];
         let calls = std::iter::from_fn(|| links.next_order()).find_map(|order| match order {
             Order::Connect(connection, called) if called == *url => Some(connection),
             _ => None,
         })?;
         links.connected(now, calls, &no_mark);
         let mut said = BytesMut::from(links.output(calls));
-        let term = Term(self.chance.pick(&[status.term.0, status.term.0 + 1, 1 << 62]));
+        let term = Term(self.fleet.chance.pick(&[status.term.0, status.term.0 + 1, 1 << 62]));
         let (commit_index, next) = (status.commit_index, Index(status.commit_index.0 + 1));
-        let order = match self.chance.per_mille(500) {
+        let order = match self.fleet.chance.per_mille(500) {
             true => raft::Message::Heartbeat { term, commit_index, round: 1 },
             false => raft::Message::Append {
                 term,

@@ -6,9 +6,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorra_net::host::Listener;
 
-use super::wires::{Read, WireId, Written};
 use super::{Guest, HostWorld};
 use crate::chance::Chance;
+use crate::wires::{Read, WireId, Written};
 
 /// One of them: what it still has to say, and how fast.
 #[derive(Debug, Default)]
@@ -60,24 +60,25 @@ impl HostWorld {
     }
 
     pub(super) fn on_hostile(&mut self, guest: usize) {
-        if !self.troubled {
+        if !self.fleet.troubled {
             return;
         }
         if self.hostile(guest).line.is_none() {
-            let seat = self.chance.index(self.members.len());
-            let peer = self.chance.per_mille(300);
+            let seat = self.fleet.chance.index(self.fleet.machines.len());
+            let peer = self.fleet.chance.per_mille(300);
             let listener = if peer { Listener::Peer } else { Listener::Client };
             let wire = self.call_up(guest, seat, listener);
-            let forges = peer && self.chance.per_mille(500);
+            let forges = peer && self.fleet.chance.per_mille(500);
             let forged = if forges { self.forge(seat) } else { None };
-            let script = forged.unwrap_or_else(|| script(&mut self.chance));
-            let (slow, listens) = (self.chance.per_mille(300), self.chance.per_mille(500));
+            let script = forged.unwrap_or_else(|| script(&mut self.fleet.chance));
+            let (slow, listens) =
+                (self.fleet.chance.per_mille(300), self.fleet.chance.per_mille(500));
             *self.hostile(guest) = Hostile { line: Some((wire, script)), slow, listens };
-        } else if self.chance.per_mille(100) {
+        } else if self.fleet.chance.per_mille(100) {
             self.drop_hostile(guest);
         }
         self.spoil(guest);
-        let next = self.now + self.chance.between(1_000_000, 300_000_000);
+        let next = self.fleet.now + self.fleet.chance.between(1_000_000, 300_000_000);
         self.wait(guest, next);
     }
 
@@ -97,13 +98,13 @@ impl HostWorld {
         let most = if hostile.slow { 1 } else { script.len() };
         let piece = script.slice(..most.min(script.len()));
         let mut broken = false;
-        match self.wires.write(*wire, 0, &piece) {
+        match self.fleet.wires.write(*wire, 0, &piece) {
             Written::Taken(count) => drop(script.split_to(count)),
             Written::Blocked => {}
             Written::Broken => broken = true,
         }
         if hostile.listens {
-            let read = self.wires.read(*wire, 0, 64 << 10);
+            let read = self.fleet.wires.read(*wire, 0, 64 << 10);
             broken |= matches!(read, Read::End | Read::Broken);
         }
         if broken {
@@ -114,10 +115,10 @@ impl HostWorld {
     /// It goes, without a word or with one.
     pub(super) fn drop_hostile(&mut self, guest: usize) {
         let Some((wire, _)) = self.hostile(guest).line.take() else { return };
-        match self.chance.between(0, 2) {
-            0 => self.wires.vanish(wire, 0),
-            1 => self.wires.reset(wire, 0),
-            _ => self.wires.close(wire, 0),
+        match self.fleet.chance.between(0, 2) {
+            0 => self.fleet.wires.vanish(wire, 0),
+            1 => self.fleet.wires.reset(wire, 0),
+            _ => self.fleet.wires.close(wire, 0),
         }
     }
 }

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use super::habits::Habits;
-use super::http1;
-use super::protocol::{Exchanged, Talk};
-use super::talk::{Call, Fields, Heard, Token, field, take_message};
-use super::wires::{WireId, Wires};
 use super::{Guest, HostWorld};
 use crate::check::{Verdict, Violation};
 use crate::coverage::Coverage;
+use crate::http::habits::Habits;
+use crate::http::http1;
+use crate::http::protocol::{Exchanged, Talk};
+use crate::http::talk::{Call, Fields, Heard, Token, field, take_message};
+use crate::wires::{WireId, Wires};
 
 /// See the module.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ impl HostWorld {
     /// A guest hears what has come.
     pub(super) fn listen(&mut self, guest: usize) -> Verdict {
         while let Some(ear) = self.guests[guest].ear()
-            && let Some(told) = ear.next(&mut self.wires, &mut self.trace.coverage)?
+            && let Some(told) = ear.next(&mut self.fleet.wires, &mut self.fleet.trace.coverage)?
         {
             match &self.guests[guest] {
                 Guest::V3Watcher(_) => self.on_v3_told(guest, told)?,
@@ -164,11 +164,11 @@ impl HostWorld {
 
     /// A guest's connection ends in one of the ways there are.
     pub(super) fn disconnect(&mut self, wire: WireId) -> &'static str {
-        let how = self.chance.pick(&["closes", "resets", "vanishes"]);
+        let how = self.fleet.chance.pick(&["closes", "resets", "vanishes"]);
         match how {
-            "closes" => self.wires.close(wire, 0),
-            "resets" => self.wires.reset(wire, 0),
-            _ => self.wires.vanish(wire, 0),
+            "closes" => self.fleet.wires.close(wire, 0),
+            "resets" => self.fleet.wires.reset(wire, 0),
+            _ => self.fleet.wires.vanish(wire, 0),
         }
         how
     }

@@ -4,12 +4,11 @@
 //! is slow, but it never stops.
 
 use quorra_core::store::alarm::Kind;
-use quorra_net::host::Level;
 
-use super::wires::WireId;
-use super::{Guest, HostWorld};
+use super::{Guest, HISTORY, HostWorld};
 use crate::check::{Rule, Verdict};
 use crate::describe::Time;
+use crate::wires::WireId;
 
 /// The longest silence in a fast world, in nanoseconds.
 pub(super) const FAST_SILENCE: u64 = 2_000_000_000;
@@ -19,12 +18,14 @@ const SLOW_SILENCE: u64 = 30_000_000_000;
 impl HostWorld {
     /// Whether no fault can delay a call that begins now.
     pub(super) fn is_undisturbed(&self) -> bool {
-        !self.troubled || self.swarm.is_calm()
+        !self.fleet.troubled || self.fleet.swarm.is_calm()
     }
 
     /// Whether nothing has been slow or without a leader since that time.
     pub(super) fn is_fast_since(&self, time: u64) -> bool {
-        self.troubled && self.swarm.is_fast() && time >= self.consensus.led_from()
+        self.fleet.troubled
+            && self.fleet.swarm.is_fast()
+            && time >= self.fleet.histories[HISTORY].led_from()
     }
 
     /// The alarm that an administrator raises in this world.
@@ -33,18 +34,6 @@ impl HostWorld {
             Guest::Administrator(administrator) => administrator.raises,
             _ => None,
         })
-    }
-
-    /// A member may warn only if there is something to warn of.
-    pub(super) fn check_log_line(&self, seat: usize, level: Level, line: &str) -> Verdict {
-        let has_cause = || {
-            !self.is_fast_since(self.now)
-                || self.swarm.knobs.quota_bytes.is_some()
-                || self.raised_alarm().is_some()
-                || self.tenants.is_some()
-                || self.guests.iter().any(|guest| matches!(guest, Guest::Hostile(_)))
-        };
-        Rule::Quiet.require(level > Level::Warn || has_cause(), || format!("m{seat} logs: {line}"))
     }
 
     /// When a silence that began at that time becomes too long.
@@ -58,9 +47,11 @@ impl HostWorld {
         (call, seat, wire): (usize, usize, WireId),
         since: u64,
     ) -> Verdict {
-        let hangs =
-            self.is_undisturbed() && self.now >= self.silence_ends(since) && self.is_served(wire);
-        let is_excused = self.shared.has_installed(seat) && self.now < since + SLOW_SILENCE;
+        let hangs = self.is_undisturbed()
+            && self.fleet.now >= self.silence_ends(since)
+            && self.is_served(wire);
+        let is_excused =
+            self.fleet.shared.has_installed(seat) && self.fleet.now < since + SLOW_SILENCE;
         Rule::Answered.require(!hangs || is_excused, || {
             format!(
                 "call {call} hangs: m{seat} has sent nothing on its connection since {}",

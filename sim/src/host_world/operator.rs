@@ -11,21 +11,19 @@ use quorra_core::identity::MemberId;
 use quorra_core::store::membership::{Member as Identity, Membership};
 use quorra_net::host::Listener;
 
-use super::step::Traffic;
-use super::wires::{Read, WireId, Written};
-use super::{Guest, HostWorld, Member};
+use super::{Guest, HostWorld};
 use crate::callers;
 use crate::chance::nanos;
-use crate::core_world::member::Standing;
 use crate::faults::Fault;
+use crate::fleet::step::Traffic;
+use crate::member::Standing;
+use crate::wires::{Read, WireId, Written};
 use crate::world::{Planned, Step, World, disks};
 
 /// How often the operator looks after the machines.
 const ROUND: u64 = 50_000_000;
 /// How long an answer is waited for: longer than a member waits for its cluster.
 const PATIENCE: u64 = 15_000_000_000;
-/// A disk may be lost while this many vote: the others are still a majority, and can replace it.
-const VOTERS_MIN: usize = 3;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -106,7 +104,7 @@ impl HostWorld {
     /// One round.
     pub(super) fn on_operator(&mut self, guest: usize) {
         self.tend_machines();
-        let now = self.now;
+        let now = self.fleet.now;
         if self.operator(guest).line.as_ref().is_some_and(|errand| errand.until <= now) {
             self.end_errand(guest, false);
         }
@@ -130,28 +128,29 @@ impl HostWorld {
 
     /// What to ask, and whom.
     fn wish(&mut self, guest: usize, due: bool) -> Option<(usize, Wish)> {
-        let running = self.running();
+        let running = self.fleet.running();
         if running.is_empty() {
             return None;
         }
-        let victim = self.chance.pick(&running);
-        let leader = self.leader();
+        let victim = self.fleet.chance.pick(&running);
+        let leader = self.fleet.leader();
         if let Some(wish) = self.replacement() {
             return Some((leader.unwrap_or(victim), wish));
         }
         if self.succession.is_some() {
             return self.succeed();
         }
-        if !due || !self.troubled {
+        if !due || !self.fleet.troubled {
             return None;
         }
-        let mean = *self.swarm.faults.get(&Fault::Membership)?;
-        let pause = self.chance.between(0, 2 * nanos(mean));
-        self.operator(guest).next = self.now + pause;
-        let draw = self.chance.between(0, 13);
+        let mean = *self.fleet.swarm.faults.get(&Fault::Membership)?;
+        let pause = self.fleet.chance.between(0, 2 * nanos(mean));
+        self.operator(guest).next = self.fleet.now + pause;
+        let draw = self.fleet.chance.between(0, 13);
         let wish = match draw {
             10..13 => {
-                disks::lose(self, victim);
+                self.update_tending();
+                disks::lose(&mut self.fleet, victim);
                 None
             }
             13 => {
@@ -165,20 +164,20 @@ impl HostWorld {
     }
 
     fn random_wish(&mut self, victim: usize, draw: u64) -> Option<Wish> {
-        let membership = self.members[victim].replica()?.membership();
+        let membership = self.fleet.machines[victim].replica()?.membership();
         let members: Vec<MemberId> = membership.members.keys().copied().collect();
         let learners = membership.members.values().filter(|member| member.is_learner);
         let learners: Vec<MemberId> = learners.map(|member| member.id).collect();
-        let spares = self.members.iter().filter(|member| member.standing.is_free());
+        let spares = self.fleet.machines.iter().filter(|member| member.standing.is_free());
         let spares: Vec<String> = spares.map(|spare| spare.identity.peer_urls[0].clone()).collect();
         match draw {
             0..5 if !spares.is_empty() => {
-                let url = &spares[self.chance.index(spares.len())];
-                Some(Wish::add(url, self.chance.per_mille(500)))
+                let url = &spares[self.fleet.chance.index(spares.len())];
+                Some(Wish::add(url, self.fleet.chance.per_mille(500)))
             }
-            5..8 if !learners.is_empty() => Some(Wish::promote(self.chance.pick(&learners))),
+            5..8 if !learners.is_empty() => Some(Wish::promote(self.fleet.chance.pick(&learners))),
             8..10 if members.len() > 1 && !self.is_impaired() => {
-                Some(Wish::remove(self.chance.pick(&members)))
+                Some(Wish::remove(self.fleet.chance.pick(&members)))
             }
             _ => None,
         }
@@ -186,7 +185,7 @@ impl HostWorld {
 
     /// What a member that lost its disk needs next.
     fn replacement(&self) -> Option<Wish> {
-        self.members.iter().find_map(|member| match member.standing {
+        self.fleet.machines.iter().find_map(|member| match member.standing {
             Standing::Wiped => Some(Wish::remove(member.identity.id)),
             Standing::Successor => Some(Wish::add(&member.identity.peer_urls[0], false)),
             _ => None,
@@ -198,29 +197,34 @@ impl HostWorld {
     /// Whether the cluster can spare nobody for now: somebody is away for long, or a disk is lost
     /// or damaged.
     fn is_impaired(&self) -> bool {
-        self.succession.is_some()
-            || self.is_replacing()
-            || self.members.iter().any(|member| member.disk.is_damaged())
+        self.succession.is_some() || self.fleet.lacks_a_disk()
+    }
+
+    /// Tells the fleet whether a lost disk would be replaced.
+    pub(super) fn update_tending(&mut self) {
+        let is_ready =
+            |guest: &Guest| matches!(guest, Guest::Operator(it) if it.expects_no_removal());
+        self.fleet.is_tended = self.succession.is_none() && self.guests.iter().any(is_ready);
     }
 
     /// Whether a member that lost its disk is not replaced yet.
     pub(super) fn is_replacing(&self) -> bool {
-        self.members.iter().any(|member| member.standing.leaves_a_gap())
+        self.fleet.machines.iter().any(|member| member.standing.leaves_a_gap())
     }
 
     /// What the first running member says of whom this asks for.
     fn shown<T>(&self, ask: impl Fn(&Membership) -> Option<T>) -> Option<T> {
-        let running = self.running().into_iter();
-        let mut replicas = running.filter_map(|seat| self.members[seat].replica());
+        let running = self.fleet.running().into_iter();
+        let mut replicas = running.filter_map(|seat| self.fleet.machines[seat].replica());
         replicas.find_map(|replica| ask(replica.membership()))
     }
 
     fn tend_machines(&mut self) {
-        for seat in 0..self.members.len() {
-            let Identity { id, peer_urls, .. } = self.members[seat].identity.clone();
-            match self.members[seat].standing {
+        for seat in 0..self.fleet.machines.len() {
+            let Identity { id, peer_urls, .. } = self.fleet.machines[seat].identity.clone();
+            match self.fleet.machines[seat].standing {
                 Standing::Spare | Standing::Successor => {
-                    let retired = &self.members[seat].retired;
+                    let retired = &self.fleet.machines[seat].retired;
                     let added = self.shown(|membership| {
                         let mut members = membership.members.values();
                         let own = members.find(|member| member.peer_urls == peer_urls);
@@ -234,7 +238,7 @@ impl HostWorld {
                     let removed = |membership: &Membership| membership.removed.contains(&id);
                     if self.shown(|membership| removed(membership).then_some(())).is_some() {
                         self.retire(seat);
-                        self.members[seat].standing = Standing::Successor;
+                        self.fleet.machines[seat].standing = Standing::Successor;
                     }
                 }
                 Standing::Member | Standing::Removed => {}
@@ -243,56 +247,37 @@ impl HostWorld {
     }
 
     fn join(&mut self, seat: usize, id: MemberId) {
-        let member = &mut self.members[seat];
+        let member = &mut self.fleet.machines[seat];
         member.identity.id = id;
-        member.founder = false;
+        member.founders.clear();
         member.told = (0, 0);
         member.standing = Standing::Member;
-        self.trace.record(self.now, &Step::Joins { seat });
-        self.schedule(self.now + 1, Planned::Start(seat));
+        self.fleet.trace.record(self.fleet.now, &Step::Joins { seat });
+        self.fleet.schedule(self.fleet.now + 1, Planned::Start(seat));
     }
 
     /// The machine is free for a new member.
     fn retire(&mut self, seat: usize) {
-        disks::empty(self, seat);
-        let member = &mut self.members[seat];
+        disks::empty(&mut self.fleet, seat);
+        let member = &mut self.fleet.machines[seat];
         member.retired.push(member.identity.id);
         member.standing = Standing::Spare;
     }
 
     pub(super) fn use_again(&mut self) {
-        let removed = self.members.iter().position(|m| m.standing == Standing::Removed);
+        let removed = self.fleet.machines.iter().position(|m| m.standing == Standing::Removed);
         if let Some(seat) = removed {
             self.retire(seat);
         }
-    }
-
-    /// Whether the cluster can do without this member's disk. Somebody must be there to replace it,
-    /// and no more than one is lost or damaged at a time.
-    ///
-    /// A change of the voters counts for each of them once it has applied it. Of two that are
-    /// joined by a third, the one that has not heard of it yet still needs the vote of the other.
-    pub(super) fn is_dispensable(&self, seat: usize) -> bool {
-        let operator = self.guests.iter().find_map(|guest| match guest {
-            Guest::Operator(operator) => Some(operator),
-            _ => None,
-        });
-        let Some(replica) = self.members[seat].replica() else { return false };
-        let is_member = replica.membership().members.contains_key(&self.members[seat].identity.id);
-        let voters = self.members[seat].voters();
-        let knows = |m: &&Member| voters.contains(&m.identity.id) && m.voters() == voters;
-        let all_know = self.members.iter().filter(knows).count() == voters.len();
-        let tended = operator.is_some_and(Operator::expects_no_removal);
-        tended && voters.len() >= VOTERS_MIN && all_know && is_member && !self.is_impaired()
     }
 
     // --- Errands.
 
     fn send_errand(&mut self, guest: usize, seat: usize, wish: &Wish) {
         let wire = self.call_up(guest, seat, Listener::Client);
-        self.trace.record(self.now, &Traffic::Wishes { seat, what: &wish.path });
-        self.trace.strike(Fault::Membership);
-        let (removes, until) = (wish.method == "DELETE", self.now + PATIENCE);
+        self.fleet.trace.record(self.fleet.now, &Traffic::Wishes { seat, what: &wish.path });
+        self.fleet.trace.strike(Fault::Membership);
+        let (removes, until) = (wish.method == "DELETE", self.fleet.now + PATIENCE);
         let authorization = self.callers.as_ref().map(|_| callers::root_authorization());
         let text = wish.text(authorization.as_deref());
         self.operator(guest).line = Some(Errand { wire, text, removes, until });
@@ -305,15 +290,16 @@ impl HostWorld {
         let Some(errand) = operator.line.as_mut().filter(|errand| errand.wire == wire) else {
             return;
         };
-        match self.wires.write(wire, 0, &errand.text) {
+        match self.fleet.wires.write(wire, 0, &errand.text) {
             Written::Taken(count) => drop(errand.text.split_to(count)),
             Written::Blocked => {}
             Written::Broken => return self.end_errand(guest, false),
         }
-        match self.wires.read(wire, 0, 64 << 10) {
+        match self.fleet.wires.read(wire, 0, 64 << 10) {
             Read::Bytes(answer) => {
                 let text = String::from_utf8_lossy(&answer);
-                text.find("etcdserver: ").inspect(|at| self.trace.coverage.error(&text[*at..]));
+                text.find("etcdserver: ")
+                    .inspect(|at| self.fleet.trace.coverage.error(&text[*at..]));
                 // An internal error may be that of a member that did not wait for the outcome.
                 let is_sure =
                     [&b"HTTP/1.1 2"[..], b"HTTP/1.1 4"].iter().any(|s| answer.starts_with(s));
@@ -328,7 +314,7 @@ impl HostWorld {
         let operator = self.operator(guest);
         let Some(errand) = operator.line.take() else { return };
         operator.doubts += usize::from(errand.removes && !is_sure);
-        self.wires.close(errand.wire, 0);
+        self.fleet.wires.close(errand.wire, 0);
     }
 }
 
@@ -343,11 +329,11 @@ mod tests {
     #[test]
     fn no_disk_is_lost_before_every_voter_knows_who_votes() {
         let mut world = HostWorld::new(4, None, false);
-        (0..3).for_each(|seat| world.start(seat).expect("its disk is new"));
-        world.crash(1, Crash::Process);
-        assert!(world.can_spare(0), "the one that is away knows all three");
-        let third = world.members[2].identity.id;
-        world.members[1].voters.remove(&third);
-        assert!(!world.can_spare(0));
+        (0..3).for_each(|seat| world.fleet.start(seat).expect("its disk is new"));
+        world.fleet.crash(1, Crash::Process);
+        assert!(world.fleet.can_spare(0), "the one that is away knows all three");
+        let third = world.fleet.machines[2].identity.id;
+        world.fleet.machines[1].voters.remove(&third);
+        assert!(!world.fleet.can_spare(0));
     }
 }

@@ -10,10 +10,10 @@ use quorra_core::store::v3::{
 };
 use quorra_net::proto::{self, LeaderKey, PermissionType};
 
-use super::talk::Call;
 use super::v3::{self, Form, record, revision};
 use crate::check::Violation;
 use crate::history::Outcome;
+use crate::http::talk::Call;
 use crate::model::contest::Contender;
 use crate::tenants::{Ask, Told};
 

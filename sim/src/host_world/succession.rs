@@ -7,10 +7,11 @@
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 
+use super::HostWorld;
 use super::operator::Wish;
-use super::{HostWorld, Member};
 use crate::disk::Crash;
 use crate::faults::Fault;
+use crate::fleet::machine::Machine;
 use crate::world::{Planned, World};
 
 /// A new member may be so many entries behind when it is counted on.
@@ -28,33 +29,34 @@ pub(super) struct Succession {
 impl HostWorld {
     /// A member leaves for long, if the others can do without it and there is a machine to spare.
     pub(super) fn begin_succession(&mut self, away: usize) {
-        let Some(replica) = self.members[away].replica() else { return };
+        let Some(replica) = self.fleet.machines[away].replica() else { return };
         let known = replica.membership().members.values();
-        let old = known.map(|member| member.id).filter(|id| *id != self.members[away].identity.id);
+        let old =
+            known.map(|member| member.id).filter(|id| *id != self.fleet.machines[away].identity.id);
         let old: Vec<MemberId> = old.collect();
-        let spare = self.members.iter().any(|member| member.standing.is_free());
-        if spare && self.can_spare(away) {
-            self.crash(away, Crash::Process);
-            self.members[away].held_down = true;
+        let spare = self.fleet.machines.iter().any(|member| member.standing.is_free());
+        if spare && self.fleet.can_spare(away) {
+            self.fleet.crash(away, Crash::Process);
+            self.fleet.machines[away].held_down = true;
             self.succession = Some(Succession { away, old });
         }
     }
 
     /// The next change, and whom to ask.
     pub(super) fn succeed(&mut self) -> Option<(usize, Wish)> {
-        let leader = self.leader()?;
-        let replica = self.members[leader].replica()?;
+        let leader = self.fleet.leader()?;
+        let replica = self.fleet.machines[leader].replica()?;
         let applied = replica.status().applied_index.0;
         let Succession { away, old } = self.succession.as_ref()?;
         let members = &replica.membership().members;
         let Some(next) = old.iter().copied().find(|id| members.contains_key(id)) else {
-            self.trace.strike(Fault::Succession);
+            self.fleet.trace.strike(Fault::Succession);
             self.end_succession();
             return None;
         };
         let keeps_up = |member: &Replica| member.status().applied_index.0 + LAG_MAX >= applied;
-        let all_work = |member: &Member| member.replica().is_some_and(keeps_up);
-        let seats = self.members.iter().enumerate().filter(|(seat, _)| seat != away);
+        let all_work = |member: &Machine| member.replica().is_some_and(keeps_up);
+        let seats = self.fleet.machines.iter().enumerate().filter(|(seat, _)| seat != away);
         let mut present = seats.filter(|(_, member)| members.contains_key(&member.identity.id));
         if !present.all(|(_, member)| all_work(member)) {
             return None;
@@ -63,7 +65,7 @@ impl HostWorld {
         if members.len() > old.len() + 1 {
             return Some((leader, Wish::remove(next)));
         }
-        let spare = self.members.iter().find(|member| member.standing.is_free());
+        let spare = self.fleet.machines.iter().find(|member| member.standing.is_free());
         let Some(spare) = spare else {
             self.use_again();
             return None;
@@ -74,8 +76,8 @@ impl HostWorld {
     /// The absent member comes back.
     pub(super) fn end_succession(&mut self) {
         if let Some(Succession { away, .. }) = self.succession.take() {
-            self.members[away].held_down = false;
-            self.schedule(self.now + 1, Planned::Start(away));
+            self.fleet.machines[away].held_down = false;
+            self.fleet.schedule(self.fleet.now + 1, Planned::Start(away));
         }
     }
 }

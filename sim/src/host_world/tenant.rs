@@ -9,16 +9,16 @@ use quorra_core::store::v3::Error;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_net::host::Listener;
 
-use super::habits::Habits;
-use super::protocol::{Exchanged, Talk};
-use super::step::Traffic;
-use super::talk::{Call, Fields, Heard, Token, field, take_message};
-use super::wires::WireId;
-use super::{Guest, HostWorld, services};
+use super::{Guest, HISTORY, HostWorld, services};
 use crate::check::services::Observation;
 use crate::check::{Rule, Verdict};
+use crate::fleet::step::Traffic;
+use crate::http::habits::Habits;
+use crate::http::protocol::{Exchanged, Talk};
+use crate::http::talk::{Call, Fields, Heard, Token, field, take_message};
 use crate::restore::restore;
 use crate::tenants::{Ask, Tenants, Told};
+use crate::wires::WireId;
 use crate::world::{Step, World};
 
 /// See the module.
@@ -76,15 +76,15 @@ impl HostWorld {
 
     /// He has thought enough, or waited enough.
     pub(super) fn on_tenant(&mut self, guest: usize) -> Verdict {
-        if !self.troubled {
+        if !self.fleet.troubled {
             match self.is_owed_an_answer(guest) {
-                true => self.rest(guest, self.swarm.knobs.election_timeout),
+                true => self.rest(guest, self.fleet.swarm.knobs.election_timeout),
                 false => self.drop_tenant(guest),
             }
             return Ok(());
         }
         let leaves = if self.tenant(guest).is_waiting() { 600 } else { 15 };
-        if self.chance.per_mille(leaves) {
+        if self.fleet.chance.per_mille(leaves) {
             self.drop_tenant(guest);
         }
         self.end_call(guest);
@@ -101,8 +101,8 @@ impl HostWorld {
         else {
             return false;
         };
-        let leader = self.leader().and_then(|leader| self.members[leader].replica());
-        let id = self.members[*seat].identity.id;
+        let leader = self.fleet.leader().and_then(|leader| self.fleet.machines[leader].replica());
+        let id = self.fleet.machines[*seat].identity.id;
         matches!(open.ask, Ask::Lock(_) | Ask::Campaign(_))
             && self.is_served(*wire)
             && leader.is_none_or(|leader| leader.membership().members.contains_key(&id))
@@ -110,11 +110,11 @@ impl HostWorld {
 
     fn begin_call(&mut self, guest: usize, ask: Ask, token: Option<String>) {
         if self.tenant(guest).line.is_none() {
-            let seat = self.chance.index(self.members.len());
+            let seat = self.fleet.chance.index(self.fleet.machines.len());
             let wire = self.call_up(guest, seat, Listener::Client);
             let talk = Talk::http2(Habits {
-                granted: self.chance.pick(&[8_000, 65_535]),
-                ..Habits::draw(&mut self.chance)
+                granted: self.fleet.chance.pick(&[8_000, 65_535]),
+                ..Habits::draw(&mut self.fleet.chance)
             });
             let tenant = self.tenant(guest);
             (tenant.seat, tenant.line) = (seat, Some((wire, talk)));
@@ -124,8 +124,10 @@ impl HostWorld {
         *call = number;
         talk.ask(number as Token, &Call { authorization: token.clone(), ..services::call(&ask) });
         let seat = *seat;
-        self.trace.record(self.now, &Step::Asked { seat, call: number, request: &(&ask, &token) });
-        let member = &self.members[seat];
+        self.fleet
+            .trace
+            .record(self.fleet.now, &Step::Asked { seat, call: number, request: &(&ask, &token) });
+        let member = &self.fleet.machines[seat];
         // An entry that is still being worked off does not show yet.
         let first = member.replica().map_or(0, |replica| {
             replica.status().applied_index.0.saturating_sub(replica.state().is_blocked().into())
@@ -133,18 +135,21 @@ impl HostWorld {
         let open = Open {
             ask,
             token,
-            asked: self.now,
+            asked: self.fleet.now,
             incarnation: member.incarnation,
             first: Index(first),
-            fresh: self.consensus.ledger().last_key_value().map_or(Index(0), |(index, _)| *index),
+            fresh: self.fleet.histories[HISTORY]
+                .ledger()
+                .last_key_value()
+                .map_or(Index(0), |(index, _)| *index),
             head: Vec::new(),
             body: BytesMut::new(),
             file: Vec::new(),
             heard: None,
         };
         self.tenant(guest).open = Some(Box::new(open));
-        let patience = self.chance.between(20_000_000, 3_000_000_000);
-        self.wait(guest, self.now + patience);
+        let patience = self.fleet.chance.between(20_000_000, 3_000_000_000);
+        self.wait(guest, self.fleet.now + patience);
     }
 
     /// Cancels what is left of his call.
@@ -153,14 +158,14 @@ impl HostWorld {
         if let (Some(_), Some((_, talk))) = (open.take(), line) {
             talk.cancel(*call as Token);
         }
-        self.rest(guest, self.swarm.think_max);
+        self.rest(guest, self.fleet.swarm.think_max);
     }
 
     /// His connection ends in one of the ways there are.
     pub(super) fn drop_tenant(&mut self, guest: usize) {
         if let Some((wire, _)) = self.tenant(guest).line.take() {
             let how = self.disconnect(wire);
-            self.trace.record(self.now, &Traffic::Leaves { client: guest, how });
+            self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: guest, how });
             self.end_call(guest);
         }
     }
@@ -168,7 +173,7 @@ impl HostWorld {
     /// Writes and reads what there is.
     pub(super) fn on_tenant_wire(&mut self, guest: usize) -> Verdict {
         while let Guest::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.guests[guest] {
-            match talk.exchange(*wire, &mut self.wires, &mut self.trace.coverage)? {
+            match talk.exchange(*wire, &mut self.fleet.wires, &mut self.fleet.trace.coverage)? {
                 Exchanged::Heard(parts) => {
                     parts.into_iter().try_for_each(|part| self.on_part(guest, part))?;
                 }
@@ -212,8 +217,9 @@ impl HostWorld {
                     services::refusal(&text)?
                 } else if matches!(open.ask, Ask::Snapshot) {
                     let file = std::mem::take(&mut open.file).into();
-                    let now = self.members[0].clock.read(self.now);
-                    let restored = restore(file, &self.swarm.knobs, now, self.chance.fork())?;
+                    let now = self.fleet.machines[0].clock.read(self.fleet.now);
+                    let restored =
+                        restore(file, &self.fleet.swarm.knobs, now, self.fleet.chance.fork())?;
                     Some(Told::Restored(Box::new(restored)))
                 } else {
                     None
@@ -233,20 +239,20 @@ impl HostWorld {
         else {
             return Ok(());
         };
-        self.trace.record(self.now, &Step::Told { call: *call, outcome: &told });
-        self.trace.count(kind(open, &told));
+        self.fleet.trace.record(self.fleet.now, &Step::Told { call: *call, outcome: &told });
+        self.fleet.trace.count(kind(open, &told));
         let at = if let Told::Leader(at, _) = &told { *at } else { 0 };
         Rule::MonotonicRead.require(open.heard.replace(at) <= Some(at), || {
             format!("an observer goes back to {told:?}")
         })?;
         self.tenants.iter_mut().for_each(|all| all.hear(*number, &open.ask, &told));
-        let member = &self.members[*seat];
+        let member = &self.fleet.machines[*seat];
         let is_same_start = member.incarnation == open.incarnation;
         let (replica, unknown) = (member.replica().filter(|_| is_same_start), Index(u64::MAX));
         let is_refused = matches!(told, Told::Refused(_));
         self.observations.push(Observation {
             call: (*call, *seat),
-            time: self.now,
+            time: self.fleet.now,
             ask: open.ask.clone(),
             token: open.token.clone(),
             told,

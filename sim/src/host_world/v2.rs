@@ -14,9 +14,9 @@ use quorra_core::store::v2::{
 use quorra_core::time::WallTime;
 use serde_json::Value;
 
-use super::talk::{Call, Fields, field};
 use crate::check::{Violation, require};
 use crate::history::Outcome;
+use crate::http::talk::{Call, Fields, field};
 
 pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
 const NANOS: i64 = 1_000_000_000;
@@ -182,12 +182,6 @@ fn failure(cause: &str) -> Failure {
         _ if cause.contains("memory limit") => Failure::MemoryLimit(MemberId(0)),
         _ => Failure::Timeout,
     }
-}
-
-/// The codes in the v2 API's own table of errors.
-pub(crate) fn error_codes() -> impl Iterator<Item = u64> {
-    let source = include_str!("../../../net/src/api/v2/errors.rs");
-    source.lines().filter_map(|line| line.trim().split_once(" => \"")?.0.parse().ok())
 }
 
 fn kind(code: u64) -> Option<(ErrorKind, u16)> {

@@ -20,9 +20,9 @@ use quorra_net::proto::{
 use serde_json::Value;
 
 use super::leases;
-use super::talk::{Call, Fields, field, take_message, with_prefix};
 use crate::check::{Violation, require};
 use crate::history::Outcome;
+use crate::http::talk::{Call, Fields, field, take_message, with_prefix};
 
 /// A question over gRPC.
 pub(super) fn call(request: &Request) -> Call {

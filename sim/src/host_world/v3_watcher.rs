@@ -13,10 +13,8 @@ use quorra_net::proto::{
     WatchRequest, WatchRequestKind, WatchResponse,
 };
 
-use super::habits::Habits;
 use super::listening::{Ear, Told};
 use super::liveness::FAST_SILENCE;
-use super::talk::{Call, field};
 use super::v3::{Form, ends, gateway_refusal, grpc_call, record, refusal, revision, text};
 use super::{Guest, HostWorld};
 use crate::chance::Chance;
@@ -25,6 +23,8 @@ use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::Rare;
 use crate::describe::{Describe, list, shortened};
 use crate::faults::Fault;
+use crate::http::habits::Habits;
+use crate::http::talk::{Call, field};
 use crate::model::v3::Change;
 use crate::trace::Trace;
 use crate::world::Step;
@@ -89,7 +89,7 @@ impl HostWorld {
     }
 
     pub(super) fn on_v3_watcher(&mut self, guest: usize) -> Verdict {
-        if !self.troubled {
+        if !self.fleet.troubled {
             return Ok(());
         }
         if let Some(mut stream) = self.v3_watcher(guest).stream.take() {
@@ -98,18 +98,19 @@ impl HostWorld {
                 self.change_watches(&mut stream);
             }
             self.v3_watcher(guest).stream = Some(stream);
-            if self.chance.per_mille(100) {
+            if self.fleet.chance.per_mille(100) {
                 self.end_v3_watches(guest, true);
             }
         } else {
             let mut watches = std::mem::take(&mut self.v3_watcher(guest).resume);
-            if watches.is_empty() || self.chance.per_mille(200) {
-                watches = (0..self.chance.between(1, 3)).map(|_| self.draw_v3_watch()).collect();
+            if watches.is_empty() || self.fleet.chance.per_mille(200) {
+                watches =
+                    (0..self.fleet.chance.between(1, 3)).map(|_| self.draw_v3_watch()).collect();
             }
-            let seat = self.chance.index(self.members.len());
+            let seat = self.fleet.chance.index(self.fleet.machines.len());
             self.begin_v3_watches(guest, seat, watches);
         }
-        let next = self.now + self.chance.between(20_000_000, 700_000_000);
+        let next = self.fleet.now + self.fleet.chance.between(20_000_000, 700_000_000);
         self.wait(guest, next);
         self.listen(guest)
     }
@@ -117,25 +118,28 @@ impl HostWorld {
     /// In a fast world, a stream that stays silent has nothing to deliver.
     fn note_silence(&self, stream: &mut Stream) {
         let since = stream.silent_at.filter(|(time, _)| *time > stream.ear.heard_at);
-        let shown = self.members[stream.seat].replica().map(|it| it.state().v3().shown_revision());
+        let shown =
+            self.fleet.machines[stream.seat].replica().map(|it| it.state().v3().shown_revision());
         stream.silent_at = match since {
-            Some((time, revision)) if self.now >= time + FAST_SILENCE / 8 => {
+            Some((time, revision)) if self.fleet.now >= time + FAST_SILENCE / 8 => {
                 for open in stream.watches.iter_mut().filter(|it| it.is_running()) {
-                    open.watch.responses.push((self.now, Response::Silence(revision)));
+                    open.watch.responses.push((self.fleet.now, Response::Silence(revision)));
                 }
                 None
             }
             Some(_) => since,
-            None => shown.filter(|_| self.is_fast_since(self.now)).map(|it| (self.now, it)),
+            None => {
+                shown.filter(|_| self.is_fast_since(self.fleet.now)).map(|it| (self.fleet.now, it))
+            }
         };
     }
 
     fn change_watches(&mut self, stream: &mut Stream) {
         let ids = Vec::from_iter(stream.places.keys().copied());
-        let known = (!ids.is_empty()).then(|| self.chance.pick(&ids));
+        let known = (!ids.is_empty()).then(|| self.fleet.chance.pick(&ids));
         let running = known.filter(|id| !stream.watches[stream.places[id]].is_cancelled);
         let refused = |request| (WatchRequestKind::Create(request), Some(None));
-        let (request, creation) = match (self.chance.between(0, 11), running) {
+        let (request, creation) = match (self.fleet.chance.between(0, 11), running) {
             (0..3, _) => (WatchRequestKind::Progress(WatchProgressRequest {}), None),
             (3..5, _) => {
                 let watch = self.draw_v3_watch();
@@ -160,8 +164,8 @@ impl HostWorld {
 
     fn add_watch(&mut self, stream: &mut Stream, mut watch: Watch) -> WatchRequestKind {
         watch.call = self.history.next_call();
-        self.trace.record(
-            self.now,
+        self.fleet.trace.record(
+            self.fleet.now,
             &Step::Asked { seat: stream.seat, call: watch.call, request: &watch },
         );
         let ((key, range_end), Filter { no_puts, no_removals }) =
@@ -171,11 +175,11 @@ impl HostWorld {
             key,
             range_end,
             start_revision: watch.start,
-            progress_notify: self.chance.per_mille(400),
+            progress_notify: self.fleet.chance.per_mille(400),
             filters: filters.into_iter().filter_map(|(is_set, it)| is_set.then_some(it)).collect(),
             prev_kv: watch.wants_previous,
-            watch_id: if self.chance.per_mille(300) { 1_000 + watch.call as i64 } else { 0 },
-            fragment: self.chance.per_mille(400),
+            watch_id: if self.fleet.chance.per_mille(300) { 1_000 + watch.call as i64 } else { 0 },
+            fragment: self.fleet.chance.per_mille(400),
         };
         stream.creating.push_back(Some(stream.watches.len()));
         let (is_cancelled, fragments) = (false, Vec::new());
@@ -185,13 +189,13 @@ impl HostWorld {
 
     fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Watch>) {
         let (wire, is_grpc) =
-            (self.call_up(guest, seat, Listener::Client), self.chance.per_mille(700));
-        let habits = Habits::draw(&mut self.chance);
+            (self.call_up(guest, seat, Listener::Client), self.fleet.chance.per_mille(700));
+        let habits = Habits::draw(&mut self.fleet.chance);
         let mut stream = Stream {
             ear: if is_grpc { Ear::over_http2(wire, habits) } else { Ear::new(wire) },
             is_grpc,
             seat,
-            began: self.now,
+            began: self.fleet.now,
             watches: Vec::new(),
             creating: VecDeque::new(),
             places: BTreeMap::new(),
@@ -217,24 +221,25 @@ impl HostWorld {
         self.guests.push(Guest::V3Watcher(Watcher::default()));
         self.epochs.push(0);
         let compacted =
-            self.members[seat].replica().map_or(0, |it| it.state().v3().compact_revision());
+            self.fleet.machines[seat].replica().map_or(0, |it| it.state().v3().compact_revision());
         let everything = Watch::new(Interval::From("key".into()), compacted.max(1));
         let with_previous = Watch { wants_previous: true, ..everything.clone() };
         self.begin_v3_watches(self.guests.len() - 1, seat, vec![everything, with_previous]);
     }
 
     fn draw_v3_watch(&mut self) -> Watch {
-        let mut key = || format!("key{:02}", self.chance.between(1, self.swarm.keys)).into();
+        let mut key =
+            || format!("key{:02}", self.fleet.chance.between(1, self.fleet.swarm.keys)).into();
         let (first, second) = (key(), key());
-        let interval = match self.chance.between(0, 3) {
+        let interval = match self.fleet.chance.between(0, 3) {
             0 => Interval::From(first),
             1 if first < second => Interval::Between(first, second),
             _ => Interval::Key(first),
         };
-        let stores = self.members.iter().filter_map(|it| Some(it.replica()?.state().v3()));
+        let stores = self.fleet.machines.iter().filter_map(|it| Some(it.replica()?.state().v3()));
         let (newest, compacted) =
             stores.map(|it| (it.revision(), it.compact_revision())).max().unwrap_or((1, 0));
-        let start = self.chance.pick(&[
+        let start = self.fleet.chance.pick(&[
             0,
             0,
             0,
@@ -245,17 +250,19 @@ impl HostWorld {
             newest,
             newest + 3,
         ]);
-        let filter =
-            Filter { no_puts: self.chance.per_mille(150), no_removals: self.chance.per_mille(150) };
+        let filter = Filter {
+            no_puts: self.fleet.chance.per_mille(150),
+            no_removals: self.fleet.chance.per_mille(150),
+        };
         Watch {
             filter,
-            wants_previous: self.chance.per_mille(400),
+            wants_previous: self.fleet.chance.per_mille(400),
             ..Watch::new(interval, start.max(0))
         }
     }
 
     pub(super) fn on_v3_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let may_refuse = self.swarm.draws(Fault::MemoryLimit);
+        let may_refuse = self.fleet.swarm.draws(Fault::MemoryLimit);
         let Guest::V3Watcher(Watcher { stream: Some(stream), .. }) = &mut self.guests[guest] else {
             return Ok(());
         };
@@ -264,7 +271,11 @@ impl HostWorld {
             Told::Head(..) => return Ok(()),
             Told::Line(message) => {
                 let Some(response) = stream.read(&message)? else { return Ok(()) };
-                return stream.on_response((self.now, &mut self.trace), response, may_refuse);
+                return stream.on_response(
+                    (self.fleet.now, &mut self.fleet.trace),
+                    response,
+                    may_refuse,
+                );
             }
             Told::End(fields) if stream.is_grpc => {
                 let [status, text] =
@@ -287,7 +298,7 @@ impl HostWorld {
         let Some(stream) = self.v3_watcher(guest).stream.take() else { return };
         match leaves {
             true => drop(self.disconnect(stream.ear.wire)),
-            false => self.wires.close(stream.ear.wire, 0),
+            false => self.fleet.wires.close(stream.ear.wire, 0),
         }
         let wanted = stream.watches.iter().filter(|open| !open.is_cancelled).take(4);
         self.v3_watcher(guest).resume = wanted.map(|open| open.watch.resumed()).collect();

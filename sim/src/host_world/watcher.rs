@@ -10,11 +10,11 @@ use quorra_core::store::v2::{Action, Event, Path, Watch};
 use quorra_net::host::Listener;
 
 use super::listening::{Ear, Told};
-use super::step::Traffic;
-use super::talk::{Call, field};
 use super::{Guest, HostWorld, v2};
 use crate::callers::Callers;
 use crate::check::{Verdict, Violation, require};
+use crate::fleet::step::Traffic;
+use crate::http::talk::{Call, field};
 use crate::model::auth::Model;
 
 /// What one wait heard.
@@ -66,14 +66,14 @@ impl HostWorld {
     }
 
     pub(super) fn on_watcher(&mut self, guest: usize) -> Verdict {
-        if !self.troubled {
+        if !self.fleet.troubled {
             return Ok(());
         }
         if self.watcher(guest).line.is_none() {
             let resumes = self.watcher(guest).resume.clone();
-            let watch = resumes.filter(|_| self.chance.per_mille(700));
+            let watch = resumes.filter(|_| self.fleet.chance.per_mille(700));
             let watch = watch.unwrap_or_else(|| self.draw_watch());
-            let seat = self.chance.index(self.members.len());
+            let seat = self.fleet.chance.index(self.fleet.machines.len());
             let wire = self.call_up(guest, seat, Listener::Client);
             let line = Line {
                 ear: Ear::new(wire),
@@ -84,35 +84,35 @@ impl HostWorld {
             };
             self.watcher(guest).line = Some(Box::new(line));
             self.watch(guest);
-        } else if self.chance.per_mille(200) {
+        } else if self.fleet.chance.per_mille(200) {
             self.end_watch(guest, true);
         }
-        let next = self.now + self.chance.between(50_000_000, 2_000_000_000);
+        let next = self.fleet.now + self.fleet.chance.between(50_000_000, 2_000_000_000);
         self.wait(guest, next);
         self.listen(guest)
     }
 
     fn draw_watch(&mut self) -> Watch {
-        let directory = self.chance.between(1, 3);
-        let (path, recursive) = match self.chance.between(0, 3) {
+        let directory = self.fleet.chance.between(1, 3);
+        let (path, recursive) = match self.fleet.chance.between(0, 3) {
             0 => ("/".to_owned(), true),
             1 => (format!("/dir{directory}/file01"), false),
-            _ => (format!("/dir{directory}"), self.chance.per_mille(800)),
+            _ => (format!("/dir{directory}"), self.fleet.chance.per_mille(800)),
         };
         // Often at the edge of the history that members keep.
-        let newest = self.members.iter().map(|member| member.told.1).max().unwrap_or(0);
-        let edge = (newest + self.chance.between(0, 4))
-            .saturating_sub(self.swarm.knobs.v2_history_events as u64);
-        let index = if edge > 0 { edge } else { self.chance.between(1, 60) };
-        let wait_index = self.chance.per_mille(300).then_some(index);
-        let stream = self.chance.per_mille(500);
+        let newest = self.fleet.machines.iter().map(|member| member.told.1).max().unwrap_or(0);
+        let edge = (newest + self.fleet.chance.between(0, 4))
+            .saturating_sub(self.fleet.swarm.knobs.v2_history_events as u64);
+        let index = if edge > 0 { edge } else { self.fleet.chance.between(1, 60) };
+        let wait_index = self.fleet.chance.per_mille(300).then_some(index);
+        let stream = self.fleet.chance.per_mille(500);
         Watch { path: Path::clean(path.as_bytes()), recursive, stream, wait_index }
     }
 
     /// Which start of a watcher's member runs, and at which v2 index.
     fn watched_member(&mut self, guest: usize) -> Option<(u64, u64)> {
         let seat = self.watcher(guest).line.as_ref()?.seat;
-        let member = &self.members[seat];
+        let member = &self.fleet.machines[seat];
         Some((member.incarnation, member.replica()?.state().v2().index()))
     }
 
@@ -148,7 +148,7 @@ impl HostWorld {
                     Watch { wait_index: line.record.next_index(), ..line.record.watch.clone() };
                 let heard = std::mem::replace(&mut line.record, Record::of(next));
                 self.watched.push(heard);
-                if self.troubled {
+                if self.fleet.troubled {
                     self.watch(guest);
                 }
             }
@@ -159,7 +159,7 @@ impl HostWorld {
 
     /// One line of a watch's body.
     fn on_event_line(&mut self, guest: usize, text: &[u8]) -> Verdict {
-        let (now, told_at) = (self.now, self.watched_member(guest));
+        let (now, told_at) = (self.fleet.now, self.watched_member(guest));
         let Some(line) = &mut self.watcher(guest).line else { return Ok(()) };
         let value = v2::parse(text)?;
         if line.status != 200 {
@@ -183,7 +183,7 @@ impl HostWorld {
         let index = event.node.modified_index;
         let key = String::from_utf8_lossy(event.node.path.as_bytes()).into_owned();
         line.record.heard.push(event);
-        self.trace.record(now, &Traffic::Heard { client: guest, index, key: &key });
+        self.fleet.trace.record(now, &Traffic::Heard { client: guest, index, key: &key });
         Ok(())
     }
 
@@ -192,7 +192,7 @@ impl HostWorld {
         let Some(line) = self.watcher(guest).line.take() else { return };
         match leaves {
             true => drop(self.disconnect(line.ear.wire)),
-            false => self.wires.close(line.ear.wire, 0),
+            false => self.fleet.wires.close(line.ear.wire, 0),
         }
         let wait_index = line.record.next_index();
         self.watcher(guest).resume = Some(Watch { wait_index, ..line.record.watch.clone() });

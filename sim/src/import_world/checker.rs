@@ -9,7 +9,8 @@ use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::store::v3::Pair;
 use quorra_core::store::v3::auth::{Auth, Permission};
 
-use super::clients::{LOCK, Promise, Response, TTL_MAX};
+use super::clients::{LOCK, TTL_MAX};
+use super::response::{Promise, Response};
 use super::{Deployment, ORIGINAL, SECOND};
 use crate::check::{Rule, Verdict};
 

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use madsim::time::sleep;
 use quorra_net::proto::*;
 
+use super::response::{Promise, Response};
 use super::rpc::{Channel, Dialer, Report};
-use super::{CONSOLE, Deployment, ImportWorld, SECOND};
+use super::{CONSOLE, ImportWorld, SECOND};
 use crate::chance::Chance;
 use crate::tasks::{self, Node};
 
@@ -15,49 +16,16 @@ pub(super) const LOCK: Bytes = Bytes::from_static(b"lock");
 /// The longest TTL that a client asks for, in seconds.
 pub(super) const TTL_MAX: u64 = 5;
 
-/// What a client was told, and by which cluster.
-#[derive(Debug)]
-pub(super) enum Response {
-    Written {
-        by: Deployment,
-        revision: i64,
-        key: Bytes,
-    },
-    /// A linearizable read, and when it was sent.
-    Read {
-        by: Deployment,
-        revision: i64,
-        sent: u64,
-    },
-    Holds(Promise),
-    /// The holder of this lease has stopped using the lock.
-    Released(i64),
-    /// A cluster has accepted `import abort`.
-    Aborted(Deployment),
-    /// The operator is about to disarm the alarm with this member ID.
-    Disarming(u64),
-}
-
-/// A cluster has confirmed a lock's lease.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Promise {
-    pub(super) by: Deployment,
-    pub(super) lease: i64,
-    /// The cluster at which the lock was acquired, and the revision.
-    pub(super) acquired: (Deployment, i64),
-    pub(super) until: u64,
-}
-
 impl ImportWorld {
     /// Returns the node that they run on.
     pub(super) fn start_clients(&mut self) -> Node {
-        let mut node = self.servers.scheduler.node();
-        for number in 0..2 * self.swarm.clients {
-            let (dialer, machines) = (self.servers.calls.dialer(CONSOLE), self.machines());
+        let mut node = self.scheduler.node();
+        for number in 0..2 * self.fleet.swarm.clients {
+            let (dialer, machines) = (self.calls.dialer(CONSOLE), self.machines());
             let mut client = Client {
                 dialer,
                 machines,
-                pause_max: self.swarm.think_max,
+                pause_max: self.fleet.swarm.think_max,
                 chance: self.chance.fork(),
             };
             node.spawn(move || async move {

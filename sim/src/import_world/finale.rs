@@ -11,6 +11,7 @@ use super::clients::TTL_MAX;
 use super::operator::{Act, PATIENCE, SOURCE_ID, command, compact, disarm};
 use super::{COPY, ImportWorld, MACHINES, RIVAL, SECOND, SOURCE};
 use crate::check::{Rule, Verdict, Violation};
+use crate::fleet::waiting::Waiting;
 use crate::tasks::Node;
 
 /// What answers at the source's addresses afterwards.
@@ -29,9 +30,7 @@ impl ImportWorld {
 
     /// Waits until no fault has an effect any more, and then for this long.
     async fn wait_calm(&mut self, time: u64) -> Verdict {
-        let is_calm = |it: &Self| {
-            it.servers.now >= it.servers.calm_from() && !it.servers.calls.has_late_requests()
-        };
+        let is_calm = |it: &Self| it.fleet.now >= it.calm_from() && !it.calls.has_late_requests();
         self.wait_until(PATIENCE, is_calm).await?;
         self.wait(time).await
     }
@@ -60,11 +59,11 @@ impl ImportWorld {
             self.act(Act::Abort)?;
         }
         if self.finish().await? == Phase::Aborted {
-            self.servers.trace.count("imports aborted");
+            self.fleet.trace.count("imports aborted");
             self.wait(BOUND + SECOND).await?;
             return self.check_not_ready().await;
         }
-        self.servers.trace.count("imports finished");
+        self.fleet.trace.count("imports finished");
         if self.chance.per_mille(500) {
             self.act(Act::Disarm)?;
         }
@@ -76,12 +75,13 @@ impl ImportWorld {
         self.note("the clients stop");
         clients.restart();
         let are_gone = self.wait_until(PATIENCE, |it| it.copy_view().leases == 0).await?;
-        Rule::LeaseEnds.require(are_gone, || "imported leases do not expire".into())
+        Rule::LeaseEnds.require(are_gone, || "imported leases do not expire".into())?;
+        self.await_backup(COPY).await
     }
 
     /// Repeats `import finish` until the import is over, and returns its last phase.
     async fn finish(&mut self) -> Result<Phase, Violation> {
-        let end = self.servers.now + PATIENCE;
+        let end = self.fleet.now + PATIENCE;
         loop {
             let view = self.copy_view();
             if let Some(phase @ (Phase::Finished | Phase::Aborted)) = view.phase {
@@ -93,7 +93,7 @@ impl ImportWorld {
                 self.perform(async |it| disarm(&it, SOURCE).await).await?;
             }
             let status = self.command("finish").await?;
-            Rule::Completes.require(self.servers.now < end, || {
+            Rule::Completes.require(self.fleet.now < end, || {
                 format!("the import does not finish: {status:?}")
             })?;
             self.wait(SECOND).await?;
@@ -129,7 +129,7 @@ impl ImportWorld {
             })?;
         self.note("the operator stops the source, and ends the watch");
         self.checker.is_source_gone = true;
-        self.servers.remove(self.source.clone());
+        self.remove(self.source.clone());
         self.command("end-watch").await?;
         if self.chance.per_mille(500) {
             self.act(Act::RestartCopy)?;
@@ -152,14 +152,14 @@ impl ImportWorld {
         let replacement =
             self.chance.pick(&[Wiped, Wiped, Restored, Restored, OtherCluster, TheCopy]);
         self.note(&format!("the source is replaced: {replacement:?}"));
-        self.servers.trace.count("import sources replaced");
+        self.fleet.trace.count("import sources replaced");
         self.checker.is_source_gone = true;
-        self.servers.remove(self.source.clone());
+        self.remove(self.source.clone());
         match replacement {
             Wiped => self.deploy_source(SOURCE_ID, None)?,
             Restored => self.deploy_source(SOURCE_ID, Some(&backup))?,
             OtherCluster => self.deploy_source(ClusterId(SOURCE_ID.0 + 1), None)?,
-            TheCopy => self.servers.calls.is_redirected = true,
+            TheCopy => self.calls.is_redirected = true,
         }
         if matches!(replacement, Wiped | Restored) && self.chance.per_mille(600) {
             let has_keys = !self.copy_view().keys.is_empty();

@@ -11,13 +11,15 @@ use quorra_net::proto::admin::{ImportRequest, ImportResponse};
 use quorra_net::proto::*;
 
 use super::checker::{BOUND, View};
-use super::clients::Response;
 use super::importer::Flags;
+use super::response::Response;
 use super::rpc::{Channel, Dialer, ROOT, Report, decode};
 use super::{COPY, ImportWorld, MACHINES, RIVAL, SECOND, SOURCE};
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict, Violation};
 use crate::disk::Crash;
+use crate::fleet::waiting::Waiting;
+use crate::world::World;
 
 pub(super) const SOURCE_ID: ClusterId = ClusterId(0xe7cd);
 const COPY_ID: ClusterId = ClusterId(0xc0b1);
@@ -49,7 +51,7 @@ pub(super) enum Act {
 
 impl ImportWorld {
     pub(super) fn copy_view(&self) -> &View {
-        &self.checker.views[&self.servers.deployment(COPY).expect("it is deployed")]
+        &self.checker.views[&self.deployment(COPY).expect("it is deployed")]
     }
 
     fn flags(&self) -> Flags {
@@ -61,7 +63,7 @@ impl ImportWorld {
     }
 
     pub(super) fn deploy_source(&mut self, id: ClusterId, snapshot: Option<&Bytes>) -> Verdict {
-        let deployment = self.servers.deploy(self.source.clone(), id, None, snapshot)?;
+        let deployment = self.deploy(self.source.clone(), id, None, snapshot)?;
         self.checker.views.entry(deployment).or_default();
         Ok(())
     }
@@ -69,14 +71,16 @@ impl ImportWorld {
     fn deploy_import(&mut self, places: Range<usize>, flags: Flags) -> Verdict {
         self.remove_import(places.clone());
         let id = if self.shares_cluster_id { SOURCE_ID } else { COPY_ID };
-        let deployment = self.servers.deploy(places, id, Some(flags), None)?;
+        let deployment = self.deploy(places, id, Some(flags), None)?;
         self.checker.views.entry(deployment).or_default();
         Ok(())
     }
 
     pub(super) fn remove_import(&mut self, places: Range<usize>) {
-        self.checker.views.retain(|it, _| Some(*it) != self.servers.deployment(places.start));
-        self.servers.remove(places);
+        if let Some(deployment) = self.deployment(places.start) {
+            self.checker.views.remove(&deployment);
+        }
+        self.remove(places);
     }
 
     /// Starts the source, with one key and the user `root`.
@@ -112,8 +116,8 @@ impl ImportWorld {
         what: &str,
         task: impl AsyncFnOnce(Dialer) -> Option<T> + Copy + Send + 'static,
     ) -> Result<T, Violation> {
-        let end = self.servers.now + PATIENCE;
-        while self.servers.now < end {
+        let end = self.fleet.now + PATIENCE;
+        while self.fleet.now < end {
             match self.perform(task).await? {
                 Some(result) => return Ok(result),
                 None => self.wait(SECOND / 4).await?,
@@ -166,12 +170,12 @@ impl ImportWorld {
     /// For some time one member lacks the flags, while another is unreachable and so delays the import.
     async fn forget_flags(&mut self) -> Verdict {
         self.note(&format!("m{COPY} starts without the import's flags"));
-        self.servers.set_flags(COPY, None);
+        self.set_flags(COPY, None);
         let (time, late) = (self.chance.between(2, 8) * SECOND, self.copy.end - 1);
-        self.servers.cut(time, |network| network.separate(&[late], &Vec::from_iter(COPY..late)));
-        self.servers.trouble(time + 2 * SECOND);
+        self.cut(time, |network| network.separate(&[late], &Vec::from_iter(COPY..late)));
+        self.trouble(time + 2 * SECOND);
         self.wait(time + 2 * SECOND).await?;
-        self.servers.set_flags(COPY, Some(self.flags()));
+        self.set_flags(COPY, Some(self.flags()));
         Ok(())
     }
 
@@ -179,7 +183,7 @@ impl ImportWorld {
         self.await_phase(Phase::Following).await?;
         self.note("auth is enabled on the source, and the import has no password");
         self.repeat("auth enable", async |it| switch_auth(&it.open(SOURCE), true).await).await?;
-        self.servers.trouble(BOUND);
+        self.trouble(BOUND);
         self.wait(BOUND).await?;
         let is_open = self.perform(async |dialer| {
             let mut copy = dialer.open(COPY);
@@ -189,7 +193,7 @@ impl ImportWorld {
             copy.ask::<()>("KV/Range", request).await.is_some() || copy.snapshot().await.is_ok()
         });
         Rule::SameAccess.require(!is_open.await?, || "anybody can read the copy".into())?;
-        self.copy.clone().for_each(|at| self.servers.set_flags(at, Some(self.flags())));
+        self.copy.clone().for_each(|at| self.set_flags(at, Some(self.flags())));
         Ok(())
     }
 
@@ -210,8 +214,8 @@ impl ImportWorld {
         acts.retain(|_| self.chance.per_mille(500));
         acts.push(ChangeUser);
         let aborts = self.chance.pick(&[0, 0, 700]);
-        let end = self.servers.now + nanos(self.swarm.trouble);
-        while self.servers.now < end {
+        let end = self.fleet.now + nanos(self.fleet.swarm.trouble);
+        while self.fleet.now < end {
             let phase = self.copy_view().phase;
             let act = match phase {
                 Some(Phase::Aborted) if self.chance.per_mille(500) => Redeploy,
@@ -238,11 +242,11 @@ impl ImportWorld {
             self.wait_until(SECOND, |it| !it.checker.source().alarms.is_empty()).await?;
         }
         if self.chance.per_mille(600) {
-            let turns = self.servers.driver_turns + self.chance.pick(&[1, 1, 2]);
-            return self.wait_until(SECOND, |it| it.servers.driver_turns >= turns).await.map(drop);
+            let turns = self.driver_turns + self.chance.pick(&[1, 1, 2]);
+            return self.wait_until(SECOND, |it| it.driver_turns >= turns).await.map(drop);
         }
-        let count = self.servers.calls.importer_requests + self.chance.between(0, 10);
-        self.wait_until(SECOND, |it| it.servers.calls.importer_requests >= count).await.map(drop)
+        let count = self.calls.importer_requests + self.chance.between(0, 10);
+        self.wait_until(SECOND, |it| it.calls.importer_requests >= count).await.map(drop)
     }
 
     /// Begins it, and does not wait for the result.
@@ -265,15 +269,15 @@ impl ImportWorld {
             }
             Act::Compact => drop(self.spawn(async move |it| compact(&it.open(source)).await)),
             Act::Redeploy => self.deploy_import(self.copy.clone(), self.flags())?,
-            Act::Rival if self.servers.deployment(RIVAL).is_none() => {
+            Act::Rival if self.deployment(RIVAL).is_none() => {
                 self.deploy_import(RIVAL..MACHINES, self.flags())?;
             }
             Act::Rival => drop(self.spawn(async |it| command(&it, RIVAL, "finish").await)),
             Act::RestartCopy => {
-                self.copy.clone().for_each(|at| self.servers.kill(at, Crash::Process));
+                self.copy.clone().for_each(|at| self.fleet.crash(at, Crash::Process));
             }
             Act::RestartSource => {
-                self.source.clone().for_each(|at| self.servers.kill(at, Crash::Process));
+                self.source.clone().for_each(|at| self.fleet.crash(at, Crash::Process));
             }
             Act::Separate => {
                 let time = self.chance.between(SECOND, 10 * SECOND);
@@ -285,7 +289,7 @@ impl ImportWorld {
 
     pub(super) fn separate(&mut self, time: u64) {
         let (imports, source) = (Vec::from_iter(COPY..MACHINES), Vec::from_iter(SOURCE..COPY));
-        self.servers.cut(time, |network| network.separate(&imports, &source));
+        self.cut(time, |network| network.separate(&imports, &source));
     }
 }
 

@@ -22,17 +22,17 @@ use quorra_net::proto::{
     SnapshotResponse,
 };
 
-use super::clients::Response;
+use super::response::Response;
 use super::{CONSOLE, COPY, Deployment, SECOND, lock};
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation};
 use crate::coverage::Coverage;
-use crate::host_world::habits::Habits;
-use crate::host_world::protocol::{Exchanged, Talk};
-use crate::host_world::talk::{
+use crate::http::habits::Habits;
+use crate::http::protocol::{Exchanged, Talk};
+use crate::http::talk::{
     Call, Fields, Heard, PREFIX_BYTES, Token, field, take_message, with_prefix,
 };
-use crate::host_world::wires::{Owner, WireId, Wires};
+use crate::wires::{Owner, WireId, Wires};
 
 /// The name and the password of the user that everybody logs in as.
 pub(super) const ROOT: &str = "root";
@@ -302,6 +302,7 @@ pub(super) struct Calls {
     pub(super) importer_requests: u64,
     /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
     pub(super) is_redirected: bool,
+    pub(super) coverage: Coverage,
     mail: Mail,
     open: BTreeMap<WireId, Connection>,
     late: Vec<(u64, Request)>,
@@ -317,6 +318,7 @@ impl Calls {
             delayed_at: 0,
             importer_requests: 0,
             is_redirected: false,
+            coverage: Coverage::default(),
             mail,
             open,
             late,
@@ -389,7 +391,7 @@ impl Calls {
     /// Writes and reads what a connection has.
     pub(super) fn exchange(&mut self, wire: WireId, wires: &mut Wires) -> Verdict {
         while let Some(connection) = self.open.get_mut(&wire) {
-            match connection.talk.exchange(wire, wires, &mut Coverage::default())? {
+            match connection.talk.exchange(wire, wires, &mut self.coverage)? {
                 Exchanged::Heard(parts) => {
                     for part in parts {
                         connection.hear(part);

@@ -7,13 +7,13 @@ use prost::Message;
 use quorra_core::identity::MemberId;
 use quorra_net::proto::{PutRequest, PutResponse, RangeRequest, RangeResponse, SnapshotResponse};
 
-use super::commands::Intent;
+use super::intent::Intent;
 use super::ledger::{WriteId, key_of};
 use super::link::Link;
-use super::machine::client_url;
 use super::{CLIENTS, MACHINES, OperatorWorld, Report};
 use crate::chance::Chance;
 use crate::check::Verdict;
+use crate::fleet::machine::client_url;
 use crate::tasks;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,9 +32,9 @@ impl OperatorWorld {
     pub(super) fn start_clients(&mut self) {
         let mut node = self.scheduler.node();
         // One more only reads, so that it is not held up where writes time out.
-        for client in 0..=self.swarm.clients.max(1) {
-            let link = self.calls.link(CLIENTS, Intent::Nothing);
-            let (chance, pause_max) = (self.chance.fork(), self.swarm.think_max);
+        for client in 0..=self.fleet.swarm.clients.max(1) {
+            let link = self.mailbox.link(CLIENTS, Intent::Nothing);
+            let (chance, pause_max) = (self.fleet.chance.fork(), self.fleet.swarm.think_max);
             node.spawn(move || call_forever(link, client > 0, pause_max, chance));
         }
     }

@@ -6,71 +6,29 @@ use prost::Message;
 use quorra_core::identity::MemberId;
 use quorra_net::proto::{MemberPromoteRequest, MemberRemoveRequest};
 
+use super::intent::{Command, Intent, Naming};
 use super::link::Request;
-use super::machine::client_url;
-use super::{CONSOLE, Event, MILLISECOND, OperatorWorld, Report, procedures};
+use super::{CONSOLE, MILLISECOND, OperatorWorld, Report, procedures};
 use crate::check::{Rule, Verdict};
-use crate::host_world::talk::PREFIX_BYTES;
+use crate::fleet::machine::client_url;
+use crate::http::talk::PREFIX_BYTES;
 use crate::story::Kind;
 use crate::tasks::Node;
 
-/// A run of `quorractl`.
-#[derive(Clone, Debug)]
-pub(super) enum Command {
-    /// `member add`
-    Add { at: usize, is_learner: bool },
-    /// `member replace`. `gives_url` is whether `--peer-urls` names the machine `to`.
-    Replace { name: String, to: usize, gives_url: bool },
-    /// `member replace` with a name that no member has.
-    Typo(String),
-    /// `member retire`, with names and machines.
-    Retire(Naming, Vec<(String, usize)>),
-    /// `upgrade finalize`
-    Finalize,
-}
-
-/// How `member retire` is told about machines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Naming {
-    /// Those that leave, by name.
-    Names,
-    /// Those that leave, as `NAME=PEER_URL`.
-    Pairs,
-    /// Those that stay.
-    Keep,
-}
-
-impl Naming {
-    /// Whether the member on this machine must leave.
-    fn retires(self, machines: &[(String, usize)], machine: usize) -> bool {
-        machines.iter().any(|(_, at)| *at == machine) != (self == Self::Keep)
-    }
-}
-
-/// What a task is meant to do.
-#[derive(Debug)]
-pub(super) enum Intent {
-    /// It removes and promotes no member.
-    Nothing,
-    /// It replaces the former member of this machine.
-    Rejoin(usize),
-    Command(Command),
-}
-
-pub(super) struct Run {
-    command: Command,
+pub(crate) struct Run {
+    pub(super) command: Command,
     node: Node,
     /// The members that it must remove.
     leaving: Vec<MemberId>,
     /// The members that had been removed when it began.
     removed_before: BTreeSet<MemberId>,
     /// None while it runs.
-    pub(super) result: Option<Result<(), String>>,
+    pub(crate) result: Option<Result<(), String>>,
 }
 
 impl OperatorWorld {
     /// Starts a command, and returns its number.
-    pub(super) fn start_command(&mut self, command: Command) -> usize {
+    pub(crate) fn start_command(&mut self, command: Command) -> usize {
         let is_taken = |name: &str| self.ledger.current_members().any(|(_, it)| it.name == name);
         let leaving = self.ledger.current_members().filter(|(_, member)| match &command {
             Command::Replace { name, to, gives_url: true } => {
@@ -96,27 +54,28 @@ impl OperatorWorld {
 
     /// Starts a command as a careless operator does: perhaps twice at once, perhaps to be interrupted.
     pub(super) fn start_carelessly(&mut self, command: &Command) -> usize {
-        if self.chance.per_mille(250) {
+        if self.fleet.chance.per_mille(250) {
             self.start_command(command.clone());
         }
         let run = self.start_command(command.clone());
-        for _ in 0..self.chance.pick(&[0, 0, 1, 3]) {
-            let within = self.chance.pick(&[100, 500, 3_000]) * MILLISECOND;
-            self.queue.push(self.now + self.chance.between(0, within), Event::Interrupt(run));
+        for _ in 0..self.fleet.chance.pick(&[0, 0, 1, 3]) {
+            let within = self.fleet.chance.pick(&[100, 500, 3_000]) * MILLISECOND;
+            let time = self.fleet.now + self.fleet.chance.between(0, within);
+            self.fleet.set_timer(time, run, 0);
         }
         run
     }
 
     fn spawn_command(&mut self, run: usize) {
         let mut machines = self.member_machines();
-        self.chance.shuffle(&mut machines);
-        if self.is_troubled && self.chance.per_mille(200) {
+        self.fleet.chance.shuffle(&mut machines);
+        if self.fleet.troubled && self.fleet.chance.per_mille(200) {
             machines.truncate(1);
         }
         let command = self.runs[run].command.clone();
         self.note(Kind::Phase, format!("command {run} starts at {machines:?}: {command:?}"));
         let endpoints: Vec<String> = machines.into_iter().map(client_url).collect();
-        let link = self.calls.link(CONSOLE, Intent::Command(command.clone()));
+        let link = self.mailbox.link(CONSOLE, Intent::Command(command.clone()));
         self.runs[run].node.spawn(move || async move {
             let result = procedures::run(&link, endpoints, &command).await;
             link.report(Report::Exited(run, result));
@@ -128,10 +87,10 @@ impl OperatorWorld {
         if self.runs[run].result.is_some() {
             return;
         }
-        self.trace.count("commands interrupted");
+        self.fleet.trace.count("commands interrupted");
         self.note(Kind::Phase, format!("command {run} is killed"));
         self.runs[run].node.restart();
-        if self.is_troubled && self.chance.per_mille(700) {
+        if self.fleet.troubled && self.fleet.chance.per_mille(700) {
             self.spawn_command(run);
         } else {
             self.runs[run].result = Some(Err("killed".into()));
@@ -141,11 +100,20 @@ impl OperatorWorld {
     pub(super) fn on_exit(&mut self, run: usize, result: Result<(), String>) -> Verdict {
         self.note(Kind::Phase, format!("command {run} exits: {result:?}"));
         let has_succeeded = result.is_ok();
-        self.trace.count(if has_succeeded { "commands completed" } else { "commands failed" });
+        self.fleet.trace.count(if has_succeeded {
+            "commands completed"
+        } else {
+            "commands failed"
+        });
         self.runs[run].result = Some(result);
-        if !has_succeeded || self.ledger.has_split {
+        if !has_succeeded {
             return Ok(());
         }
+        if self.ledger.has_split {
+            Rule::WholeJob.excuse();
+            return Ok(());
+        }
+        Rule::WholeJob.judge();
         let Run { command, leaving, removed_before, .. } = &self.runs[run];
         let left = leaving.iter().find(|id| !self.ledger.is_removed(**id));
         let undone = match (left.and_then(|id| self.ledger.member(*id)), command) {
@@ -191,7 +159,7 @@ impl OperatorWorld {
             Intent::Command(_) | Intent::Nothing => false,
         };
         let text = format!("{intent:?} wants to {verb} m{machine}");
-        self.trace.record(self.now, &text.as_str());
+        self.fleet.trace.record(self.fleet.now, &text.as_str());
         Rule::MeantMember.require(is_meant, || text)
     }
 }

@@ -2,12 +2,15 @@
 
 use quorra_core::format::Level;
 
-use super::commands::{Command, Naming};
-use super::machine::{Listing, address_of};
-use super::splits::HistoryFlags;
+use super::intent::{Command, Naming};
+use super::settings::{HistoryFlags, Listing};
 use super::{CLONE, MACHINES, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict, Violation};
+use crate::fleet::doctor;
+use crate::fleet::machine::address_of;
+use crate::fleet::waiting::Waiting;
 use crate::story::Kind;
+use crate::world::{World, processes};
 
 /// The time for one procedure, including restarts by the supervisor.
 const PATIENCE: u64 = 90 * SECOND;
@@ -25,29 +28,31 @@ struct Listed {
 
 impl OperatorWorld {
     pub(super) async fn finish(&mut self) -> Verdict {
-        self.note(Kind::Phase, "the faults end".into());
-        self.is_troubled = false;
-        self.wires.network.calm();
-        (0..MACHINES).for_each(|at| self.wires.power(at, true));
-        self.wires.probe_all();
+        self.fleet.end_faults();
+        (0..MACHINES).for_each(|at| self.fleet.wires.power(at, true));
+        self.fleet.wires.probe_all();
         (0..self.runs.len()).for_each(|run| self.interrupt(run));
-        self.machines.iter_mut().for_each(|it| it.history_flags = HistoryFlags::default());
+        self.services.iter_mut().for_each(|it| it.history_flags = HistoryFlags::default());
         // Every directory gets the chance to meet every other one.
         for at in 0..MACHINES {
-            if self.machines[at].id.is_some() {
+            if self.services[at].id.is_some() {
                 self.enable(at, SECOND);
             }
         }
         self.wait(4 * SECOND).await?;
+        if let running @ [_, ..] = &self.fleet.running()[..] {
+            let at = self.fleet.chance.pick(running);
+            doctor::check_verdict(self, at).await?;
+        }
         for at in 0..MACHINES {
-            if self.machines[at].replica().is_none() {
+            if self.fleet.machines[at].replica().is_none() {
                 self.disable(at);
             }
         }
         // Requests of the processes that were just stopped can still arrive.
         self.wait(SECOND).await?;
         for at in 0..MACHINES {
-            if self.machines[at].id.is_some() {
+            if self.services[at].id.is_some() {
                 self.enable(at, 0);
             }
         }
@@ -62,7 +67,7 @@ impl OperatorWorld {
     }
 
     async fn serves_writes(&mut self, limit: u64) -> Result<bool, Violation> {
-        let began = Some(self.now);
+        let began = Some(self.fleet.now);
         self.wait_until(limit, |world| {
             world.ledger.newest_acknowledged() > began && world.leader().is_some()
         })
@@ -77,7 +82,7 @@ impl OperatorWorld {
     fn has_quorum(&self) -> bool {
         let voters = self.ledger.current_members().filter(|(_, member)| member.is_voter);
         let (intact, lost): (Vec<_>, Vec<_>) =
-            voters.partition(|(id, member)| self.machines[member.machine].id == Some(*id));
+            voters.partition(|(id, member)| self.services[member.machine].id == Some(*id));
         intact.len() > lost.len()
     }
 
@@ -87,14 +92,14 @@ impl OperatorWorld {
         (0..MACHINES).for_each(|at| self.disable(at));
         (0..MACHINES).for_each(|at| _ = self.install(at, Level::CURRENT));
         let has_own_address = |at: &usize| {
-            let member = self.machines[*at].id.and_then(|id| self.ledger.member(id));
+            let member = self.services[*at].id.and_then(|id| self.ledger.member(id));
             member.is_some_and(|member| member.machine == *at) && self.ledger.writes_held(*at) > 0
         };
         let mut candidates: Vec<usize> = (0..CLONE).filter(has_own_address).collect();
         candidates.sort_by_key(|at| self.ledger.writes_held(*at));
         for best in candidates.into_iter().rev() {
             self.force(best)?;
-            if self.machines[best].replica().is_some() {
+            if self.fleet.machines[best].replica().is_some() {
                 return (0..MACHINES).filter(|at| *at != best).try_for_each(|at| self.wipe(at));
             }
         }
@@ -102,7 +107,7 @@ impl OperatorWorld {
         self.deployment.switches_to_existing = false;
         self.ledger.has_split = true;
         for at in self.wanted.clone() {
-            self.machines[at].listing = Listing::Wanted;
+            self.services[at].listing = Listing::Wanted;
             self.enable(at, 0);
         }
         self.wait_until(PATIENCE, |world| world.wanted.iter().all(|at| world.votes(*at))).await?;
@@ -114,15 +119,16 @@ impl OperatorWorld {
             self.leader().into_iter().flat_map(|(_, it)| it.membership().members.values());
         let listed = members.filter_map(|member| {
             let (at, _) = address_of(&member.peer_urls[0])?;
-            let is_running = self.machines[at].replica().is_some_and(|it| it.id() == member.id);
+            let is_running =
+                self.fleet.machines[at].replica().is_some_and(|it| it.id() == member.id);
             Some(Listed { at, is_learner: member.is_learner, is_running })
         });
         listed.collect()
     }
 
     /// Whether the machine runs a voter that knows so itself.
-    pub(super) fn votes(&self, at: usize) -> bool {
-        let own = self.machines[at].replica().and_then(|replica| replica.member());
+    pub(crate) fn votes(&self, at: usize) -> bool {
+        let own = self.fleet.machines[at].replica().and_then(|replica| replica.member());
         own.is_some_and(|own| !own.is_learner && !own.name.is_empty())
             && self.listed().iter().any(|it| it.at == at && it.is_running && !it.is_learner)
     }
@@ -174,13 +180,13 @@ impl OperatorWorld {
             // `member replace` leaves a member alone until its cluster has noticed that it is down.
             self.wait(3 * SECOND).await?;
         }
-        self.machines[at].listing = Listing::Members;
+        self.services[at].listing = Listing::Members;
         self.enable(at, SECOND);
         if !self.deployment.rejoins_wiped {
             if self.listed().iter().all(|it| it.at != at) {
                 self.complete(&Command::Add { at, is_learner: true }).await?;
             }
-            let name = self.machines[at].name.clone();
+            let name = self.fleet.machines[at].flags.name.clone();
             self.complete(&Command::Replace { name, to: at, gives_url: true }).await?;
         }
         let votes = self.wait_until(PATIENCE, |world| world.votes(at)).await?;
@@ -201,7 +207,7 @@ impl OperatorWorld {
 
     /// Every member catches up, and no directory has lost a write.
     async fn check_end(&mut self) -> Verdict {
-        let time = self.now;
+        let time = self.fleet.now;
         self.require_writes().await?;
         self.wait(2 * SECOND).await?;
         let count = self.wanted.iter().map(|at| self.ledger.writes_held(*at)).max().unwrap_or(0);
@@ -213,6 +219,12 @@ impl OperatorWorld {
             return Err(Rule::Recovers.broken(&format!("m{at} does not catch up")));
         }
         self.wanted.iter().try_for_each(|at| self.ledger.check_complete(*at, time))?;
+        let at = self.wanted[0];
+        if !self.ledger.has_split {
+            doctor::await_health(self, at).await?;
+        }
+        self.await_backup(at).await?;
+        processes::check_states(&mut self.fleet)?;
         (0..MACHINES).try_for_each(|at| self.check_directory(at))
     }
 }

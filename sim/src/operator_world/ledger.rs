@@ -14,12 +14,15 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::v3::Interval;
 
-use super::machine::address_of;
 use super::{MACHINES, SECOND};
 use crate::check::{Rule, Verdict, Violation};
+use crate::fleet::machine::address_of;
 
 /// Names a write: the time at which a client sent it, which is also its key.
 pub(super) type WriteId = u64;
+
+/// Set in the ID of a write of any other client. The rest is its position.
+const FOREIGN: WriteId = 1 << 63;
 
 pub(super) fn key_of(write: WriteId) -> Bytes {
     write.to_string().into()
@@ -36,8 +39,10 @@ fn writes_at(revision: i64) -> usize {
 
 fn write_in(state: &State, position: usize) -> Option<WriteId> {
     let all = Interval::From(Bytes::from_static(b"\0"));
-    let change = state.v3().changes(&all, position as i64 + 2, 0).next()?;
-    std::str::from_utf8(change.record.key()).ok()?.parse().ok()
+    let change =
+        state.v3().changes(&all, position as i64 + 2, 0).next().filter(|it| !it.is_removal);
+    let own = change.and_then(|it| std::str::from_utf8(it.record.key()).ok()?.parse().ok());
+    (position < writes_at(state.revision())).then_some(own.unwrap_or(FOREIGN | position as u64))
 }
 
 /// A write that some member has applied.
@@ -203,7 +208,6 @@ impl Ledger {
         state: &State,
         seen: &mut usize,
     ) -> Verdict {
-        self.note_members(state, *seen);
         // A member that loads a snapshot has no keys yet, and shows none to clients.
         if state.is_blocked() {
             return Ok(());
@@ -232,7 +236,7 @@ impl Ledger {
         lost.map_or(Ok(()), |position| Err(self.replaced(at, position)))
     }
 
-    fn note_members(&mut self, state: &State, joined_after: usize) {
+    pub(super) fn note_members(&mut self, state: &State, joined_after: usize) {
         let membership = state.membership();
         self.removed.extend(&membership.removed);
         // The marker of a forced start is no machine.
@@ -268,6 +272,9 @@ impl Ledger {
         let (position, follows) = (directory.writes.len(), directory.writes.last().copied());
         directory.writes.push(write);
         let since = *directory.since.get_or_insert(now);
+        if write >= FOREIGN {
+            return Ok(());
+        }
         let first = Applied { position, follows, oldest: None, newest: None };
         let applied = self.applied.entry(write).or_insert(first);
         Rule::OneHistory.require(applied.follows == follows, || {
@@ -322,9 +329,9 @@ impl Ledger {
     pub(super) fn check_complete(&self, at: usize, time: u64) -> Verdict {
         let writes = &self.directories[at].writes;
         let is_held = |write: &&WriteId| writes.get(self.applied[write].position) == Some(write);
-        match self.acknowledged.range(..time).find(|write| !self.has_split && !is_held(write)) {
-            Some(lost) => Err(Rule::KeptWrite.broken(&format!("m{at} lacks {}", describe(*lost)))),
-            None => Ok(()),
-        }
+        let lost = self.acknowledged.range(..time).find(|write| !is_held(write));
+        Rule::KeptWrite.require_unless(self.has_split, lost.is_none(), || {
+            format!("m{at} lacks {}", describe(*lost.unwrap_or(&0)))
+        })
     }
 }

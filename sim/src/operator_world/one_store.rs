@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use quorra_core::store::membership::Member;
 
-use super::machine::peer_url;
 use super::{MACHINES, OperatorWorld, SECOND, TICK};
 use crate::check::{Rule, Verdict};
+use crate::fleet::machine::peer_url;
 
 const GRACE: u64 = 5 * SECOND;
 /// A shorter contact may lie between two calls.
@@ -80,8 +80,8 @@ impl OperatorWorld {
             meeting.current += TICK;
             meeting.total += if meeting.current > REDIAL { TICK } else { 0 };
             if meeting.due.is_none() && meeting.total + REDIAL >= GRACE {
-                meeting.due = Some(self.now);
-                self.trace.count("splits judged");
+                meeting.due = Some(self.fleet.now);
+                self.fleet.trace.count("splits judged");
             }
         }
     }
@@ -94,9 +94,11 @@ impl OperatorWorld {
             if meeting.due.is_some_and(|due| due <= sent) && meeting.served.last() != Some(&at) {
                 meeting.served.push(at);
             }
-            Rule::OneStore.require(meeting.served.len() < 3, || {
-                format!("m{one} and m{other} have met, and go on serving different writes")
-            })?;
+            Rule::OneStore.require_unless(
+                meeting.due.is_none(),
+                meeting.served.len() < 3,
+                || format!("m{one} and m{other} have met, and go on serving different writes"),
+            )?;
         }
         Ok(())
     }
@@ -107,14 +109,18 @@ impl OperatorWorld {
             [Protected::All, Protected::Survivor(at)].contains(&self.protected)
                 && self.ledger.has_first_write(at)
         };
-        let is_wrong =
-            self.machines[at].record.has_yielded() && (is_protected() || !self.ledger.has_split);
+        let is_wrong = self.fleet.machines[at].record.has_yielded()
+            && (is_protected() || !self.ledger.has_split);
         Rule::RightSide.require(!is_wrong, || format!("m{at} yields, although it should serve"))
     }
 
     fn promise(&self, [one, other]: [usize; 2]) -> Promise {
-        let replica = |at: usize| self.machines[at].replica().filter(|it| it.has_joined());
-        let is_in_reach = self.wires.network.is_whole(one, other);
+        let replica = |at: usize| self.fleet.machines[at].replica().filter(|it| it.has_joined());
+        let is_in_reach = self.fleet.wires.network.is_whole(one, other)
+            && self.fleet.now >= self.delayed_until
+            && [one, other]
+                .iter()
+                .all(|at| !self.fleet.is_paused(*at) && !self.fleet.shared.is_stopping(*at));
         if !(is_in_reach
             && replica(one).zip(replica(other)).is_some()
             && self.ledger.are_split(one, other))
@@ -131,7 +137,9 @@ impl OperatorWorld {
             let is_alone = replica(loser).is_some_and(|it| it.membership().members.len() == 1);
             match (listed(loser, winner), listed(winner, loser)) {
                 (Some(_), _) => Promise::Lasting,
-                (_, Some(_)) if shares_key || self.swarm.knobs.has_peer_secret => Promise::Lasting,
+                (_, Some(_)) if shares_key || self.fleet.swarm.knobs.has_peer_secret => {
+                    Promise::Lasting
+                }
                 (_, Some(_)) if is_alone => Promise::WhileCalled,
                 _ => Promise::Nothing,
             }

@@ -1,14 +1,15 @@
 //! What the operator does while faults strike. The next action often begins before the last has ended.
 
 use bytes::Bytes;
-use quorra_net::arbitration::RecordStore;
 
-use super::commands::{Command, Naming};
-use super::machine::Listing;
+use super::intent::{Command, Naming};
 use super::one_store::Protected;
-use super::{CLONE, Event, MACHINES, MILLISECOND, OperatorWorld, SECOND, procedures};
+use super::settings::Listing;
+use super::{CLONE, MACHINES, MILLISECOND, OperatorWorld, SECOND, procedures};
 use crate::chance::nanos;
 use crate::check::Verdict;
+use crate::coverage::Activity;
+use crate::fleet::waiting::Waiting;
 use crate::restore;
 use crate::story::Kind;
 
@@ -50,11 +51,11 @@ const DRASTIC: [Action; 6] = [
 impl OperatorWorld {
     pub(super) async fn operate(&mut self) -> Verdict {
         let mut actions = ROUTINE.to_vec();
-        if self.chance.per_mille(550) {
+        if self.fleet.chance.per_mille(550) {
             actions.extend(DRASTIC.iter().chain(&DRASTIC));
         }
-        self.chance.shuffle(&mut actions);
-        actions.truncate(2 + self.chance.index(4));
+        self.fleet.chance.shuffle(&mut actions);
+        actions.truncate(2 + self.fleet.chance.index(4));
         if self.deployment.begins_with_previous_version {
             actions.extend([Action::ChangeVersion; 3]);
         }
@@ -62,19 +63,26 @@ impl OperatorWorld {
             actions.extend([Action::ResetFirst; 2]);
         }
         self.deploy().await?;
-        let end = self.now + nanos(self.swarm.trouble);
-        while self.now < end {
-            let action = self.chance.pick(&actions);
+        // Otherwise too few restores and upgrades would meet each fault.
+        let mut first =
+            self.deployment.begins_with_previous_version.then_some(Action::ChangeVersion);
+        if first.is_none() && self.fleet.chance.per_mille(250) {
+            self.wait_until(10 * SECOND, |world| world.snapshot.is_some()).await?;
+            first = Some(Action::Restore);
+        }
+        let end = self.fleet.now + nanos(self.fleet.swarm.trouble);
+        while self.fleet.now < end {
+            let action = first.take().unwrap_or_else(|| self.fleet.chance.pick(&actions));
             self.note(Kind::Phase, format!("operator: {action:?}, with {:?}", self.wanted));
             self.act(action).await?;
-            let longest = self.chance.pick(&[300 * MILLISECOND, 3 * SECOND, 8 * SECOND]);
+            let longest = self.fleet.chance.pick(&[300 * MILLISECOND, 3 * SECOND, 8 * SECOND]);
             self.pause(longest).await?;
         }
         Ok(())
     }
 
     async fn act(&mut self, action: Action) -> Verdict {
-        let victim = self.chance.pick(&self.wanted);
+        let victim = self.fleet.chance.pick(&self.wanted);
         match action {
             Action::WipeOne => self.wipe_one(victim).await,
             Action::WipeMajority => self.wipe_majority().await,
@@ -93,22 +101,22 @@ impl OperatorWorld {
     }
 
     pub(super) async fn pause(&mut self, longest: u64) -> Verdict {
-        let time = self.chance.between(0, longest);
+        let time = self.fleet.chance.between(0, longest);
         self.wait(time).await
     }
 
     /// Starts the initial members. A minority of them may stay down.
     async fn deploy(&mut self) -> Verdict {
         if self.deployment.grows_from_one {
-            self.machines[0].listing = Listing::Alone;
+            self.services[0].listing = Listing::Alone;
             self.enable(0, 0);
             return self.grow_from(0).await;
         }
         let count = self.wanted.len();
-        let may_wait = !self.deployment.requires_all_members && self.chance.per_mille(400);
-        let unstarted = if may_wait { self.chance.index(count / 2 + 1) } else { 0 };
+        let may_wait = !self.deployment.requires_all_members && self.fleet.chance.per_mille(400);
+        let unstarted = if may_wait { self.fleet.chance.index(count / 2 + 1) } else { 0 };
         (0..count - unstarted).for_each(|at| self.enable(at, SECOND));
-        if self.chance.per_mille(900) {
+        if self.fleet.chance.per_mille(900) {
             self.wait_until(15 * SECOND, |world| world.ledger.writes_held(0) > 2).await?;
         }
         self.pause(2 * SECOND).await
@@ -123,7 +131,7 @@ impl OperatorWorld {
     /// Takes a free machine into use under this name.
     fn provision(&mut self, at: usize, name: String, listing: Listing) -> Verdict {
         self.wipe(at)?;
-        (self.machines[at].name, self.machines[at].listing) = (name, listing);
+        (self.fleet.machines[at].flags.name, self.services[at].listing) = (name, listing);
         Ok(())
     }
 
@@ -137,39 +145,40 @@ impl OperatorWorld {
 
     async fn wipe_one(&mut self, at: usize) -> Verdict {
         self.wipe(at)?;
-        self.machines[at].listing = Listing::Wanted;
-        if self.deployment.rejoins_wiped && self.chance.per_mille(800) {
+        self.services[at].listing = Listing::Wanted;
+        if self.deployment.rejoins_wiped && self.fleet.chance.per_mille(800) {
             self.enable(at, 2 * SECOND);
             return Ok(());
         }
-        if self.chance.per_mille(800) {
-            self.machines[at].listing = Listing::Members;
+        if self.fleet.chance.per_mille(800) {
+            self.services[at].listing = Listing::Members;
         }
         self.pause(3 * SECOND).await?;
-        let (name, gives_url) = (self.machines[at].name.clone(), self.chance.per_mille(500));
+        let (name, gives_url) =
+            (self.fleet.machines[at].flags.name.clone(), self.fleet.chance.per_mille(500));
         self.in_any_order(&Command::Replace { name, to: at, gives_url }, at).await
     }
 
     /// A majority restarts empty, while the others run, are cut off or are down.
     async fn wipe_majority(&mut self) -> Verdict {
         let mut machines = self.wanted.clone();
-        self.chance.shuffle(&mut machines);
+        self.fleet.chance.shuffle(&mut machines);
         let (wiped, intact) = machines.split_at(machines.len() / 2 + 1);
-        match self.chance.index(4) {
+        match self.fleet.chance.index(4) {
             0 => {}
             1 => {
-                self.wires.network.separate(wiped, intact);
-                self.wires.network.separate(intact, wiped);
+                self.fleet.wires.network.separate(wiped, intact);
+                self.fleet.wires.network.separate(intact, wiped);
             }
             _ => intact.iter().for_each(|at| self.disable(*at)),
         }
         for at in wiped {
             self.wipe(*at)?;
-            self.machines[*at].listing = Listing::Wanted;
+            self.services[*at].listing = Listing::Wanted;
             self.enable(*at, SECOND);
         }
         self.pause(15 * SECOND).await?;
-        self.queue.push(self.now, Event::Heal);
+        self.fleet.wires.network.heal();
         intact.iter().for_each(|at| self.enable(*at, SECOND));
         Ok(())
     }
@@ -177,10 +186,10 @@ impl OperatorWorld {
     /// Replaces a member, running or not, by one on another machine.
     async fn move_member(&mut self, from: usize) -> Verdict {
         let Some(&to) = self.free_machines().last() else { return Ok(()) };
-        let name = self.machines[from].name.clone();
+        let name = self.fleet.machines[from].flags.name.clone();
         self.provision(to, name.clone(), Listing::Members)?;
         self.wanted.iter_mut().filter(|at| **at == from).for_each(|at| *at = to);
-        if self.chance.per_mille(300) {
+        if self.fleet.chance.per_mille(300) {
             self.disable(from);
         }
         self.in_any_order(&Command::Replace { name, to, gives_url: true }, to).await
@@ -198,12 +207,16 @@ impl OperatorWorld {
     /// Starts an empty machine with a member's flags and its own address, often while that restarts.
     async fn start_namesake(&mut self, original: usize) -> Verdict {
         let mut listed = self.named(&self.wanted);
-        if self.chance.per_mille(300) {
+        if self.fleet.chance.per_mille(300) {
             listed.iter_mut().filter(|(_, at)| *at == original).for_each(|(_, at)| *at = CLONE);
         }
-        self.provision(CLONE, self.machines[original].name.clone(), Listing::Copied(listed))?;
+        self.provision(
+            CLONE,
+            self.fleet.machines[original].flags.name.clone(),
+            Listing::Copied(listed),
+        )?;
         self.enable(CLONE, SECOND);
-        if self.chance.per_mille(800) {
+        if self.fleet.chance.per_mille(800) {
             self.disable(original);
         }
         self.pause(10 * SECOND).await?;
@@ -213,13 +226,11 @@ impl OperatorWorld {
 
     /// Starts a copy of a member's disk at another address, sooner or later.
     async fn copy_disk(&mut self, original: usize) -> Verdict {
-        let Some(id) = self.machines[original].id else { return Ok(()) };
+        let Some(id) = self.services[original].id else { return Ok(()) };
         let listing = Listing::Copied(self.named(&self.wanted));
-        self.provision(CLONE, self.machines[original].name.clone(), listing)?;
-        self.machines[CLONE].disk = self.machines[original].disk.platter();
-        self.machines[CLONE].id = Some(id);
-        let record = self.machines[original].record.read();
-        self.machines[CLONE].record.store(&record);
+        self.provision(CLONE, self.fleet.machines[original].flags.name.clone(), listing)?;
+        self.fleet.copy_disk(original, CLONE);
+        self.services[CLONE].id = Some(id);
         self.ledger.copied(original, CLONE);
         self.pause(3 * SECOND).await?;
         self.enable(CLONE, 0);
@@ -231,21 +242,21 @@ impl OperatorWorld {
     /// Adds two machines, which may stay pending. The others may restart meanwhile, as pods do.
     async fn scale_up(&mut self) -> Verdict {
         let (old, free) = (self.wanted.clone(), self.free_machines());
-        let restarts = self.chance.per_mille(400);
+        let restarts = self.fleet.chance.per_mille(400);
         let new = free.into_iter().take(2.min(5 - old.len())).collect::<Vec<_>>();
         self.wanted.extend(&new);
         if restarts {
             old.iter().for_each(|at| self.disable(*at));
         }
         for at in new {
-            let adds_itself = self.deployment.rejoins_wiped && self.chance.per_mille(700);
+            let adds_itself = self.deployment.rejoins_wiped && self.fleet.chance.per_mille(700);
             let listing = if adds_itself || restarts { Listing::Wanted } else { Listing::Members };
-            self.provision(at, format!("added{at}-{}", self.now / SECOND), listing)?;
+            self.provision(at, format!("added{at}-{}", self.fleet.now / SECOND), listing)?;
             if !adds_itself {
-                let is_learner = self.chance.per_mille(300);
+                let is_learner = self.fleet.chance.per_mille(300);
                 self.start_carelessly(&Command::Add { at, is_learner });
             }
-            if adds_itself || self.chance.per_mille(500) {
+            if adds_itself || self.fleet.chance.per_mille(500) {
                 self.enable(at, 2 * SECOND);
             }
         }
@@ -256,15 +267,15 @@ impl OperatorWorld {
 
     /// Retires the last machines. They are stopped before or after that.
     async fn scale_down(&mut self) -> Verdict {
-        let staying = self.wanted.len().saturating_sub(1 + self.chance.index(2)).max(1);
+        let staying = self.wanted.len().saturating_sub(1 + self.fleet.chance.index(2)).max(1);
         let leaving = self.wanted.split_off(staying);
         if leaving.is_empty() {
             return Ok(());
         }
-        if self.chance.per_mille(200) {
+        if self.fleet.chance.per_mille(200) {
             self.disable(leaving[0]);
         }
-        let naming = self.chance.pick(&[Naming::Names, Naming::Pairs, Naming::Keep]);
+        let naming = self.fleet.chance.pick(&[Naming::Names, Naming::Pairs, Naming::Keep]);
         let given = self.named(if naming == Naming::Keep { &self.wanted } else { &leaving });
         let run = self.start_carelessly(&Command::Retire(naming, given));
         self.wait_until(5 * SECOND, |world| world.runs[run].result.is_some()).await?;
@@ -275,11 +286,14 @@ impl OperatorWorld {
     }
 
     /// Fills an empty directory, in a restore that began at this time.
-    pub(super) fn restore_onto(&mut self, at: usize, file: Bytes, began: u64) -> Verdict {
+    pub(crate) fn restore_onto(&mut self, at: usize, file: Bytes, began: u64) -> Verdict {
         self.note(Kind::Member(at), format!("m{at} is restored from a snapshot"));
         let first = procedures::initial_member(&self.flags(at));
-        let (_, state) = restore::onto(&mut self.machines[at].disk, file, &first)?;
-        (self.machines[at].id, self.protected) = (Some(first.member), Protected::None);
+        let (_, state) = restore::onto(&mut self.fleet.machines[at].disk, file, &first)?;
+        (self.services[at].id, self.protected) = (Some(first.member), Protected::None);
+        self.services[at].activity = Some(Activity::Restore);
+        self.fleet.histories.has_forked = true;
+        self.fleet.assign(at, &first);
         self.ledger.restored(at, began, &state);
         Ok(())
     }
@@ -287,21 +301,21 @@ impl OperatorWorld {
     /// Restores a snapshot on one machine after the other. One may be missed, and keep its old data.
     async fn restore(&mut self) -> Verdict {
         let Some(file) = self.snapshot.clone() else { return Ok(()) };
-        self.trace.count("restores");
+        self.fleet.trace.count("restores");
         let mut machines = self.wanted.clone();
-        self.chance.shuffle(&mut machines);
-        let missed = usize::from(machines.len() > 1 && self.chance.per_mille(600));
-        if self.chance.per_mille(600) {
+        self.fleet.chance.shuffle(&mut machines);
+        let missed = usize::from(machines.len() > 1 && self.fleet.chance.per_mille(600));
+        if self.fleet.chance.per_mille(600) {
             (0..MACHINES).for_each(|at| self.disable(at));
         }
-        let began = self.now;
+        let began = self.fleet.now;
         machines[..missed].iter().for_each(|at| self.enable(*at, 4 * SECOND));
         for at in machines.into_iter().skip(missed) {
             self.wipe(at)?;
-            self.machines[at].listing = Listing::Wanted;
+            self.services[at].listing = Listing::Wanted;
             self.restore_onto(at, file.clone(), began)?;
             self.enable(at, SECOND);
-            let longest = self.chance.pick(&[100 * MILLISECOND, 5 * SECOND]);
+            let longest = self.fleet.chance.pick(&[100 * MILLISECOND, 5 * SECOND]);
             self.pause(longest).await?;
         }
         Ok(())

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use prost::Message;
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::peer_key::PeerKey;
 use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::{
     self, CallError, Cluster, Endpoint, Environment, HttpAnswer, Level, Newcomer, Plan, Retirement,
@@ -14,9 +13,11 @@ use quorra_net::proto::admin::UpgradeRequest;
 use quorra_net::proto::{MemberAddRequest, MemberAddResponse};
 
 use super::Report;
-use super::commands::{Command, Naming};
-use super::link::{Failure, Link, Response};
-use super::machine::{Flags, peer_url};
+use super::intent::{Command, Naming};
+use super::link::Link;
+use super::settings::Flags;
+use crate::fleet::calls::{Failure, Response};
+use crate::fleet::machine::{peer_secret, peer_url};
 use crate::tasks;
 
 /// The default of `--command-timeout`.
@@ -68,10 +69,6 @@ impl Environment for Link {
 fn http_answer(Response { status, fields, body }: Response) -> HttpAnswer {
     let headers = fields.into_iter().map(|(name, it)| (name, String::from_utf8_lossy(&it).into()));
     HttpAnswer { status, headers: headers.collect(), body: body.into() }
-}
-
-pub(super) fn peer_secret() -> PeerKey {
-    PeerKey::of_text(b"shared by all members")
 }
 
 fn newcomer(flags: &Flags) -> Newcomer {

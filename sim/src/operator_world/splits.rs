@@ -1,49 +1,18 @@
 //! What an operator does that gives two histories, and how the operator follows the members' advice.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use quorra_core::history::HistoryId;
-use quorra_net::arbitration::{Record, RecordStore};
 
-use super::commands::Command;
-use super::machine::Listing;
+use super::intent::Command;
 use super::one_store::{Meetings, Protected};
-use super::{CLONE, Event, MACHINES, OperatorWorld, SECOND};
+use super::settings::Listing;
+use super::{CLONE, MACHINES, OperatorWorld, SECOND};
 use crate::check::Verdict;
 use crate::disk::Crash;
+use crate::fleet::waiting::Waiting;
 use crate::story::Kind;
 
 /// Long enough for the client's rule to judge.
 const OBSERVATION: u64 = 11 * SECOND;
-
-/// A machine's file `member/history`.
-#[derive(Clone, Debug, Default)]
-pub(super) struct RecordFile(Rc<RefCell<Record>>);
-
-impl RecordFile {
-    pub(super) fn read(&self) -> Record {
-        self.0.borrow().clone()
-    }
-
-    pub(super) fn has_yielded(&self) -> bool {
-        self.0.borrow().has_yielded()
-    }
-}
-
-impl RecordStore for RecordFile {
-    fn store(&mut self, record: &Record) {
-        self.0.replace(Record::decode(record.encode().as_bytes()).expect("a record can be read"));
-    }
-}
-
-/// The flags about histories. They stay in a machine's settings until the operator removes them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HistoryFlags {
-    pub(super) forces: bool,
-    pub(super) overrule: Option<HistoryId>,
-    pub(super) join: Option<(HistoryId, String)>,
-}
 
 /// The value of a flag in the command that a log line advises.
 fn advised<'a>(line: &'a str, flag: &str) -> Option<&'a str> {
@@ -61,11 +30,11 @@ impl OperatorWorld {
         others.iter().try_for_each(|at| self.wipe(*at))?;
         self.wait_until(5 * SECOND, |world| world.votes(first)).await?;
         for at in others {
-            self.machines[at].listing = Listing::Members;
+            self.services[at].listing = Listing::Members;
             let run = self.start_command(Command::Add { at, is_learner: true });
             self.wait_until(8 * SECOND, |world| world.runs[run].result.is_some()).await?;
             self.enable(at, 0);
-            let name = self.machines[at].name.clone();
+            let name = self.fleet.machines[at].flags.name.clone();
             self.start_command(Command::Replace { name, to: at, gives_url: true });
             self.wait_until(5 * SECOND, |world| world.votes(at)).await?;
         }
@@ -76,9 +45,9 @@ impl OperatorWorld {
     pub(super) async fn reset_first(&mut self) -> Verdict {
         let at = self.wanted[0];
         self.wipe(at)?;
-        self.machines[at].listing = Listing::Alone;
-        if let Some(file) = self.snapshot.clone().filter(|_| self.chance.per_mille(250)) {
-            self.restore_onto(at, file, self.now)?;
+        self.services[at].listing = Listing::Alone;
+        if let Some(file) = self.snapshot.clone().filter(|_| self.fleet.chance.per_mille(250)) {
+            self.restore_onto(at, file, self.fleet.now)?;
         }
         self.enable(at, 2 * SECOND);
         self.observe_and_follow_advice().await
@@ -88,12 +57,12 @@ impl OperatorWorld {
     async fn start_forced(&mut self, at: usize, leaves_flag: bool) -> Verdict {
         self.disable(at);
         let is_by_runbook =
-            self.protected == Protected::All && self.machines.iter().all(|it| !it.is_enabled);
-        self.machines[at].history_flags.forces = true;
+            self.protected == Protected::All && self.fleet.machines.iter().all(|it| it.held_down);
+        self.services[at].history_flags.forces = true;
         self.enable(at, 0);
-        self.wait_until(5 * SECOND, |world| world.machines[at].replica().is_some()).await?;
-        self.machines[at].history_flags.forces = leaves_flag;
-        if is_by_runbook && self.machines[at].replica().is_some() {
+        self.wait_until(5 * SECOND, |world| world.fleet.machines[at].replica().is_some()).await?;
+        self.services[at].history_flags.forces = leaves_flag;
+        if is_by_runbook && self.fleet.machines[at].replica().is_some() {
             self.protected = Protected::Survivor(at);
         }
         Ok(())
@@ -104,18 +73,18 @@ impl OperatorWorld {
         if self.ledger.writes_held(at) == 0 {
             return Ok(());
         }
-        match self.chance.index(6) {
+        match self.fleet.chance.index(6) {
             0 => {}
-            1 | 2 => self.wires.network.isolate(at, None, MACHINES),
+            1 | 2 => self.fleet.wires.network.isolate(at, None, MACHINES),
             _ => (0..MACHINES).for_each(|at| self.disable(at)),
         }
-        let leaves_flag = self.chance.per_mille(300);
+        let leaves_flag = self.fleet.chance.per_mille(300);
         self.start_forced(at, leaves_flag).await?;
         self.pause(4 * SECOND).await?;
-        if self.chance.per_mille(300) {
+        if self.fleet.chance.per_mille(300) {
             self.disable(at);
         }
-        self.queue.push(self.now, Event::Heal);
+        self.fleet.wires.network.heal();
         self.wanted.clone().into_iter().for_each(|at| self.enable(at, 2 * SECOND));
         self.observe_and_follow_advice().await
     }
@@ -136,11 +105,13 @@ impl OperatorWorld {
     /// Waits, and then may restart one member that serves no clients with a flag that its log names.
     async fn observe_and_follow_advice(&mut self) -> Verdict {
         self.wait(OBSERVATION).await?;
-        let advice = (0..CLONE).find_map(|at| Some((at, self.machines[at].advice.take()?)));
-        let Some((at, line)) = advice.filter(|_| self.chance.per_mille(600)) else { return Ok(()) };
+        let advice = (0..CLONE).find_map(|at| Some((at, self.services[at].advice.take()?)));
+        let Some((at, line)) = advice.filter(|_| self.fleet.chance.per_mille(600)) else {
+            return Ok(());
+        };
         self.disable(at);
-        let flags = &mut self.machines[at].history_flags;
-        if self.chance.per_mille(500) {
+        let flags = &mut self.services[at].history_flags;
+        if self.fleet.chance.per_mille(500) {
             let (id, url) =
                 advised(&line, "join-history").and_then(|it| it.split_once('@')).unzip();
             (flags.join, flags.overrule) = (id.map(history_id).zip(url.map(String::from)), None);
@@ -151,16 +122,16 @@ impl OperatorWorld {
         }
         let text = format!("m{at} is restarted as advised: {flags:?}");
         self.note(Kind::Member(at), text);
-        self.trace.count("advice followed");
+        self.fleet.trace.count("advice followed");
         self.enable(at, 0);
         self.wait(OBSERVATION).await
     }
 
     /// Keeps a log line that advises the operator to restart this machine.
     pub(super) fn read_log(&mut self, at: usize, line: &str) {
-        let machine = &mut self.machines[at];
+        let machine = &mut self.services[at];
         if advised(line, "overrule-history").is_some()
-            && line.contains(&format!("restart {} ", machine.name))
+            && line.contains(&format!("restart {} ", self.fleet.machines[at].flags.name))
         {
             machine.advice = Some(line.into());
         }

@@ -3,7 +3,7 @@
 
 use quorra_core::format::Level;
 
-use super::commands::Command;
+use super::intent::Command;
 use super::{MACHINES, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict};
 use crate::disk::Crash;
@@ -24,10 +24,11 @@ impl OperatorWorld {
         if self.ledger.newest_acknowledged().is_none() {
             return Ok(());
         }
-        let is_upgraded = self.wanted.iter().any(|at| self.machines[*at].version > PREVIOUS);
-        let rolls_back = is_upgraded && self.can_roll_back() && self.chance.per_mille(600);
-        self.trace.count(if rolls_back { "rollbacks" } else { "upgrades" });
-        let first = self.chance.pick(&[0, 0, 1]);
+        let is_upgraded =
+            self.wanted.iter().any(|at| self.fleet.machines[*at].flags.version > Some(PREVIOUS));
+        let rolls_back = is_upgraded && self.can_roll_back() && self.fleet.chance.per_mille(600);
+        self.fleet.trace.count(if rolls_back { "rollbacks" } else { "upgrades" });
+        let first = self.fleet.chance.pick(&[0, 0, 1]);
         for at in first..MACHINES {
             if rolls_back && !self.can_roll_back() {
                 break;
@@ -36,7 +37,9 @@ impl OperatorWorld {
                 self.pause(2 * SECOND).await?;
             }
         }
-        if self.machines.iter().all(|it| it.version > PREVIOUS) && self.chance.per_mille(400) {
+        if self.fleet.machines.iter().all(|it| it.flags.version > Some(PREVIOUS))
+            && self.fleet.chance.per_mille(400)
+        {
             self.is_finalizing = true;
             self.start_carelessly(&Command::Finalize);
         }
@@ -45,8 +48,8 @@ impl OperatorWorld {
 
     /// Installs a version. Returns whether a member was restarted for that.
     pub(super) fn install(&mut self, at: usize, version: Level) -> bool {
-        let machine = &mut self.machines[at];
-        if std::mem::replace(&mut machine.version, version) == version || !machine.is_enabled {
+        let machine = &mut self.fleet.machines[at];
+        if machine.flags.version.replace(version) == Some(version) || machine.held_down {
             return false;
         }
         self.note(Kind::Member(at), format!("m{at} gets the version of format level {version}"));

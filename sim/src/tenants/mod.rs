@@ -16,9 +16,10 @@ use quorra_core::store::v3::auth::Change;
 use quorra_core::store::v3::{Answer, Error, Interval, LeaseId, Record};
 
 use crate::chance::Chance;
+use crate::describe::{Describe, shortened};
 use crate::faults::{Fault, Part, Swarm};
 use crate::model::contest::Contender;
-use crate::restore::Restored;
+use crate::restored::Restored;
 
 /// What a tenant calls.
 #[derive(Clone, Debug)]
@@ -127,6 +128,35 @@ impl Tenants {
         match self {
             Self::Users(users) => users.hear(tenant, ask, told),
             Self::Contenders(contenders) => contenders.hear(tenant, ask, told),
+        }
+    }
+}
+
+impl Describe for (&Ask, &Option<String>) {
+    fn describe(&self) -> String {
+        let asked = match self.0 {
+            Ask::Store(request) => request.describe(),
+            Ask::Watch(interval) => format!("watch {}", interval.describe()),
+            Ask::Change(change, password) if change.user().is_some() => {
+                format!("set the password of {} to {password}", change.user().unwrap_or_default())
+            }
+            Ask::Change(change, _) => shortened(change),
+            Ask::LogIn { user, password } => format!("log in as {user} with password {password}"),
+            other => shortened(other),
+        };
+        self.1.iter().fold(asked, |asked, token| format!("{asked}, with token {token}"))
+    }
+}
+
+impl Describe for Told {
+    fn describe(&self) -> String {
+        match self {
+            Self::Done => "OK".into(),
+            Self::At(revision) => format!("OK at revision {revision}"),
+            Self::Answer(answer) => answer.describe(),
+            Self::Restored(restored) => format!("a snapshot of log index {}", restored.index),
+            Self::Refused(error) => format!("error {error:?}"),
+            other => shortened(other),
         }
     }
 }

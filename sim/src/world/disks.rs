@@ -3,14 +3,14 @@
 use quorra_core::disk::{DiskOp, File, Lane, Ticket};
 use quorra_core::replica::Replica;
 
-use super::{Planned, Signal, Step, World, nemesis};
+use super::{Planned, Signal, Step, World, moments};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, Violation, salvage};
-use crate::core_world::member::{self, Standing, StartError};
 use crate::coverage::Rare;
 use crate::disk::records::FIRST_OFFSET;
 use crate::disk::{Condition, Crash, Damage, Disk};
 use crate::faults::Fault;
+use crate::member::{self, Standing, StartError};
 use crate::options::Plant;
 
 /// A vote is sent within this time after its sync, in nanoseconds.
@@ -62,7 +62,7 @@ fn begin_lane(world: &mut impl World, seat: usize, lane: Lane) {
     world.schedule(done, Planned::LaneDone(seat, incarnation, lane));
     if let Some(moment) = moment {
         // Half of these crashes come right after the batch.
-        nemesis::at_moment(world, seat, moment, 2 * duration);
+        moments::at_moment(world, seat, moment, 2 * duration);
     }
 }
 
@@ -94,14 +94,14 @@ pub(super) fn on_lane_done(
         world.signal(seat, Signal::Disk(lane, ticket, answer.failure.map(Into::into)));
     }
     if changed.vote {
-        nemesis::at_moment(world, seat, Rare::CrashAfterVote, VOTE_TIME);
+        moments::at_moment(world, seat, Rare::CrashAfterVote, VOTE_TIME);
     }
     if is_checked {
         let recovered = recover_copy(world, seat)?;
-        world.stage().shared.durability.check_recovered(&recovered)?;
+        world.at(seat).0.shared.durability.check_recovered(&recovered)?;
         let (stage, member) = world.at(seat);
-        // A first start makes up one entry for each founder.
-        if recovered.raft().last().index.0 > stage.founders.len() as u64 {
+        // A first start makes up one entry for each founder, or two after a restore.
+        if recovered.raft().last().index.0 > stage.founders.len().max(2) as u64 {
             salvage::check_complete(seat, member.disk, &recovered)?;
         }
     }

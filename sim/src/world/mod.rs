@@ -1,9 +1,10 @@
-//! What the two worlds have in common: faults, disks, and the checks around each start and turn.
+//! What the core world and the fleet have in common: faults, disks, and the checks around each start and turn.
 //!
 //! A world implements [`World`], and the functions of this module work on either one.
 
 pub(crate) mod disks;
 pub(crate) mod idle;
+mod moments;
 pub(crate) mod nemesis;
 pub(crate) mod processes;
 pub(crate) mod slow_disks;
@@ -21,11 +22,11 @@ use crate::chance::{Chance, nanos};
 use crate::check::consensus::Consensus;
 use crate::check::durability::Durability;
 use crate::check::{Rule, Verdict};
-use crate::core_world::clock::{Clock, Skew};
-use crate::core_world::member::Standing;
+use crate::clock::{Clock, Skew};
 use crate::coverage::Rare;
 use crate::disk::{Crash, Disk};
 use crate::faults::{Fault, Swarm};
+use crate::member::Standing;
 use crate::network::Network;
 use crate::options::Plant;
 use crate::rollback::Rollback;
@@ -72,8 +73,8 @@ pub(crate) struct Shared {
     /// The next member that reaches one of these moments crashes.
     bad_moments: BTreeSet<Rare>,
     seen: BTreeMap<usize, processes::Seen>,
-    /// The newest entry that any member has applied.
-    applied: Index,
+    /// The newest entry that any member has applied, for each history.
+    applied: BTreeMap<usize, Index>,
     /// What that was at each member's first start.
     joined_at: BTreeMap<MemberId, Index>,
 }
@@ -88,6 +89,11 @@ impl Shared {
                 applied(replica)
             )
         })
+    }
+
+    /// The data directory of this member is gone, and its ID may return in another history.
+    pub(crate) fn forget(&mut self, member: MemberId) {
+        self.joined_at.remove(&member);
     }
 
     fn activity(&self, seat: usize) -> idle::Activity {
@@ -128,6 +134,8 @@ pub(crate) struct Seat<'a> {
     pub(crate) id: MemberId,
     pub(crate) incarnation: u64,
     pub(crate) founder: bool,
+    /// None if it is not known which other members it must agree with.
+    pub(crate) history: Option<usize>,
     pub(crate) standing: &'a mut Standing,
     pub(crate) disk: &'a mut Disk,
     pub(crate) clock: &'a mut Clock,
@@ -144,7 +152,7 @@ pub(crate) struct Handicap {
     pub(crate) dies_after: Option<usize>,
 }
 
-/// The body of [`World::at`]. The worlds use the same names for these fields.
+/// The body of [`World::at`]. It is for a world with one cluster.
 macro_rules! borrow_parts {
     ($world:ident, $seat:expr, $network:expr, |$process:ident| $replica:expr) => {{
         let member = &mut $world.members[$seat];
@@ -169,6 +177,7 @@ macro_rules! borrow_parts {
             id: member.identity.id,
             incarnation: member.incarnation,
             founder: member.founder,
+            history: Some(0),
             standing: &mut member.standing,
             disk: &mut member.disk,
             clock: &mut member.clock,

@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::{Planned, Signal, Step, World, disks, processes, slow_disks};
 use crate::chance::{SHORT, nanos};
 use crate::check::Verdict;
-use crate::core_world::member::Standing;
 use crate::coverage::Rare;
 use crate::describe::Time;
 use crate::disk::{Condition, Crash, Disk};
 use crate::faults::Fault;
+use crate::member::Standing;
 use crate::network::PARTITIONS;
 use crate::rollback::{self, Rollback};
 use crate::versions::Operation;
@@ -61,6 +61,11 @@ pub(super) fn on_strike(world: &mut impl World, fault: Fault) {
         return;
     }
     plan(world, fault);
+    strike_any(world, fault);
+}
+
+/// A fault strikes once, at any running member.
+pub(crate) fn strike_any(world: &mut impl World, fault: Fault) {
     let running = world.running();
     if running.is_empty() || world.is_staging() {
         return;
@@ -169,7 +174,7 @@ fn slow_down(world: &mut impl World, victim: usize) {
 
 fn harm_disk(world: &mut impl World, fault: Fault, victim: usize) {
     let (stage, member) = world.at(victim);
-    member.disk.condition.harm(fault, stage.chance);
+    member.disk.harm(fault, stage.chance);
     let end = Time(world.after_a_while(Planned::DiskWell(victim)));
     world.note_fault(victim, || match fault {
         Fault::SlowDisk => format!("the disk of m{victim} is slow until {end}"),
@@ -184,18 +189,6 @@ pub(crate) fn kill_within(world: &mut impl World, victim: usize, effects: usize)
     let (stage, member) = world.at(victim);
     if let Some(handicap) = member.handicap {
         handicap.dies_after = Some(stage.chance.index(effects));
-    }
-}
-
-/// A member has reached a moment. If a fault waits for that, it crashes within so many nanoseconds.
-pub(super) fn at_moment(world: &mut impl World, seat: usize, moment: Rare, within: u64) {
-    let is_staging = world.is_staging();
-    let (stage, member) = world.at(seat);
-    if !is_staging && stage.shared.bad_moments.remove(&moment) {
-        stage.trace.sometimes(moment);
-        stage.trace.strike(Fault::BadMoment);
-        let (time, incarnation) = (stage.now + stage.chance.between(0, within), member.incarnation);
-        world.schedule(time, Planned::Crash(seat, incarnation));
     }
 }
 

@@ -1,15 +1,15 @@
 //! The checks and records around a process: at its start, after each turn, and at its end.
 
 use quorra_core::raft::{Index, Notice};
-use quorra_core::replica::{Options, Replica, StopReason};
+use quorra_core::replica::{Options, RecoveryError, Replica, StopReason};
 
 use super::idle::Activity;
-use super::{Planned, Signal, Step, World, applied, disks, nemesis};
+use super::{Planned, Signal, Step, World, applied, disks, moments};
 use crate::check::{Rule, Verdict, Violation, derived, salvage};
-use crate::core_world::member::{self, Standing};
 use crate::coverage::Rare;
 use crate::disk::Crash;
 use crate::faults::Fault;
+use crate::member::{self, Standing, StartError};
 
 /// What a membership change is synced within, in nanoseconds.
 const CHANGE_TIME: u64 = 100_000_000;
@@ -35,6 +35,16 @@ pub(crate) fn recover(
     seat: usize,
     adapt: impl FnOnce(&mut Options),
 ) -> Result<Option<Box<Replica>>, Violation> {
+    recover_as(world, seat, false, adapt)
+}
+
+/// The same, with or without `--force-new-cluster`.
+pub(crate) fn recover_as(
+    world: &mut impl World,
+    seat: usize,
+    is_forced: bool,
+    adapt: impl FnOnce(&mut Options),
+) -> Result<Option<Box<Replica>>, Violation> {
     let (stage, member) = world.at(seat);
     let (id, incarnation, disk) = (member.id, member.incarnation, member.disk);
     stage.trace.name(id, seat);
@@ -51,10 +61,14 @@ pub(crate) fn recover(
     let ledger = stage.consensus.ledger();
     let intact = was_damaged.then(|| salvage::before_start(seat, disk, ledger)).transpose()?;
     let recovered =
-        member::recover(disk, options, (bootstrap, false), member.clock.read(stage.now));
+        member::recover(disk, options, (bootstrap, is_forced), member.clock.read(stage.now));
     intact.map_or(Ok(()), |intact| salvage::after_start(seat, disk, intact, ledger))?;
     let mut replica = match recovered {
         Ok(replica) => replica,
+        Err(refusal @ StartError::Content(RecoveryError::NotAMember(_))) if is_forced => {
+            stage.trace.record(stage.now, &Step::Refused { seat, refusal });
+            return Ok(None);
+        }
         Err(refusal) => return disks::on_refusal(world, seat, refusal).map(|()| None),
     };
     stage.versions.start(seat, &mut replica);
@@ -63,10 +77,19 @@ pub(crate) fn recover(
     let step = Step::Started { seat, incarnation, applied: applied.0, last, repairs };
     stage.trace.record(stage.now, &step);
     Rule::Starts.require(was_damaged || !repairs, || format!("m{seat} sets intact files aside"))?;
-    stage.shared.durability.started(&replica, disk.may_have_lost())?;
-    stage.shared.joined_at.entry(id).or_insert(stage.shared.applied);
+    stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
+    let newest =
+        member.history.and_then(|it| stage.shared.applied.get(&it)).map_or(Index(0), |it| *it);
+    if is_forced {
+        stage.shared.forget(id);
+    }
+    stage.shared.joined_at.entry(id).or_insert(newest);
     disk.is_repairing = repairs;
     disk.started();
+    if is_forced {
+        // The entries of a forced start count as committed before they are synced.
+        disk.excuse_losses();
+    }
     let has_loaded = disk.checkpoints() > 0;
     if has_loaded {
         stage.trace.sometimes(Rare::StartFromSnapshot);
@@ -89,14 +112,17 @@ pub(crate) fn crashed(world: &mut impl World, seat: usize, how: Crash) {
 
 /// Compares what a member shows with its disk, and with what any member has ever shown.
 pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
-    let leader = world.leader();
+    let leader = world.leader().map(|it| (it, world.at(it).1.history));
     let (stage, member) = world.at(seat);
     let Some(replica) = member.replica else { return Ok(()) };
     if let Some(timeline) = &mut stage.trace.timeline {
         timeline.runs(stage.now, seat, member.id);
     }
-    stage.shared.applied = stage.shared.applied.max(applied(replica));
-    if replica.has_caught_up() {
+    if let Some(history) = member.history {
+        let newest = stage.shared.applied.entry(history).or_default();
+        *newest = applied(replica).max(*newest);
+    }
+    if replica.has_caught_up() && member.history.is_some() {
         stage.shared.check_joined(seat, replica)?;
     }
     let (seen, raft) = (stage.shared.seen.entry(seat).or_default(), replica.raft());
@@ -106,11 +132,15 @@ pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
     let hash = view.state_hash.map_or(0, |(_, hash)| hash);
     let step = Step::Shows { seat, term: view.term.0, leads: view.leads, commit, applied, hash };
     stage.trace.record(stage.now, &step);
-    if view.leads && leader != Some(seat) {
+    if view.leads && leader.is_some_and(|(it, history)| it != seat && history == member.history) {
         stage.trace.sometimes(Rare::TwoLeaders);
     }
-    stage.versions.observe(seat, replica)?;
-    stage.consensus.shows(stage.now, member.id, view, |index| raft.entry(index))?;
+    if member.history.is_some() {
+        stage.versions.observe(seat, replica)?;
+        stage.consensus.shows(stage.now, member.id, view, |index| raft.entry(index))?;
+    } else {
+        Rule::SameEntries.excuse();
+    }
     stage.shared.durability.shows(replica, view.applied_index)?;
     if view.base_index > seen.applied && view.applied_index >= view.base_index {
         stage.trace.sometimes(Rare::SnapshotInstalled);
@@ -129,7 +159,7 @@ pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
         && !is_first
         && replica.has_caught_up()
     {
-        nemesis::at_moment(world, seat, Rare::CrashAfterMembershipChange, CHANGE_TIME);
+        moments::at_moment(world, seat, Rare::CrashAfterMembershipChange, CHANGE_TIME);
     }
     Ok(())
 }
@@ -147,22 +177,28 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
         }
         Notice::Incomplete => {
             stage.trace.sometimes(Rare::LossNoticed);
-            Rule::Restart.require(member.disk.has_suffered(), || {
-                format!("m{seat} reports that it has lost entries, but its disk has had no fault")
-            })?;
+            Rule::Restart.require_unless(
+                member.history.is_none(),
+                member.disk.has_suffered(),
+                || {
+                    format!(
+                        "m{seat} reports that it has lost entries, but its disk has had no fault"
+                    )
+                },
+            )?;
         }
         Notice::Unreadable { file, reason } => {
             stage.trace.sometimes(Rare::SnapshotRejected);
             let has_cause = member.disk.has_suffered()
-                || [Fault::BitRot, Fault::FailedReads, Fault::FailedSync, Fault::FullDisk]
-                    .into_iter()
-                    .any(|fault| stage.swarm.draws(fault));
+                || member.disk.has_failed()
+                || stage.swarm.draws(Fault::BitRot);
             Rule::Checkpoint.require(has_cause, || {
                 format!("m{seat} cannot read its own {file:?} on an intact disk: {reason}")
             })?;
         }
         Notice::Misbehaved { peer, reason } => {
-            Rule::Protocol.require(!stage.swarm.is_calm(), || {
+            let is_excused = !stage.swarm.is_calm() || member.history.is_none();
+            Rule::Protocol.require_unless(is_excused, false, || {
                 format!("m{seat} reports that {peer} has broken the peer protocol: {reason}")
             })?;
         }
@@ -188,9 +224,7 @@ pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -
         }
         StopReason::Disk(..) => {
             let how = stage.chance.pick(&[Crash::Process, Crash::Power]);
-            let has_cause = [Fault::FailedSync, Fault::FullDisk, Fault::FailedReads]
-                .into_iter()
-                .any(|fault| stage.swarm.draws(fault));
+            let has_cause = member.disk.has_failed();
             Rule::Recovers
                 .require(has_cause, || format!("m{seat} exits, although its disk works"))?;
             world.crash(seat, how);
@@ -208,7 +242,7 @@ pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -
         StopReason::UnknownCommand(index) => {
             return Err(Rule::FormatLevel.broken(&format!("m{seat} cannot read entry {index}")));
         }
-        StopReason::ImportTooLate => unreachable!("only the import world imports"),
+        StopReason::ImportTooLate => unreachable!("only the fleet imports"),
         StopReason::Overruled(index) => {
             let text = format!("m{seat} has committed another entry {index} than its leader");
             return Err(Rule::SameEntries.broken(&text));

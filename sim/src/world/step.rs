@@ -7,10 +7,10 @@ use quorra_core::disk::Lane;
 use quorra_core::raft::Notice;
 use quorra_core::replica::StopReason;
 
-use crate::core_world::member::StartError;
 use crate::describe::Describe;
 use crate::disk::{Completion, Crash};
 use crate::faults::Fault;
+use crate::member::StartError;
 use crate::network::Partition;
 use crate::story::{Kind, Role, Story};
 use crate::trace;

@@ -14,17 +14,17 @@ use quorra_net::proto::{self, RequestOpKind as Op, ResponseOpKind};
 use serde_json::{Value, json};
 
 use super::{Audit, Content, Expected, canonical};
-use crate::api_world::checker::{Call, Request};
+use crate::api_world::call::{Call, Request};
 use crate::api_world::ledger::{Ledger, Sent, State};
 use crate::api_world::operations::Operation;
+use crate::api_world::peer::Peer;
 use crate::api_world::permissions::{Asking, is_denial};
-use crate::api_world::server::Peer;
 use crate::api_world::validation::{THROTTLED, is_read_only, ops};
 use crate::api_world::watches::Created;
 use crate::api_world::{SECOND, admin, v2, v3};
 use crate::check::{Verdict, Violation};
-use crate::host_world::talk::Token;
 use crate::host_world::v2::parse;
+use crate::http::talk::Token;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEY_BYTES_MAX: usize = 1_024;

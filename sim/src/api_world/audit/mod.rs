@@ -16,10 +16,11 @@ use quorra_net::host::{AuditLevel, AuditQueue};
 use serde_json::{Map, Value};
 
 use super::ledger::Ledger;
-use super::server::clock;
+use super::peer::clock;
 use crate::check::{Rule, Verdict};
-use crate::host_world::talk::Token;
+use crate::fleet::machine::AuditLog;
 use crate::host_world::v2::time;
+use crate::http::talk::Token;
 
 /// The fields that say who the client is.
 const CLIENT: [&str; 3] = ["identity", "identity_source", "claimed_user"];
@@ -87,8 +88,9 @@ impl Audit {
         Self { level, queue: Queue::default(), expected: BTreeMap::new() }
     }
 
-    pub(super) fn queue(&self) -> Box<dyn AuditQueue> {
-        Box::new(self.queue.clone())
+    pub(super) fn log(&self) -> AuditLog {
+        let queue = self.queue.clone();
+        Box::new(move || Box::new(queue.clone()))
     }
 
     /// Whether records were dropped, and no record says so yet.

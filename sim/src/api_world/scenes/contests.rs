@@ -8,12 +8,12 @@ use bytes::Bytes;
 use quorra_net::proto::{self, Declared, KeyValue, LeaderKey};
 
 use super::grant;
-use crate::api_world::clients::Client;
+use crate::api_world::activity::Client;
 use crate::api_world::response::{Received, one_of};
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, v3};
 use crate::check::{Rule, Under, Verdict, Violation, require};
-use crate::host_world::talk::{Token, with_prefix};
+use crate::http::talk::{Token, with_prefix};
 
 /// No generated key lies below it.
 const NAME: &str = "\u{7f}";

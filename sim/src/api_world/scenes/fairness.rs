@@ -3,13 +3,13 @@
 use quorra_net::proto::{self, RangeRequest, RequestOpKind as Op};
 
 use super::{grant, put, range, read, txn, write};
+use crate::api_world::activity::{Activity, Client};
 use crate::api_world::checker::is_refused_for_load;
-use crate::api_world::clients::{Activity, Client};
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict};
-use crate::host_world::habits::Habits;
-use crate::host_world::protocol::Talk;
+use crate::http::habits::Habits;
+use crate::http::protocol::Talk;
 
 /// So many large responses of one class are in progress on a connection.
 const LARGE_RESPONSES_MAX: usize = 1_024;

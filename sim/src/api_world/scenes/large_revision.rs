@@ -6,12 +6,12 @@ use quorra_net::proto::{
 
 use super::{delete, put, txn, write};
 use crate::api_world::MILLISECOND;
-use crate::api_world::clients::Client;
+use crate::api_world::activity::Client;
 use crate::api_world::session::Session;
 use crate::check::Verdict;
-use crate::host_world::habits::Habits;
-use crate::host_world::protocol::Talk;
-use crate::host_world::talk::Token;
+use crate::http::habits::Habits;
+use crate::http::protocol::Talk;
+use crate::http::talk::Token;
 
 impl Session<'_> {
     /// Requests, writes and compactions arrive while the revision is measured or sent.

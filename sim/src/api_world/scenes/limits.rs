@@ -6,15 +6,16 @@ use quorra_net::proto::{
 };
 
 use super::{delete, grant, put, range, read, txn, write};
-use crate::api_world::checker::{Request, is_refused_for_load};
-use crate::api_world::clients::{Activity, Client};
-use crate::api_world::server::Peer;
+use crate::api_world::activity::{Activity, Client};
+use crate::api_world::call::Request;
+use crate::api_world::checker::is_refused_for_load;
+use crate::api_world::peer::Peer;
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::Time;
-use crate::host_world::habits::Habits;
-use crate::host_world::talk::Token;
+use crate::http::habits::Habits;
+use crate::http::talk::Token;
 
 /// An idle client may use this much of its rate at once. Each limit is set so that a request takes as long.
 const BURST: u64 = 100 * MILLISECOND;

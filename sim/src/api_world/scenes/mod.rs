@@ -17,15 +17,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorra_net::proto::{self, PutRequest, RangeRequest, RequestOpKind as Op};
 
-use super::checker::{Call, Request};
-use super::clients::Client;
+use super::activity::Client;
+use super::call::{Call, Request};
 use super::session::Session;
 use super::v3;
 use crate::check::Verdict;
 use crate::faults::Part;
-use crate::host_world::habits::Habits;
-use crate::host_world::protocol::Talk;
-use crate::host_world::talk::Token;
+use crate::http::habits::Habits;
+use crate::http::protocol::Talk;
+use crate::http::talk::Token;
 
 /// Its name, how often in 1,000 it is drawn, and whether authentication may stay enabled.
 type Scene<'a> = (&'static str, u64, bool, fn(&mut Session<'a>) -> Verdict);
@@ -61,7 +61,7 @@ impl<'a> Session<'a> {
             // A token with a short TTL would not last through a scene.
             let keeps_users = keeps_users && self.world.setup.has_lasting_tokens();
             if self.world.swarm.has(Part::Scenes) {
-                self.world.trace.count(name);
+                self.server.fleet.trace.count(name);
                 self.reset(keeps_users)?;
                 self.world.checker.finished = Some(BTreeMap::new());
                 play(self)?;
@@ -85,8 +85,8 @@ impl<'a> Session<'a> {
 
     /// The same client on a new HTTP/2 connection from the first address.
     fn connect_again(&mut self, habits: Habits, client: Client) -> Client {
-        let (connection, now) = (self.server.connections.len(), self.now());
-        self.server.connect(Talk::http2(habits), None, now);
+        let connection = self.server.connections.len();
+        self.server.connect(Talk::http2(habits), None);
         Client { connection, ..client }
     }
 

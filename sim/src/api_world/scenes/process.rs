@@ -4,12 +4,12 @@ use quorra_net::host::Input;
 use quorra_net::proto::{LeaseTimeToLiveRequest, RequestOpKind as Op};
 
 use super::{delete, grant, put, range, read, txn, write};
+use crate::api_world::activity::Client;
 use crate::api_world::checker::is_refused_for_load;
-use crate::api_world::clients::Client;
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, SECOND, v2, v3};
 use crate::check::{Rule, Verdict};
-use crate::host_world::TURN;
+use crate::fleet::TURN;
 
 const MEMORY_LIMIT: u64 = 1_000 << 20;
 /// The most time that passes for leases while the leader stands still.
@@ -80,8 +80,10 @@ impl Session<'_> {
             return Ok(());
         }
         let pause = self.world.chance.between(PAUSE_MAX, 4 * SECOND);
+        let end = self.now() + pause;
+        self.server.fleet.pause_until(0, end + TURN);
+        self.step(end)?;
         let checker = &mut self.world.checker;
-        checker.ledger.now += pause;
         checker.leases.on_pause(pause + TURN - PAUSE_MAX, checker.ledger.now);
         checker.schedule.since = checker.ledger.now;
         let later = self.world.chance.between(MILLISECOND, SECOND);

@@ -7,7 +7,7 @@ use quorra_net::proto::{
 };
 
 use super::{delete, grant, put, txn, write};
-use crate::api_world::clients::{Activity, Client};
+use crate::api_world::activity::{Activity, Client};
 use crate::api_world::session::Session;
 use crate::api_world::validation::TXN_OPS_MAX;
 use crate::api_world::{SECOND, admin, v3};

@@ -7,12 +7,12 @@ use quorra_net::proto::AuthRoleAddRequest;
 use quorra_net::proto::admin::LimitDeleteRequest;
 use serde_json::{Value, json};
 
-use crate::api_world::permissions::failure;
 use crate::api_world::response::{Response, one_of, owned};
 use crate::api_world::session::Session;
+use crate::api_world::validation::failure;
 use crate::api_world::{admin, snapshots, v2, v3};
 use crate::check::{Rule, Under, Verdict, Violation};
-use crate::host_world::talk::Call;
+use crate::http::talk::Call;
 
 const ROOT: Option<&str> = Some("root:first");
 const JOE: Option<&str> = Some("joe:second");

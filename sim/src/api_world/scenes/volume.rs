@@ -8,11 +8,11 @@ use quorra_net::proto::{
 
 use super::sizes::BATCH;
 use super::{delete, grant, put, range, read, write};
-use crate::api_world::clients::{Activity, Client};
+use crate::api_world::activity::{Activity, Client};
 use crate::api_world::session::Session;
 use crate::api_world::{MILLISECOND, v2, v3};
 use crate::check::{Rule, Verdict};
-use crate::host_world::talk::Token;
+use crate::http::talk::Token;
 
 /// More than the 2,048 keys that a comparison may skip at once.
 const KEYS: usize = 2_200;

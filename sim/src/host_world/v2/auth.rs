@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::parse;
 use crate::check::Violation;
 use crate::history::Outcome;
-use crate::host_world::talk::Call;
+use crate::http::talk::Call;
 
 /// A change of users and roles.
 pub(super) fn call(change: &Change, password: Option<&Password>) -> Call {

@@ -10,10 +10,10 @@ use quorra_net::host::{Action, ConnectionId, Host, Input, Listener, Machine, Sec
 use quorra_net::turn::{self, Driver, Ready};
 
 use super::step::Traffic;
-use super::wires::{Read, WireId, Wires, Written};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::trace::Trace;
+use crate::wires::{Read, WireId, Wires, Written};
 use crate::world::Handicap;
 
 /// What one connection may read in a turn.
@@ -54,7 +54,7 @@ pub(crate) struct Process {
     sockets: BTreeMap<ConnectionId, Socket>,
     named: BTreeMap<WireId, ConnectionId>,
     dialing: BTreeMap<WireId, ConnectionId>,
-    backlog: VecDeque<(WireId, Listener)>,
+    backlog: VecDeque<(WireId, Listener, String, Security)>,
     ready: Ready,
     lingering: VecDeque<(u64, ConnectionId)>,
     accepted: u64,
@@ -78,8 +78,14 @@ impl Process {
     }
 
     /// A connection waits to be accepted.
-    pub(crate) fn knock(&mut self, wire: WireId, listener: Listener) {
-        self.backlog.push_back((wire, listener));
+    pub(crate) fn knock(
+        &mut self,
+        wire: WireId,
+        listener: Listener,
+        remote: String,
+        security: Security,
+    ) {
+        self.backlog.push_back((wire, listener, remote, security));
     }
 
     /// A connection is being opened.
@@ -317,15 +323,13 @@ impl Driver for Turn<'_> {
     }
 
     fn accept(&mut self, _now: Now) {
-        while let Some((wire, listener)) = self.process.backlog.pop_front() {
+        while let Some((wire, listener, remote, security)) = self.process.backlog.pop_front() {
             let connection = ConnectionId(self.process.accepted * 2);
             self.process.accepted += 1;
             let peer = listener == Listener::Peer;
             self.process.add(connection, wire, 1, peer);
             self.trace.record(self.time, &Traffic::Accepted { seat: self.seat, wire, peer });
-            let remote = "10.0.0.9:1";
-            let security = Security::Plain;
-            let input = Input::Accepted { connection, listener, remote, security };
+            let input = Input::Accepted { connection, listener, remote: &remote, security };
             self.process.host.input(self.now, input);
             self.process.enqueue(connection);
         }

@@ -6,24 +6,24 @@ use crate::chance::Chance;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Habits {
     /// How much a member may send on a stream at first.
-    pub(super) granted: u32,
+    pub(crate) granted: u32,
     /// It opens a window only when nothing is left of it.
-    pub(super) is_stingy: bool,
+    pub(crate) is_stingy: bool,
     /// It opens the windows of streams by a larger initial size.
-    pub(super) uses_settings: bool,
+    pub(crate) uses_settings: bool,
     /// It pads DATA frames, and sends header blocks in two frames.
-    pub(super) pads: bool,
+    pub(crate) pads: bool,
     /// Its calls have a deadline, and fail if the member has no leader.
-    pub(super) needs_leader: bool,
+    pub(crate) needs_leader: bool,
     /// The size of its HPACK table.
-    pub(super) table_bytes: usize,
-    pub(super) uses_huffman: bool,
+    pub(crate) table_bytes: usize,
+    pub(crate) uses_huffman: bool,
     /// It pings whenever data arrives, as grpc-go does to estimate the bandwidth.
     pub(crate) pings: bool,
     /// It sends the headers of all new calls first, and then their bodies in reverse order.
-    pub(super) interleaves: bool,
+    pub(crate) interleaves: bool,
     /// It opens no window of a stream before [`Talk::open_windows`](super::http2::Talk::open_windows).
-    pub(super) withholds: bool,
+    pub(crate) withholds: bool,
     /// It compresses its gRPC messages with gzip.
     pub(crate) compresses: bool,
     /// It allows the member no HPACK table.

@@ -32,6 +32,8 @@ pub(crate) enum Owner {
     Member(usize, u64),
     /// A client.
     Client(usize),
+    /// A single request that the fleet sends.
+    Call,
 }
 
 /// What happens on a connection; the world hands it back when its time has come.
@@ -120,6 +122,8 @@ struct Wire {
     ends: [End; 2],
     directions: [Direction; 2],
     open: bool,
+    /// Bytes arrive as they are written.
+    is_direct: bool,
 }
 
 /// All connections of a world.
@@ -129,6 +133,8 @@ pub(crate) struct Wires {
     pub(crate) network: Network,
     /// Connections between members get a large window, whatever the others get.
     pub(crate) has_wide_peers: bool,
+    /// The links that lose every packet above a size, as with a wrong MTU.
+    pub(crate) packet_bytes_max: BTreeMap<(usize, usize), usize>,
     /// Places without power.
     off: BTreeSet<usize>,
     wires: BTreeMap<WireId, Wire>,
@@ -146,6 +152,7 @@ impl Wires {
         Self {
             network,
             has_wide_peers: false,
+            packet_bytes_max: BTreeMap::new(),
             off: BTreeSet::new(),
             wires: BTreeMap::new(),
             made: 0,
@@ -216,10 +223,34 @@ impl Wires {
         };
         let directions = [direction(), direction()];
         let ends = [end(from), End { standing: Standing::Closed, ..end(to) }];
-        self.wires.insert(id, Wire { ends, directions, open: false });
+        self.wires.insert(id, Wire { ends, directions, open: false, is_direct: false });
         let knock = self.now + self.network.latency(from.0, to.0);
         self.agenda.push((knock, Happening::Knock(id, listener)));
         id
+    }
+
+    /// Opens a connection within one place, without latency or a limit on its windows.
+    pub(crate) fn open_direct(&mut self, place: usize, owners: [Owner; 2]) -> WireId {
+        self.made += 1;
+        let ends =
+            owners.map(|owner| End { place, owner, standing: Standing::Open, broken: false });
+        let directions = owners.map(|_| Direction { window: usize::MAX, ..Direction::default() });
+        self.wires.insert(self.made, Wire { ends, directions, open: true, is_direct: true });
+        self.made
+    }
+
+    /// Closes or opens the window toward the dialer of a direct connection.
+    pub(crate) fn set_stalled(&mut self, id: WireId, is_stalled: bool) {
+        let Some(Wire { directions: [_, back], .. }) = self.wires.get_mut(&id) else { return };
+        back.window = if is_stalled { back.arrived.len() } else { usize::MAX };
+        if !is_stalled && std::mem::take(&mut back.blocked) {
+            self.wake(id, 1);
+        }
+    }
+
+    /// Whether the dialer has learned that it was accepted.
+    pub(crate) fn has_opened(&self, id: WireId) -> bool {
+        self.wires.get(&id).is_some_and(|wire| wire.open)
     }
 
     fn carries(&self, from: usize, to: usize) -> bool {
@@ -293,7 +324,11 @@ impl Wires {
         if wire.directions[side].flight.is_empty() {
             return;
         }
-        let wire_is_cut = !self.carries(from.place, to.place) || to.standing == Standing::Dark;
+        let most = self.packet_bytes_max.get(&(from.place, to.place)).unwrap_or(&usize::MAX);
+        let first = wire.directions[side].flight.front();
+        let is_too_large = matches!(first, Some((_, Parcel::Bytes(it))) if it.len() > *most);
+        let wire_is_cut =
+            is_too_large || !self.carries(from.place, to.place) || to.standing == Standing::Dark;
         let Some(wire) = self.wires.get_mut(&id) else { return };
         let direction = &mut wire.directions[side];
         if wire_is_cut {
@@ -357,6 +392,11 @@ impl Wires {
             direction.blocked = true;
             return Written::Blocked;
         }
+        if wire.is_direct {
+            direction.arrived.extend_from_slice(&bytes[..room]);
+            self.wake(id, 1 - side);
+            return Written::Taken(room);
+        }
         if self.chance.per_mille(50) {
             room = 1 + self.chance.index(room);
         }
@@ -401,7 +441,7 @@ impl Wires {
         }
         let count = direction.arrived.len().min(most);
         let bytes = direction.arrived.split_to(count).freeze();
-        if std::mem::take(&mut direction.blocked) {
+        if !wire.is_direct && std::mem::take(&mut direction.blocked) {
             self.later(id, 1 - side, Happening::Room(id, 1 - side));
         }
         Read::Bytes(bytes)

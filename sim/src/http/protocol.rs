@@ -4,10 +4,10 @@ use bytes::BytesMut;
 
 use super::habits::Habits;
 use super::talk::{Call, Heard, Token, field};
-use super::wires::{Read, WireId, Wires, Written};
 use super::{http1, http2};
 use crate::check::Violation;
 use crate::coverage::{Coverage, Item};
+use crate::wires::{Read, WireId, Wires, Written};
 
 /// See the module.
 #[derive(Debug)]
@@ -49,17 +49,24 @@ impl Talk {
             Written::Broken => return Ok(Exchanged::Over),
         }
         match wires.read(wire, 0, 64 << 10) {
-            Read::Bytes(bytes) => {
-                let parts = self.hear(&bytes)?;
-                parts.iter().for_each(|part| note_error(part, coverage));
-                if let Self::Http2(talk) = self {
-                    coverage.absorb(&mut talk.coverage);
-                }
-                Ok(Exchanged::Heard(parts))
-            }
+            Read::Bytes(bytes) => self.hear_counting(&bytes, coverage).map(Exchanged::Heard),
             Read::Nothing => Ok(Exchanged::Nothing),
             Read::End | Read::Broken => Ok(Exchanged::Over),
         }
+    }
+
+    /// As [`Self::hear`], and counts the requests and errors so far.
+    pub(crate) fn hear_counting(
+        &mut self,
+        bytes: &[u8],
+        coverage: &mut Coverage,
+    ) -> Result<Vec<Heard>, Violation> {
+        let parts = self.hear(bytes)?;
+        parts.iter().for_each(|part| note_error(part, coverage));
+        if let Self::Http2(talk) = self {
+            coverage.absorb(&mut talk.coverage);
+        }
+        Ok(parts)
     }
 
     /// Puts a call into the output.

@@ -1,12 +1,12 @@
-//! The traffic of a host world, as its trace tells it.
+//! The traffic of a fleet, as its trace tells it.
 
 use std::fmt;
 
-use super::wires::WireId;
 use crate::story::{Kind, Story};
 use crate::trace;
+use crate::wires::WireId;
 
-/// The steps that only this world has.
+/// The steps that the core world does not have.
 #[derive(Debug, Hash)]
 pub(crate) enum Traffic<'a> {
     Accepted { seat: usize, wire: WireId, peer: bool },

@@ -1,0 +1,350 @@
+//! Generated KV and lease requests against any cluster of a fleet, while faults strike.
+//!
+//! The model follows each history's committed log, so the log settles the calls whose result is unknown.
+//! A response must equal the model's, field by field, at some entry that was applied during its call.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::rc::Rc;
+
+use quorra_core::raft::Index;
+use quorra_core::store::command::{Body, Command};
+use quorra_core::store::v3::Write;
+use quorra_net::proto::{self, RequestOpKind as Op, ResponseHeader};
+
+use super::generator::{Aim, Generator};
+use super::response::{Received, Response, one_of, owned};
+use super::store::Store;
+use super::v3::{self, Request};
+use super::validation::{Failure, TXN_OPS_MAX, ops, reject_if};
+use crate::chance::nanos;
+use crate::check::consensus::Consensus;
+use crate::check::{Rule, Verdict};
+use crate::fleet::calls::{self, Reply};
+use crate::fleet::{Fleet, SECOND};
+use crate::story::Kind;
+
+/// How long a client waits for a response.
+const TIMEOUT: u64 = 3 * SECOND;
+const OPEN_MAX: usize = 12;
+/// The gRPC codes that say nothing about the store: deadline exceeded, resource exhausted and unavailable.
+const UNSETTLED: [u64; 3] = [4, 8, 14];
+
+/// A call that waits for its response.
+struct Call {
+    number: usize,
+    request: Rc<Request>,
+    command: Option<Body>,
+    seat: usize,
+    history: usize,
+    sent: u64,
+    /// The oldest entry whose state the response may show.
+    oldest: usize,
+    /// The process that it is meant for.
+    incarnation: u64,
+    reply: Reply,
+}
+
+/// A command that clients have requested, how often, and a request that causes it.
+struct Requested(Body, usize, Rc<Request>);
+
+/// The store of one history after each entry, and that entry's command.
+struct Model {
+    states: Vec<(Rc<Store>, Option<Body>)>,
+    /// How often each requested command was applied.
+    applied: BTreeMap<usize, usize>,
+}
+
+impl Default for Model {
+    fn default() -> Self {
+        Self { states: vec![Default::default()], applied: BTreeMap::new() }
+    }
+}
+
+impl Model {
+    fn follow(&mut self, log: &Consensus, requested: &[Requested]) -> Verdict {
+        while let Some(entry) = log.ledger().get(&Index(self.states.len() as u64)) {
+            let mut store = Rc::clone(&self.states[self.states.len() - 1].0);
+            let body = Command::decode(entry.payload.clone()).ok().map(|it| it.body);
+            let known = requested.iter().rposition(|it| Some(&it.0) == body.as_ref());
+            match (&body, known.map(|it| &*requested[it].2)) {
+                (_, Some(Request::Op(op))) => _ = Rc::make_mut(&mut store).execute(op),
+                (&Some(Body::V3(Write::Compact { revision, .. })), _) => {
+                    _ = Rc::make_mut(&mut store).compact(revision)
+                }
+                // The other workloads on such a cluster only put plain keys.
+                (Some(Body::V3(Write::Put(put))), _) => {
+                    let (key, value) = (put.key.clone(), put.value.clone().unwrap_or_default());
+                    _ = Rc::make_mut(&mut store).execute(&Op::Put(proto::PutRequest {
+                        key,
+                        value,
+                        ..Default::default()
+                    }));
+                }
+                (Some(Body::LeaseGrant { lease, .. }), _) => {
+                    _ = Rc::make_mut(&mut store).leases.entry(lease.0).or_insert(entry.index)
+                }
+                (Some(Body::LeaseRevoke { lease, expired }), _)
+                    if expired.is_none_or(|it| store.leases.get(&lease.0) == Some(&it)) =>
+                {
+                    _ = Rc::make_mut(&mut store).revoke(lease.0)
+                }
+                _ => {}
+            }
+            if let Some(known) = known {
+                let count = self.applied.entry(known).or_default();
+                *count += 1;
+                Rule::AppliedOnce.require(*count <= requested[known].1, || {
+                    format!("entry {} repeats {body:?}", entry.index)
+                })?;
+            }
+            self.states.push((store, body));
+        }
+        Ok(())
+    }
+}
+
+/// See the module.
+pub(crate) struct Generated {
+    generator: Generator,
+    /// Another workload's rules need the first write of each cluster, and all of its revisions.
+    is_guest: bool,
+    open: Vec<Call>,
+    calls: usize,
+    requested: Vec<Requested>,
+    models: BTreeMap<usize, Model>,
+}
+
+impl Generated {
+    pub(crate) fn new(fleet: &mut Fleet) -> Self {
+        fleet.machines.iter_mut().for_each(|it| it.flags.txn_ops_max = TXN_OPS_MAX);
+        let (aim, passwords, open, requested, models): (Aim, _, _, _, _) = Default::default();
+        let keys = fleet.chance.pick(&[3, 12, 40]);
+        let generator =
+            Generator { aim, chance: fleet.chance.fork(), keys, large_values: 0, passwords };
+        Self { generator, is_guest: false, open, calls: 0, requested, models }
+    }
+
+    /// Clients beside another workload. They send fewer requests, and never compact.
+    pub(crate) fn guest(fleet: &mut Fleet) -> Self {
+        Self { is_guest: true, ..Self::new(fleet) }
+    }
+
+    /// Checks the calls that have ended, and may send another one while faults strike.
+    pub(crate) fn tick(&mut self, fleet: &mut Fleet) -> Verdict {
+        for (history, model) in &mut self.models {
+            model.follow(&fleet.histories[*history], &self.requested)?;
+        }
+        for call in Vec::from_iter(
+            self.open.extract_if(.., |it| it.reply.is_ready() || fleet.now >= it.sent + TIMEOUT),
+        ) {
+            self.judge(&call, fleet)?;
+        }
+        let rate = if self.is_guest { 200 } else { 700 };
+        if fleet.troubled && self.open.len() < OPEN_MAX && fleet.chance.per_mille(rate) {
+            self.send(fleet);
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, fleet: &mut Fleet) {
+        let seat = fleet.chance.index(fleet.machines.len());
+        let machine = &fleet.machines[seat];
+        let Some((history, replica)) = machine.history.zip(machine.replica()) else { return };
+        if self.is_guest && replica.state().revision() <= 1 {
+            return;
+        }
+        let states = &self.models.entry(history).or_default().states;
+        let request =
+            Rc::new(draw(&mut self.generator, &states[states.len() - 1].0, !self.is_guest));
+        // A member may be in the middle of its newest entry.
+        let oldest = match is_serializable(&request) {
+            true => replica.status().applied_index.0.saturating_sub(1) as usize,
+            false => states.len() - 1,
+        };
+        // etcd's shortest TTL is one and a half election timeouts, rounded up.
+        let ttl_min = (nanos(fleet.swarm.knobs.election_timeout) * 3 / 2).div_ceil(SECOND);
+        let command = request.command(ttl_min as i64);
+        match self.requested.iter_mut().find(|it| Some(&it.0) == command.as_ref()) {
+            Some(requested) => requested.1 += 1,
+            None => {
+                self.requested.extend(command.clone().map(|it| Requested(it, 1, request.clone())))
+            }
+        }
+        self.calls += 1;
+        let (number, sent, incarnation) = (self.calls, fleet.now, machine.incarnation);
+        fleet
+            .trace
+            .note(sent, Kind::Member(seat), || format!("request {number} to m{seat}: {request:?}"));
+        let call = request.call(fleet.chance.per_mille(200).then_some(&mut fleet.chance));
+        let reply = fleet.call(seat, &call);
+        self.open.push(Call {
+            number,
+            request,
+            command,
+            seat,
+            history,
+            sent,
+            oldest,
+            incarnation,
+            reply,
+        });
+    }
+
+    fn judge(&self, call: &Call, fleet: &mut Fleet) -> Verdict {
+        let Call { number, seat, request, .. } = call;
+        let (machine, log) = (&fleet.machines[*seat], &fleet.histories[call.history]);
+        let received =
+            call.reply.clone().take().ok().map(|calls::Response { status, fields, body }| {
+                Response { status, fields, body, fails_at_once: false }
+            });
+        let error = received.as_ref().and_then(Response::error);
+        let is_unsettled = |(code, text): &(u64, String)| {
+            UNSETTLED.contains(code)
+                || ["for learner", "too many requests"].iter().any(|it| text.ends_with(it))
+        };
+        let settled = received.filter(|_| !error.as_ref().is_some_and(is_unsettled));
+        Rule::Answered.require_unless(
+            fleet.is_disturbed || call.sent < log.led_from(),
+            settled.is_some(),
+            || format!("m{seat} does not serve request {number}: {error:?}"),
+        )?;
+        let Some(mut response) = settled else {
+            fleet.trace.count("generated requests without a result");
+            return Ok(());
+        };
+        let states = &self.models[&call.history].states;
+        let is_followed =
+            states.len() > log.ledger().len() && machine.history == Some(call.history);
+        if !is_followed || machine.incarnation != call.incarnation {
+            Rule::Explained.excuse();
+            return Ok(());
+        }
+        let states = states.get(call.oldest..).unwrap_or_default();
+        let stores: Vec<&Store> = match call.command {
+            Some(_) => {
+                states.windows(2).filter(|it| it[1].1 == call.command).map(|it| &*it[0].0).collect()
+            }
+            None => states.iter().map(|it| &*it.0).collect(),
+        };
+        let newest = states.last().map_or(0, |it| it.0.revision());
+        let expected = Expected {
+            stores,
+            newest,
+            cluster_id: machine.cluster.0,
+            member_id: machine.identity.id.0,
+        };
+        let verdict = match request.validate() {
+            Ok(()) => expected.check(call, &mut response),
+            Err(failure) => one_of(&error, [Some(owned(failure))]),
+        };
+        fleet.trace.count("generated requests compared");
+        if error.is_none() {
+            fleet.trace.coverage.success(request.route().2);
+        }
+        Rule::Explained.judge();
+        verdict.map_err(|it| {
+            Rule::Explained.broken(&format!("m{seat} responds to request {number}: {it}"))
+        })
+    }
+}
+
+fn draw(generator: &mut Generator, store: &Store, compacts: bool) -> Request {
+    match generator.chance.index(20) {
+        0 if compacts => Request::Compact(generator.message(store)),
+        1 => Request::Revoke(generator.message(store)),
+        2 | 3 => {
+            // The entry of a grant is recognized by its ID.
+            let proto::LeaseGrantRequest { id, ttl } = generator.message(store);
+            Request::Grant(proto::LeaseGrantRequest { id: if id == 0 { 1 } else { id }, ttl })
+        }
+        4 => Request::Op(Op::DeleteRange(generator.message(store))),
+        5..9 => Request::Op(Op::Txn(generator.message(store))),
+        9..14 => Request::Op(Op::Put(generator.message(store))),
+        _ => Request::Op(Op::Range(generator.message(store))),
+    }
+}
+
+/// Whether the member may respond from its own state.
+fn is_serializable(request: &Request) -> bool {
+    let is_local = |op: &Op| matches!(op, Op::Range(range) if range.serializable);
+    match request {
+        Request::Op(Op::Txn(txn)) => ops(&txn.success).chain(ops(&txn.failure)).all(is_local),
+        Request::Op(op) => is_local(op),
+        _ => false,
+    }
+}
+
+/// What a response may show.
+struct Expected<'a> {
+    /// For a write, the store before each entry with its command. For a read, each store during the call.
+    stores: Vec<&'a Store>,
+    /// The revision when the response has arrived.
+    newest: i64,
+    cluster_id: u64,
+    member_id: u64,
+}
+
+impl Expected<'_> {
+    fn check(&self, call: &Call, response: &mut Response) -> Verdict {
+        match (&*call.request, &call.command) {
+            (Request::Op(op), _) => {
+                self.compare(v3::result(op, response)?, v3::header, false, |store| {
+                    store.execute(op)
+                })
+            }
+            (Request::Compact(compact), _) => self.compare(
+                response.unary::<proto::CompactionResponse>()?,
+                |it| &mut it.header,
+                false,
+                |store| store.compact(compact.revision).map(|()| Default::default()),
+            ),
+            (Request::Revoke(revoke), _) => self.compare(
+                response.unary::<proto::LeaseRevokeResponse>()?,
+                |it| &mut it.header,
+                false,
+                |store| store.revoke(revoke.id).map(|()| Default::default()),
+            ),
+            (_, &Some(Body::LeaseGrant { lease, ttl })) => self.compare(
+                response.unary::<proto::LeaseGrantResponse>()?,
+                |it| &mut it.header,
+                true,
+                |store| {
+                    reject_if(
+                        store.leases.contains_key(&lease.0),
+                        (9, "etcdserver: lease already exists"),
+                    )?;
+                    Ok(proto::LeaseGrantResponse {
+                        id: lease.0,
+                        ttl: ttl as i64,
+                        ..Default::default()
+                    })
+                },
+            ),
+            (other, _) => unreachable!("{other:?} is not drawn"),
+        }
+    }
+
+    /// The header's term is read when the response is written, and so is its revision if that `is_late`.
+    fn compare<M: Debug + PartialEq>(
+        &self,
+        mut received: Received<M>,
+        header: fn(&mut M) -> &mut Option<ResponseHeader>,
+        is_late: bool,
+        model: impl Fn(&mut Store) -> Result<M, Failure>,
+    ) -> Verdict {
+        let shown = received.as_mut().ok().and_then(|it| header(it).as_ref());
+        let (shown, raft_term) = shown.map_or((0, 0), |it| (it.revision, it.raft_term));
+        let Self { cluster_id, member_id, newest, .. } = *self;
+        let allowed = self.stores.iter().map(|store| {
+            let mut store = Store::clone(store);
+            let mut expected = model(&mut store).map_err(owned)?;
+            let revision =
+                if is_late { shown.clamp(store.revision(), newest) } else { store.revision() };
+            *header(&mut expected) =
+                Some(ResponseHeader { cluster_id, member_id, revision, raft_term });
+            Ok(expected)
+        });
+        one_of(&received, allowed)
+    }
+}

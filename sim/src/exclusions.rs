@@ -1,0 +1,113 @@
+//! The one list of what workloads leave out. Every other fault and common check applies to all of them.
+
+use std::time::Duration;
+
+use crate::chance::Chance;
+use crate::faults::{Fault, Swarm};
+use crate::options::World::{self, Api, Host, Import, Operator, Requests};
+
+/// If a seed has drawn these, they also strike soon after an activity begins.
+pub(crate) const AIMED: [Fault; 3] = [Fault::FullDisk, Fault::FailedSync, Fault::Pause];
+
+#[derive(Debug)]
+enum Excluded {
+    Faults(&'static [Fault]),
+    FaultsOtherThan(Fault),
+    /// The rule that a warning needs a fault.
+    WarningCheck,
+    /// Continuous backup.
+    Backups,
+}
+
+const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
+    (
+        &[Host, Operator, Import, Requests],
+        Excluded::Faults(&[Fault::Figure8]),
+        "It needs control over single Raft messages, which the core world has.",
+    ),
+    (
+        &[Operator],
+        Excluded::Faults(&[Fault::Membership, Fault::Succession, Fault::Upgrade]),
+        "Its operator changes members and versions, with the production procedures.",
+    ),
+    (
+        &[Import, Requests],
+        Excluded::Faults(&[
+            Fault::Membership,
+            Fault::Succession,
+            Fault::Upgrade,
+            Fault::RepairCrash,
+        ]),
+        "They can need an operator who replaces members, and the member lists are fixed.",
+    ),
+    (
+        &[Operator],
+        Excluded::Faults(&[Fault::BitRot, Fault::RepairCrash]),
+        "Its rules demand that a data directory keeps every write that it has applied.",
+    ),
+    (
+        &[Operator, Import],
+        Excluded::Faults(&[Fault::RolledBackDirectory, Fault::EmptiedDirectory]),
+        "The limits within which they are safe are computed for one fixed cluster.",
+    ),
+    (
+        &[Operator],
+        Excluded::Faults(&[Fault::ClockJump, Fault::WrongClock]),
+        "Members compare the ages of histories by wall clocks, and the rules use true time.",
+    ),
+    (
+        &[Import],
+        Excluded::Faults(&[Fault::MemoryLimit]),
+        "It shows as an alarm, and the rules take every alarm for a fence.",
+    ),
+    (
+        &[Api],
+        Excluded::FaultsOtherThan(Fault::PowerCut),
+        "It checks exactly when timers fire. The requests workload runs its model under faults.",
+    ),
+    (&[Api], Excluded::Backups, "Its model must explain every log entry."),
+    (
+        &[Operator, Import, Api],
+        Excluded::WarningCheck,
+        "Its actors cause warnings on purpose, by missing members, fences or overloads.",
+    ),
+];
+
+fn of(workload: World) -> impl Iterator<Item = &'static Excluded> {
+    EXCLUSIONS.iter().filter(move |it| it.0.contains(&workload)).map(|it| &it.1)
+}
+
+pub(crate) fn allows(workload: World, fault: Fault) -> bool {
+    of(workload).all(|excluded| match excluded {
+        Excluded::Faults(faults) => !faults.contains(&fault),
+        Excluded::FaultsOtherThan(only) => fault == *only,
+        Excluded::WarningCheck | Excluded::Backups => true,
+    })
+}
+
+pub(crate) fn allows_backups(workload: World) -> bool {
+    !of(workload).any(|it| matches!(it, Excluded::Backups))
+}
+
+pub(crate) fn excuses_warnings(workload: World) -> bool {
+    of(workload).any(|it| matches!(it, Excluded::WarningCheck))
+}
+
+/// Draws faults that strike seldom enough for a procedure of many seconds to make progress.
+pub(crate) fn draw_sparse_faults(workload: World, swarm: &mut Swarm, chance: &mut Chance) {
+    swarm.faults.clear();
+    let share = chance.pick(&[0, 100, 100, 200, 200]);
+    for fault in Fault::drawn().filter(|it| allows(workload, *it)) {
+        let is_favored = AIMED.contains(&fault) || fault == Fault::Partition;
+        if chance.per_mille(if is_favored { 4 * share } else { share }) {
+            swarm
+                .faults
+                .insert(fault, chance.time(Duration::from_secs(2), Duration::from_secs(12)));
+        }
+    }
+}
+
+/// A line for each exclusion.
+pub(crate) fn describe() -> impl Iterator<Item = String> {
+    EXCLUSIONS.iter().map(|(workloads, what, reason)| format!("{workloads:?} {what:?}: {reason}"))
+}

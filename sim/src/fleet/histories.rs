@@ -1,0 +1,122 @@
+//! Which data directories must agree with each other. Each such history has a consensus checker.
+//!
+//! A deployed cluster is one history, and so is a fleet until an operator forces, restores or bootstraps a
+//! second time. After that, the simulator cannot know which cluster a new directory will join. It has no
+//! history until it has applied an entry of its leader's term, and then gets the one that its state names.
+//!
+//! Raft promises nothing once two directories have had one member ID, so that ends a history's checker.
+//! Durability and the members' own invariants are checked with or without a history.
+
+use std::collections::BTreeMap;
+
+use quorra_core::history::HistoryId;
+use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::replica::Replica;
+
+use super::Fleet;
+use super::preconditions::Preconditions;
+use crate::check::Verdict;
+use crate::check::consensus::Consensus;
+use crate::world::processes;
+
+#[derive(Default)]
+struct History {
+    consensus: Consensus,
+    preconditions: Preconditions,
+    is_void: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Histories {
+    /// A new data directory need not belong to the first history.
+    pub(crate) has_forked: bool,
+    all: Vec<History>,
+    named: BTreeMap<HistoryId, usize>,
+    first_cluster: Option<ClusterId>,
+    /// The checker of directories without a history. It stays empty.
+    blank: Consensus,
+}
+
+impl std::ops::Index<usize> for Histories {
+    type Output = Consensus;
+
+    fn index(&self, history: usize) -> &Consensus {
+        &self.all[history].consensus
+    }
+}
+
+impl Histories {
+    pub(super) fn begin(&mut self) -> usize {
+        self.all.push(History::default());
+        self.all.len() - 1
+    }
+
+    pub(super) fn consensus(&mut self, history: Option<usize>) -> &mut Consensus {
+        history.map_or(&mut self.blank, |it| &mut self.all[it].consensus)
+    }
+}
+
+/// The history that a member's state names, if that is also its leader's.
+fn current_history(replica: &Replica) -> Option<HistoryId> {
+    let raft = replica.raft();
+    raft.leader()?;
+    raft.entry(replica.status().applied_index).filter(|it| it.term == raft.term())?;
+    Some(replica.state().history()?.id)
+}
+
+impl Fleet {
+    /// Finds the history of a new data directory, if there can be only one.
+    pub(super) fn affiliate(&mut self, seat: usize) {
+        let (cluster, id) = (self.machines[seat].cluster, self.machines[seat].identity.id);
+        (0..self.histories.all.len()).for_each(|history| self.void_if_known(history, id));
+        let histories = &mut self.histories;
+        if histories.all.is_empty() {
+            histories.begin();
+        }
+        histories.has_forked |= *histories.first_cluster.get_or_insert(cluster) != cluster;
+        self.machines[seat].history = (!histories.has_forked).then_some(0);
+    }
+
+    fn void_if_known(&mut self, history: usize, id: MemberId) {
+        if self.histories.all[history].preconditions.has_run(id) {
+            (self.histories.all[history].is_void, self.histories.has_forked) = (true, true);
+            for machine in &mut self.machines {
+                machine.history.take_if(|it| *it == history);
+            }
+        }
+    }
+
+    fn follow_name(&mut self, seat: usize, name: HistoryId) {
+        let own = self.machines[seat].history;
+        let known = self.histories.named.get(&name).copied().or(own);
+        let history = known.unwrap_or_else(|| self.histories.begin());
+        self.histories.named.insert(name, history);
+        if own.is_none() {
+            self.void_if_known(history, self.machines[seat].identity.id);
+            self.machines[seat].history = (!self.histories.all[history].is_void).then_some(history);
+        }
+    }
+
+    /// Runs the common checks on a member that has started or taken its inputs.
+    pub(super) fn observe(&mut self, seat: usize) -> Verdict {
+        if let Some(name) = self.machines[seat].replica().and_then(current_history) {
+            self.follow_name(seat, name);
+        }
+        let machine = &mut self.machines[seat];
+        let Some(replica) = machine.process.as_ref().map(|it| it.host.replica()) else {
+            return Ok(());
+        };
+        if let Some(shared) = &mut machine.as_copy {
+            for voter in &replica.raft().configuration().voters {
+                shared.durability.excuse_acknowledgements(*voter);
+            }
+        }
+        if let Some(history) = machine.history {
+            self.histories.all[history]
+                .preconditions
+                .observe(replica, self.histories.has_forked)?;
+        }
+        processes::observe(self, seat)
+    }
+}

@@ -1,0 +1,231 @@
+//! A machine: its flags, its disk, its clock, and the process that runs on it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorra_core::disk::Lane;
+use quorra_core::format::Level;
+use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::peer_key::PeerKey;
+use quorra_core::raft::Index;
+use quorra_core::replica::{Job, Replica};
+use quorra_core::store::membership::Member as Identity;
+use quorra_net::arbitration::{Record, RecordStore};
+use quorra_net::host::{AuditLevel, AuditQueue, Listener, Options, Ui, V3Options};
+
+use super::process::Process;
+use crate::chance::Chance;
+use crate::clock::Clock;
+use crate::disk::{Condition, Disk};
+use crate::faults::{Knobs, Swarm};
+use crate::member::{Standing, identity};
+use crate::wires::{Read, WireId, Wires, Written};
+use crate::world::{Planned, Shared};
+
+/// Opens the audit log for a new process.
+pub(crate) type AuditLog = Box<dyn Fn() -> Box<dyn AuditQueue>>;
+
+/// The settings of one machine, which apply from its next start. [`Knobs`] has those of all machines.
+pub(crate) struct Flags {
+    pub(crate) name: String,
+    /// The highest format level of its binary. Without one, the fault `Upgrade` chooses.
+    pub(crate) version: Option<Level>,
+    /// None if tokens are JWTs.
+    pub(crate) token_ttl: Option<Duration>,
+    pub(crate) txn_ops_max: usize,
+    pub(crate) audit: Option<(AuditLevel, AuditLog)>,
+    pub(crate) imports: bool,
+    /// Which of the fleet's backup targets it uses, if the fleet backs up.
+    pub(crate) backup_target: usize,
+    /// A supervisor restarts the process whenever it ends.
+    pub(crate) is_supervised: bool,
+    /// The workload runs the production procedures before each start.
+    pub(crate) decides_start: bool,
+    /// The jobs that the workload performs.
+    pub(crate) delegates: fn(&Job) -> bool,
+    /// After so many turns in 1,000, the host checks its own invariants.
+    pub(crate) checks_per_mille: u64,
+}
+
+/// See the module.
+pub(crate) struct Machine {
+    pub(crate) flags: Flags,
+    pub(crate) identity: Identity,
+    pub(crate) cluster: ClusterId,
+    /// The initial members, if it is one of them.
+    pub(crate) founders: Vec<Identity>,
+    pub(crate) standing: Standing,
+    /// The members that ran here before.
+    pub(crate) retired: Vec<MemberId>,
+    pub(crate) disk: Disk,
+    pub(crate) record: RecordFile,
+    pub(crate) clock: Clock,
+    /// See [`Histories`](super::Histories).
+    pub(crate) history: Option<usize>,
+    /// It rises with each start.
+    pub(crate) incarnation: u64,
+    /// How far its log went at the last start.
+    pub(crate) recovered: Index,
+    pub(crate) process: Option<Process>,
+    pub(crate) deciding: Option<Deciding>,
+    /// It is not to be started for now.
+    pub(crate) held_down: bool,
+    /// The newest revision and v2 index that it has returned to any client.
+    pub(crate) told: (i64, u64),
+    /// The voters that it knew when it last ended.
+    pub(crate) voters: BTreeSet<MemberId>,
+    /// The lanes of its disk that hang, and the writes that would have completed.
+    pub(super) hung: (&'static [Lane], Vec<Planned>),
+    /// A copy of a disk has its original's member ID, so its syncs are recorded apart.
+    pub(super) as_copy: Option<Shared>,
+}
+
+impl Machine {
+    pub(super) fn new(seat: usize, swarm: &Swarm, chance: &mut Chance) -> Self {
+        let (slow, fast) = swarm.clock_speed;
+        Self {
+            flags: Flags {
+                name: format!("infra{seat}"),
+                version: None,
+                token_ttl: Some(Duration::from_secs(300)),
+                txn_ops_max: V3Options::default().txn_ops_max,
+                audit: None,
+                imports: false,
+                backup_target: 0,
+                is_supervised: false,
+                decides_start: false,
+                delegates: |_| false,
+                checks_per_mille: 10,
+            },
+            identity: identity(seat),
+            cluster: ClusterId(0),
+            founders: Vec::new(),
+            standing: Standing::Spare,
+            retired: Vec::new(),
+            disk: Disk::new(Condition::good(swarm.disk_latency), chance.fork()),
+            record: RecordFile::default(),
+            clock: Clock::new(chance.between(slow, fast)),
+            history: None,
+            incarnation: 0,
+            recovered: Index(0),
+            process: None,
+            deciding: None,
+            held_down: false,
+            told: (0, 0),
+            voters: BTreeSet::new(),
+            hung: (&[], Vec::new()),
+            as_copy: None,
+        }
+    }
+
+    pub(crate) fn replica(&self) -> Option<&Replica> {
+        self.process.as_ref().map(|process| process.host.replica())
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.process.is_none() && self.deciding.is_none()
+    }
+
+    /// The voters that it knows, or will know when it runs again.
+    pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
+        self.replica()
+            .map_or_else(|| self.voters.clone(), |it| it.membership().configuration().voters)
+    }
+}
+
+/// A process that has no host yet, because it first asks its peers how to start.
+pub(crate) struct Deciding {
+    /// The response to `GET /members` on the peer port. Without one, the port is closed.
+    pub(super) answer: Option<String>,
+    /// What each connection has sent so far.
+    heads: BTreeMap<WireId, Vec<u8>>,
+}
+
+impl Deciding {
+    pub(crate) fn new(answer: Option<String>) -> Self {
+        Self { answer, heads: BTreeMap::new() }
+    }
+
+    pub(super) fn serve(&mut self, wire: WireId, wires: &mut Wires) {
+        let Some(answer) = &self.answer else { return };
+        let head = self.heads.entry(wire).or_default();
+        match wires.read(wire, 1, usize::MAX) {
+            Read::Bytes(bytes) => head.extend_from_slice(&bytes),
+            Read::Nothing => return,
+            Read::End | Read::Broken => return wires.close(wire, 1),
+        }
+        if head.ends_with(b"\r\n\r\n") {
+            let mut rest = answer.as_bytes();
+            while let Written::Taken(count) = wires.write(wire, 1, rest) {
+                rest = &rest[count..];
+            }
+        } else if head.len() < 4 || head.starts_with(b"GET ") {
+            return;
+        }
+        wires.close(wire, 1);
+    }
+}
+
+/// A machine's file `member/history`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecordFile(Rc<RefCell<Record>>);
+
+impl RecordFile {
+    pub(crate) fn read(&self) -> Record {
+        self.0.borrow().clone()
+    }
+
+    pub(crate) fn has_yielded(&self) -> bool {
+        self.0.borrow().has_yielded()
+    }
+}
+
+impl RecordStore for RecordFile {
+    fn store(&mut self, record: &Record) {
+        self.0.replace(Record::decode(record.encode().as_bytes()).expect("a record can be read"));
+    }
+}
+
+pub(crate) fn peer_url(at: usize) -> String {
+    format!("http://10.0.0.{at}:2380")
+}
+
+pub(crate) fn client_url(at: usize) -> String {
+    format!("http://10.0.0.{at}:2379")
+}
+
+/// The machine and the listener at a URL.
+pub(crate) fn address_of(url: &str) -> Option<(usize, Listener)> {
+    let (at, port) = url.trim_start_matches("http://").strip_prefix("10.0.0.")?.split_once(':')?;
+    let listener = if port == "2380" { Listener::Peer } else { Listener::Client };
+    Some((at.parse().ok()?, listener))
+}
+
+pub(crate) fn peer_secret() -> PeerKey {
+    PeerKey::of_text(b"shared by all members")
+}
+
+/// The flags of one start.
+pub(crate) fn host_options(seat: usize, incarnation: u64, knobs: &Knobs) -> Options {
+    Options {
+        name: format!("infra{seat}"),
+        client_urls: vec![format!("http://10.0.0.{seat}:2379")],
+        v2: true,
+        discovery_service: false,
+        request_bytes_max: 64 << 10,
+        cors: Vec::new(),
+        host_whitelist: Vec::new(),
+        incarnation: Incarnation(incarnation),
+        connections_max: 1_000,
+        command_line: Vec::new(),
+        file_descriptor_limit: 1_024,
+        v3: V3Options { progress_interval: knobs.election_timeout * 3, ..V3Options::default() },
+        ui: Ui::Read,
+        extensive_metrics: false,
+        sets_local_address: false,
+        exposed_at: None,
+        quota_bytes: knobs.quota_bytes,
+    }
+}

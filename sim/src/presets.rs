@@ -1,0 +1,95 @@
+//! Which workloads run on the fleet. One of them deploys the clusters, and others may join it.
+
+use crate::api_world::ApiWorld;
+use crate::api_world::generated::Generated;
+use crate::chance::Chance;
+use crate::check::Verdict;
+use crate::check::memory::Healed;
+use crate::exclusions;
+use crate::fleet::Fleet;
+use crate::host_world::HostWorld;
+use crate::import_world::ImportWorld;
+use crate::operator_world::OperatorWorld;
+use crate::options::{Options, World};
+use crate::requests_world::RequestsWorld;
+use crate::story::Kind;
+use crate::trace::Trace;
+
+/// The main workloads of `--world fleet` take turns. The length is prime, because the host workload
+/// chooses its own variants by remainders of the seed.
+const ROTATION: [World; 11] = {
+    use World::{Api, Host, Import, Operator, Requests};
+    [Host, Operator, Api, Host, Import, Api, Host, Operator, Api, Host, Requests]
+};
+
+/// The main workload of a run, with its fleet.
+pub(crate) enum Preset {
+    Host(Box<HostWorld>),
+    Operator(Box<OperatorWorld>),
+    Import(Box<ImportWorld>),
+    Api(Box<ApiWorld>),
+    Requests(Box<RequestsWorld>),
+}
+
+impl Preset {
+    pub(crate) fn draw(world: World, seed: u64, options: &Options, trace: Trace) -> Self {
+        let (combines, case, mut chance) =
+            (world == World::Fleet, &options.case, Chance::new(seed).fork());
+        let main = if combines { ROTATION[(seed % ROTATION.len() as u64) as usize] } else { world };
+        let mut preset = match main {
+            World::Host => Self::Host(HostWorld::of_case(seed, options.plant, case, trace).into()),
+            World::Operator => Self::Operator(OperatorWorld::of_case(seed, case, trace).into()),
+            World::Import => Self::Import(ImportWorld::of_case(seed, case, trace).into()),
+            World::Api => Self::Api(ApiWorld::of_case(seed, case, trace).into()),
+            World::Requests => Self::Requests(RequestsWorld::of_case(seed, case, trace).into()),
+            World::Core | World::Backup | World::Fleet => unreachable!("{main:?} is no workload"),
+        };
+        if let Self::Operator(operator) = &mut preset
+            && combines
+            && chance.per_mille(400)
+        {
+            operator.generated = Some(Generated::guest(&mut operator.fleet));
+        }
+        let fleet = preset.fleet();
+        fleet.is_disturbed |= exclusions::excuses_warnings(main);
+        let share = if main == World::Host { 250 } else { 600 };
+        if combines && exclusions::allows_backups(main) && chance.per_mille(share) {
+            fleet.enable_backups();
+        }
+        let backups = if fleet.backs_up() { ", with backups" } else { "" };
+        fleet.note(Kind::Phase, &format!("the {} workload{backups}", main.name()));
+        preset
+    }
+
+    fn fleet(&mut self) -> &mut Fleet {
+        match self {
+            Self::Host(it) => &mut it.fleet,
+            Self::Operator(it) => &mut it.fleet,
+            Self::Import(it) => &mut it.fleet,
+            Self::Api(it) => &mut it.server.fleet,
+            Self::Requests(it) => &mut it.fleet,
+        }
+    }
+
+    /// Runs up to the first rule that breaks. Must be madsim's main task.
+    pub(crate) async fn run(&mut self) -> Verdict {
+        match self {
+            Self::Host(it) => it.live(),
+            Self::Operator(it) => it.run().await,
+            Self::Import(it) => it.run().await,
+            Self::Api(it) => it.run(),
+            Self::Requests(it) => it.run().await,
+        }
+    }
+
+    /// The fleet, and the processes whose memory is to be measured.
+    pub(crate) fn into_parts(self) -> (Fleet, Vec<Healed>) {
+        match self {
+            Self::Host(it) => (it.fleet, it.healed),
+            Self::Operator(it) => (it.fleet, Vec::new()),
+            Self::Import(it) => (it.fleet, Vec::new()),
+            Self::Api(it) => (it.server.fleet, Vec::new()),
+            Self::Requests(it) => (it.fleet, Vec::new()),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The faults of a scenario. Each lasts until the script ends it.
+
+use std::time::Duration;
+
+use quorra_core::disk::Lane;
+
+use super::Scenario;
+use crate::disk::{Condition, Crash};
+use crate::faults::Fault;
+use crate::operator_world::MACHINES;
+use crate::world::{World, processes};
+
+impl Scenario {
+    /// `kill -9`. The machine resets its connections and refuses new ones, until [`Self::restart`].
+    pub fn kill(&mut self, at: usize) {
+        self.runtime.block_on(async { self.world.disable(at) });
+    }
+
+    /// The machine loses unsynced writes and falls silent, until [`Self::restart`].
+    pub fn power_off(&mut self, at: usize) {
+        self.world.fleet.crash(at, Crash::Power);
+        self.kill(at);
+    }
+
+    /// Sends SIGTERM, and waits until the process has exited.
+    #[track_caller]
+    pub fn stop(&mut self, at: usize) {
+        self.world.fleet.machines[at].held_down = true;
+        processes::ask_to_stop(&mut self.world.fleet, at);
+        self.until("the process exits", |it| it.replica(at).is_none());
+    }
+
+    /// SIGSTOP. Its connections stay open.
+    pub fn pause(&mut self, at: usize) {
+        self.step(&format!("m{at} is paused")).pause_until(at, u64::MAX);
+    }
+
+    /// SIGCONT
+    pub fn resume(&mut self, at: usize) {
+        self.step(&format!("m{at} resumes")).pause_until(at, 0);
+    }
+
+    /// Loses all packets between two machines.
+    pub fn cut(&mut self, a: usize, b: usize) {
+        self.cut_one_way(a, b);
+        self.cut_one_way(b, a);
+    }
+
+    /// Loses the packets of one direction.
+    pub fn cut_one_way(&mut self, from: usize, to: usize) {
+        self.world.fleet.wires.network.separate(&[from], &[to]);
+    }
+
+    /// Cuts a machine off from all others.
+    pub fn isolate(&mut self, at: usize) {
+        (0..MACHINES).filter(|other| *other != at).for_each(|other| self.cut(at, other));
+    }
+
+    /// Adds this to the round trip between two machines, which is otherwise below 2 ms.
+    pub fn set_round_trip(&mut self, a: usize, b: usize, time: Duration) {
+        let network = &mut self.step(&format!("m{a} and m{b} are {time:?} apart")).wires.network;
+        network.slow_down(a, b, time / 2);
+        network.slow_down(b, a, time / 2);
+    }
+
+    /// Loses the packets above this size between two machines, as a wrong MTU does. A connection hangs
+    /// at its first such packet, and breaks eight seconds later.
+    pub fn drop_large_packets(&mut self, a: usize, b: usize, bytes_max: usize) {
+        let fleet =
+            self.step(&format!("packets above {bytes_max} bytes are lost between m{a} and m{b}"));
+        fleet.wires.packet_bytes_max.extend([((a, b), bytes_max), ((b, a), bytes_max)]);
+    }
+
+    /// Ends all cuts, delays and packet losses.
+    pub fn heal(&mut self) {
+        self.world.fleet.wires.network.heal();
+        self.world.fleet.wires.packet_bytes_max.clear();
+    }
+
+    /// No write of a running member completes.
+    pub fn hang_disk(&mut self, at: usize) {
+        self.step(&format!("the disk of m{at} hangs")).set_disk_hung(at, &[Lane::Log, Lane::Bulk]);
+    }
+
+    /// The same for its WAL only.
+    pub fn hang_wal(&mut self, at: usize) {
+        self.step(&format!("the WAL of m{at} hangs")).set_disk_hung(at, &[Lane::Log]);
+    }
+
+    /// Each fsync takes this long.
+    pub fn slow_disk(&mut self, at: usize, sync: Duration) {
+        self.step(&format!("an fsync of m{at} takes {sync:?}")).machines[at]
+            .disk
+            .condition
+            .latency = (sync, sync);
+    }
+
+    /// No file can be created or grow.
+    pub fn fill_disk(&mut self, at: usize) {
+        self.harm_disk(at, Fault::FullDisk);
+    }
+
+    /// The next fsync fails.
+    pub fn fail_sync(&mut self, at: usize) {
+        self.harm_disk(at, Fault::FailedSync);
+    }
+
+    fn harm_disk(&mut self, at: usize, fault: Fault) {
+        let fleet = self.step(&format!("{fault:?} on m{at}"));
+        fleet.machines[at].disk.harm(fault, &mut fleet.chance);
+    }
+
+    /// Ends all faults of a disk.
+    pub fn heal_disk(&mut self, at: usize) {
+        let fleet = self.step(&format!("the disk of m{at} works again"));
+        fleet.machines[at].disk.condition = Condition::good(fleet.swarm.disk_latency);
+        fleet.set_disk_hung(at, &[]);
+    }
+}

@@ -1,0 +1,154 @@
+//! What the operator of a scenario does: flags, starts, restores and the commands of `quorractl`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorra_core::format::Level;
+
+use super::Scenario;
+use crate::fleet::waiting::Waiting;
+use crate::operator_world::intent::{Command, Naming};
+use crate::operator_world::settings::Listing;
+
+/// A setting of one machine. It applies from the next start, and stays until it is set again.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Flag {
+    /// `--name`, which is `infra0` to `infra7` at first.
+    Name(&'static str),
+    /// `--force-new-cluster`. A wipe removes it.
+    ForceNewCluster(bool),
+    /// `--initial-cluster` lists only this machine.
+    Alone,
+    /// `--initial-cluster-state=existing`, with the current members.
+    Existing,
+    /// The binary supports format levels up to this one.
+    Version(Level),
+}
+
+impl Scenario {
+    /// Changes a machine's settings.
+    pub fn set(&mut self, at: usize, flag: Flag) {
+        self.step(&format!("m{at} gets the flag {flag:?}"));
+        let (flags, service) =
+            (&mut self.world.fleet.machines[at].flags, &mut self.world.services[at]);
+        match flag {
+            Flag::Name(name) => flags.name = name.into(),
+            Flag::ForceNewCluster(forces) => service.history_flags.forces = forces,
+            Flag::Alone => service.listing = Listing::Alone,
+            Flag::Existing => service.listing = Listing::Members,
+            Flag::Version(level) => flags.version = Some(level),
+        }
+    }
+
+    /// Gives all machines `--rejoin-wiped`.
+    pub fn set_rejoin_wiped(&mut self) {
+        self.world.deployment.rejoins_wiped = true;
+    }
+
+    /// Gives all machines `--bootstrap-requires-all-members`.
+    pub fn set_bootstrap_requires_all_members(&mut self) {
+        self.world.deployment.requires_all_members = true;
+    }
+
+    /// Gives all machines one backup target.
+    pub fn set_backup_target(&mut self) {
+        self.world.fleet.enable_backups();
+    }
+
+    /// The backup must catch up, and restore the committed state. There must have been only one history.
+    #[track_caller]
+    pub fn expect_backup(&mut self) {
+        let leader = self.leader();
+        assert!(
+            self.world.fleet.backup_goal(leader).is_some(),
+            "there is no target, or a second history"
+        );
+        self.run(async |world| world.await_backup(leader).await);
+    }
+
+    /// Starts the initial members, and waits until each of them votes.
+    #[track_caller]
+    pub fn start_all(&mut self) {
+        self.world.wanted.clone().into_iter().for_each(|at| self.restart(at));
+        self.until("all members vote", |it| it.world.wanted.iter().all(|at| it.votes(*at)));
+        // The leader still raises the format level.
+        self.wait(Duration::from_secs(2));
+    }
+
+    /// Starts a machine, after killing its process if there is one. No time passes.
+    pub fn restart(&mut self, at: usize) {
+        self.kill(at);
+        self.world.enable(at, 0);
+    }
+
+    /// Kills the process, and deletes the data directory.
+    #[track_caller]
+    pub fn wipe(&mut self, at: usize) {
+        self.run(async |world| world.wipe(at));
+    }
+
+    /// Wipes a machine, and runs `snapshot restore` there with its flags. It stays stopped.
+    #[track_caller]
+    pub fn restore(&mut self, at: usize, snapshot: &Bytes) {
+        self.wipe(at);
+        self.run(async |world| world.restore_onto(at, snapshot.clone(), world.fleet.now));
+    }
+
+    /// Whether the machine runs a voter, as both it and the leader know.
+    #[must_use]
+    pub fn votes(&self, at: usize) -> bool {
+        self.world.votes(at)
+    }
+
+    /// `member add --learner`. The machine gets [`Flag::Existing`], and stays stopped.
+    #[track_caller]
+    pub fn add_learner(&mut self, at: usize) {
+        self.set(at, Flag::Existing);
+        self.command(Command::Add { at, is_learner: true });
+    }
+
+    /// Adds an empty machine as a learner, starts it, and promotes it.
+    #[track_caller]
+    pub fn join(&mut self, at: usize) {
+        self.add_learner(at);
+        self.replace(at, at);
+    }
+
+    /// `member replace`: the empty machine `to` starts under the name of `from`, and takes its place.
+    #[track_caller]
+    pub fn replace(&mut self, from: usize, to: usize) {
+        let name = self.world.fleet.machines[from].flags.name.clone();
+        self.world.fleet.machines[to].flags.name.clone_from(&name);
+        self.set(to, Flag::Existing);
+        self.restart(to);
+        self.command(Command::Replace { name, to, gives_url: true });
+        self.until("the new member votes", |it| it.votes(to));
+    }
+
+    /// `member retire NAME=PEER_URL ...`
+    #[track_caller]
+    pub fn retire(&mut self, machines: &[usize]) {
+        self.command(Command::Retire(Naming::Pairs, self.world.named(machines)));
+    }
+
+    /// `upgrade finalize`. Returns whether it has succeeded.
+    #[track_caller]
+    pub fn finalize(&mut self) -> bool {
+        self.failure_of(Command::Finalize).is_none()
+    }
+
+    #[track_caller]
+    fn command(&mut self, command: Command) {
+        if let Some(error) = self.failure_of(command) {
+            self.fail(&format!("the command fails: {error}"));
+        }
+    }
+
+    #[track_caller]
+    fn failure_of(&mut self, command: Command) -> Option<String> {
+        let run = self.run(async |world| Ok(world.start_command(command)));
+        self.until("the command exits", |it| it.world.runs[run].result.is_some());
+        self.world.runs[run].result.clone()?.err()
+    }
+}
