@@ -11,7 +11,7 @@ use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Position};
 use crate::replica::Replica;
 use crate::replica::life::lineage::Beginning;
-use crate::replica::life::origin::{self, FIRST_TERM, Life, Origin};
+use crate::replica::life::origin::{self, Bootstrap, FIRST_TERM, Life, Origin};
 use crate::replica::life::tenure::{Provenance, Tenure};
 use crate::replica::snapshots::outbound::Published;
 use crate::replica::storage::mark::Remembered;
@@ -103,7 +103,8 @@ impl Recovery {
             let batch =
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
-        } else if first.is_none() && is_anew {
+        } else if first.is_none() && is_anew && applied == Bootstrap::FOUNDED_BEHIND {
+            // Any other checkpoint came from a leader, whose log has the entry after it.
             first = Some(origin::batch_behind(applied));
         }
         if let Some(batch) = &first {
