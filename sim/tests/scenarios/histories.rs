@@ -1,0 +1,83 @@
+//! Members that reach each other never serve as two clusters.
+
+use quorra_sim::scenario::{Flag, Scenario};
+
+use crate::seconds;
+
+/// Two of three members are lost, and the first one is forced.
+fn forced() -> Scenario {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "old");
+    (0..3).for_each(|at| s.kill(at));
+    s.set(0, Flag::ForceNewCluster(true));
+    s.restart(0);
+    s.put(0, "key", "forced");
+    s
+}
+
+#[test]
+fn a_wiped_first_member_serves_no_empty_cluster() {
+    let mut s = Scenario::start(1);
+    (1..3).for_each(|at| s.join(at));
+    s.put(0, "key", "value");
+    s.wipe(0);
+    s.restart(0);
+    s.until("m0 has bootstrapped", |s| s.replica(0).is_some());
+    s.wait(seconds(5));
+    s.expect_unavailable(0);
+    assert_eq!(s.doctor(0).level, "bad");
+    s.expect(1, "key", "value");
+}
+
+#[test]
+fn a_force_flag_that_is_left_on_forces_nothing() {
+    let mut s = forced();
+    for at in 1..3 {
+        s.wipe(at);
+        s.join(at);
+    }
+    s.restart(0);
+    s.put(0, "key", "new");
+    (1..3).for_each(|at| s.expect(at, "key", "new"));
+}
+
+#[test]
+fn members_that_a_forced_start_has_removed_serve_nothing() {
+    let mut s = forced();
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(5));
+    (1..3).for_each(|at| s.expect_unavailable(at));
+    s.isolate(0);
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(5));
+    (1..3).for_each(|at| s.expect_unavailable(at));
+    s.expect(0, "key", "forced");
+}
+
+#[test]
+fn a_restored_host_that_starts_late_joins() {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "saved");
+    let snapshot = s.save_snapshot(0);
+    s.knobs().strict_reconfig_check = false;
+    (0..3).for_each(|at| s.restore(at, &snapshot));
+    (0..2).for_each(|at| s.restart(at));
+    s.put(0, "key", "new");
+    s.join(3);
+    s.retire(&[1]);
+    s.restart(2);
+    s.expect(2, "key", "new");
+}
+
+#[test]
+pub(crate) fn a_wiped_quorum_waits_for_the_member_with_the_data() {
+    let mut s = Scenario::new(3);
+    s.set_bootstrap_requires_all_members();
+    s.start_all();
+    s.put(2, "key", "value");
+    s.kill(2);
+    (0..2).for_each(|at| s.wipe(at));
+    (0..2).for_each(|at| s.restart(at));
+    s.wait(seconds(30));
+    (0..2).for_each(|at| s.expect_unavailable(at));
+}

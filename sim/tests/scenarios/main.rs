@@ -1,0 +1,18 @@
+//! Scripted regression tests on the simulated fleet. See `quorra_sim::scenario`.
+
+#![cfg(madsim)]
+
+mod faults;
+mod histories;
+mod membership;
+#[cfg(feature = "plants")]
+mod plants;
+mod raft;
+mod store;
+mod upgrades;
+
+use std::time::Duration;
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
