@@ -68,6 +68,11 @@ impl Disk {
         self.may_have_lost = true;
     }
 
+    /// Peers may remember entries that another data directory had under the same member ID.
+    pub(crate) fn reuse_id(&mut self) {
+        self.has_suffered = true;
+    }
+
     /// A fault makes its condition worse.
     pub(crate) fn harm(&mut self, fault: Fault, chance: &mut Chance) {
         self.condition.harm(fault, chance);

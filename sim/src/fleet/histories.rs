@@ -76,6 +76,9 @@ impl Fleet {
         }
         histories.has_forked |= *histories.first_cluster.get_or_insert(cluster) != cluster;
         self.machines[seat].history = (!histories.has_forked).then_some(0);
+        if histories.has_forked && !self.machines[seat].founders.is_empty() {
+            self.machines[seat].disk.reuse_id();
+        }
     }
 
     fn void_if_known(&mut self, history: usize, id: MemberId) {

@@ -111,6 +111,8 @@ pub(crate) struct OperatorWorld {
     ledger: Ledger,
     meetings: Meetings,
     protected: Protected,
+    /// The operator has used `--overrule-history`.
+    has_overruled: bool,
     /// The newest snapshot that a client has saved.
     snapshot: Option<bytes::Bytes>,
     /// The newest incarnation. As in production, it follows the wall clock.
@@ -175,6 +177,7 @@ impl OperatorWorld {
             ledger: Ledger::default(),
             meetings: Meetings::default(),
             protected: Protected::All,
+            has_overruled: false,
             snapshot: None,
             incarnation: 0,
             is_finalizing: false,

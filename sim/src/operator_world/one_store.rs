@@ -111,7 +111,14 @@ impl OperatorWorld {
         };
         let is_wrong = self.fleet.machines[at].record.has_yielded()
             && (is_protected() || !self.ledger.has_split);
-        Rule::RightSide.require(!is_wrong, || format!("m{at} yields, although it should serve"))
+        // After a restart without quorum, a member cannot know that its only writes were committed.
+        let seems_empty =
+            self.fleet.machines[at].replica().is_some_and(|it| it.state().revision() <= 1);
+        Rule::RightSide.require_unless(
+            is_wrong && self.ledger.has_split && seems_empty,
+            !is_wrong,
+            || format!("m{at} yields, although it should serve"),
+        )
     }
 
     fn promise(&self, [one, other]: [usize; 2]) -> Promise {
@@ -140,7 +147,8 @@ impl OperatorWorld {
                 (_, Some(_)) if shares_key || self.fleet.swarm.knobs.has_peer_secret => {
                     Promise::Lasting
                 }
-                (_, Some(_)) if is_alone => Promise::WhileCalled,
+                // Nor does it prove that an operator has overruled the decision.
+                (_, Some(_)) if is_alone && !self.has_overruled => Promise::WhileCalled,
                 _ => Promise::Nothing,
             }
         };

@@ -119,6 +119,7 @@ impl OperatorWorld {
             (flags.join, flags.overrule) =
                 (None, advised(&line, "overrule-history").map(history_id));
             (self.meetings, self.protected) = (Meetings::default(), Protected::None);
+            self.has_overruled = true;
         }
         let text = format!("m{at} is restarted as advised: {flags:?}");
         self.note(Kind::Member(at), text);
