@@ -63,6 +63,9 @@ const CLIENTS: usize = MACHINES + 1;
 /// The longest time without an event, and so the longest delay of a task's timer.
 const TICK: u64 = 10 * MILLISECOND;
 
+/// A restore counts as under way until its cluster has applied so many entries.
+const FIRST_ENTRIES: u64 = 20;
+
 /// What a task tells the world.
 #[derive(Debug)]
 enum Report {
@@ -247,6 +250,7 @@ impl OperatorWorld {
         let service = &mut self.services[at];
         if replica.raft().leader().is_some()
             && replica.is_published()
+            && replica.status().applied_index.0 >= FIRST_ENTRIES
             && replica.member().is_some_and(|it| !it.is_learner)
         {
             service.activity = None;
