@@ -135,8 +135,12 @@ impl OperatorWorld {
             return Promise::Nothing;
         }
         let listed = |by: usize, at: usize| -> Option<&Member> {
-            let url = peer_url(at);
-            replica(by)?.membership().members.values().find(|it| it.peer_urls.contains(&url))
+            // A copy of a disk lists its original's address as its own, and never calls that.
+            let (url, by) = (peer_url(at), replica(by)?);
+            by.membership()
+                .members
+                .values()
+                .find(|it| it.id != by.id() && it.peer_urls.contains(&url))
         };
         let is_restored = |at| replica(at).is_some_and(|it| it.standing().is_restored());
         // What holds if `loser` must stop. A call proves nothing without a common key.
