@@ -51,6 +51,7 @@ impl Preset {
             operator.generated = Some(Generated::guest(&mut operator.fleet));
         }
         let fleet = preset.fleet();
+        fleet.plant = options.plant;
         fleet.is_disturbed |= exclusions::excuses_warnings(main);
         let share = if main == World::Host { 250 } else { 600 };
         if combines && exclusions::allows_backups(main) && chance.per_mille(share) {
