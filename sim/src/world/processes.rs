@@ -78,8 +78,9 @@ pub(crate) fn recover_as(
     stage.trace.record(stage.now, &step);
     Rule::Starts.require(was_damaged || !repairs, || format!("m{seat} sets intact files aside"))?;
     stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
-    let newest =
-        member.history.and_then(|it| stage.shared.applied.get(&it)).map_or(Index(0), |it| *it);
+    // An initial member belongs to its cluster from the first entry on, however late it starts.
+    let joined = member.history.filter(|_| !member.founder);
+    let newest = joined.and_then(|it| stage.shared.applied.get(&it)).map_or(Index(0), |it| *it);
     if is_forced {
         stage.shared.forget(id);
     }
