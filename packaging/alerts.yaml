@@ -119,12 +119,43 @@ groups:
           summary: "Parts of the backup of {{ $labels.job }} are damaged, missing or unreadable."
           description: Run "quorractl doctor" and "quorractl backup verify".
 
+      - alert: QuorraImportSwitchStuck
+        expr: max by (job) (quorra_import_switching) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The import of {{ $labels.job }} may have fenced etcd, and has not switched."
+          description: Neither cluster may be accepting writes. Run "quorractl import status".
+
+      - alert: QuorraImportFenceUnverified
+        expr: max by (job) (quorra_import_fence_unverified) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot check the fence of the etcd that it has imported."
+          description: Run "quorractl import status". If etcd is stopped for good, end the watch.
+
+      - alert: QuorraImportWritesSlipped
+        expr: max by (job) (quorra_import_slipped_revisions) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd has accepted writes since {{ $labels.job }} imported it."
+          description: Run "quorractl import status", which lists the keys.
+
       - alert: QuorraAuditRecordsDropped
         expr: increase(quorra_audit_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops audit records."
           description: Free space for its --audit-log, or check the program that reads it.
+
+      - alert: QuorraCertificateExpiring
+        expr: (quorra_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days, or has expired."
+          description: Run "quorractl doctor", which names the file, and renew it.
 
       - alert: QuorraMemberRestarting
         expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) quorra_build_info

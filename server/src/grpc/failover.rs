@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message;
@@ -14,7 +14,6 @@ use quorra_net::grpc::{Code, Status};
 use quorra_net::proto::{
     AuthenticateRequest, AuthenticateResponse, MemberListRequest, MemberListResponse,
 };
-use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 
 use super::policy::{self, Attempt, Cause, Kind, PAUSE};
@@ -29,12 +28,7 @@ const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
 
 /// Waits for something. What goes on beside it goes on only while somebody waits.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    let start = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("the system gives a process its first descriptors")
-    };
-    RUNTIME.get_or_init(start).block_on(future)
+    crate::threads::block_on(future)
 }
 
 /// Why a call failed.

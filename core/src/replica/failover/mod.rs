@@ -237,7 +237,9 @@ impl Replica {
             member: self.member,
             timeout: self.election_timeout(),
             older,
-            is_in_service: self.has_caught_up()
+            is_in_service: self.machine.has_applied_enough()
+                && self.raft.configuration().contains(self.member)
+                && self.raft.is_intact()
                 && !self.is_fenced()
                 && !self.is_installing()
                 && !is_leaving,

@@ -137,6 +137,8 @@ pub(crate) struct Outbound {
     transfers: BTreeMap<MemberId, Transfer>,
     following: BTreeMap<MemberId, Following>,
     reads: BTreeMap<ReadId, (MemberId, SnapshotId, u64)>,
+    /// Parts that wait for an earlier read, because a follower takes them only in order.
+    ready: BTreeMap<ReadId, (MemberId, SnapshotChunk)>,
 }
 
 impl Outbound {
@@ -148,6 +150,7 @@ impl Outbound {
             transfers: BTreeMap::new(),
             following: BTreeMap::new(),
             reads: BTreeMap::new(),
+            ready: BTreeMap::new(),
         }
     }
 
@@ -174,6 +177,7 @@ impl Outbound {
         self.transfers.clear();
         self.following.clear();
         self.reads.clear();
+        self.ready.clear();
     }
 
     /// Whether a follower is being sent something.
@@ -235,19 +239,20 @@ impl Outbound {
     }
 
     /// A part was read: it becomes a chunk, unless its transfer has ended meanwhile.
-    pub(crate) fn on_read(
-        &mut self,
-        id: ReadId,
-        bytes: Bytes,
-    ) -> Option<(MemberId, SnapshotChunk)> {
-        let (to, snapshot, offset) = self.reads.remove(&id)?;
-        let transfer = self.transfers.get(&to)?;
-        if transfer.source.id() != snapshot {
-            return None;
+    pub(crate) fn on_read(&mut self, id: ReadId, bytes: Bytes) {
+        if let Some((to, snapshot, offset)) = self.reads.remove(&id)
+            && let Some(transfer) = self.transfers.get(&to).filter(|it| it.source.id() == snapshot)
+        {
+            let (checksum, total) = (crc32c(&bytes), transfer.source.bytes);
+            self.ready.insert(id, (to, SnapshotChunk { snapshot, offset, total, checksum, bytes }));
         }
-        let checksum = crc32c(&bytes);
-        let total = transfer.source.bytes;
-        Some((to, SnapshotChunk { snapshot, offset, total, checksum, bytes }))
+    }
+
+    /// The next chunk to send, in the order in which they were asked of the disk.
+    pub(crate) fn next_chunk(&mut self) -> Option<(MemberId, SnapshotChunk)> {
+        self.ready.retain(|_, (to, _)| self.transfers.contains_key(to));
+        let first = self.ready.first_entry()?;
+        self.reads.range(..first.key()).next().is_none().then(|| first.remove())
     }
 
     /// A part could not be read: the transfer cannot go on.

@@ -79,18 +79,16 @@ impl Transfers {
         effects: &mut Effects,
     ) {
         match bytes {
-            Ok(bytes) if !bytes.is_empty() => {
-                if let Some((to, chunk)) = self.outbound.on_read(id, bytes) {
-                    let message = raft::Message::Chunk { term, chunk };
-                    effects.push(Effect::Send(to, Message::Raft(message)));
-                }
-            }
+            Ok(bytes) if !bytes.is_empty() => self.outbound.on_read(id, bytes),
             _ => {
                 if let Some(to) = self.outbound.on_read_failed(id) {
                     self.checkpoints.want();
                     raft.snapshot_sent(to, None);
                 }
             }
+        }
+        while let Some((to, chunk)) = self.outbound.next_chunk() {
+            effects.push(Effect::Send(to, Message::Raft(raft::Message::Chunk { term, chunk })));
         }
     }
 

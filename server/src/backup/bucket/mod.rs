@@ -64,7 +64,9 @@ struct Client {
 
 impl Client {
     fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-        self.runtime.block_on(request).map_err(|error| match Failure::within(&error) {
+        let result = self.runtime.block_on(crate::threads::unless_ended(request));
+        let result = result.ok_or_else(|| io::Error::other("the member has stopped"))?;
+        result.map_err(|error| match Failure::within(&error) {
             Some(failure) => io::Error::new(failure.kind, failure.text.clone()),
             None => io::Error::other(response::excerpt(&error.to_string())),
         })
@@ -135,8 +137,8 @@ impl Storage for Bucket {
         Ok(())
     }
 
-    fn list(&self) -> io::Result<BTreeMap<String, u64>> {
-        let start = format!("{}quorra-", self.prefix);
+    fn list(&self, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
+        let start = format!("{}{prefix}", self.prefix);
         let (mut sizes, mut tokens) = (BTreeMap::new(), BTreeSet::new());
         let mut options =
             PaginatedListOptions { delimiter: Some("/".into()), ..Default::default() };
@@ -172,7 +174,8 @@ impl Storage for Bucket {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        match self.with_client(|client| client.wait(client.store.delete(&self.path(name)?))) {
+        // A bucket may refuse many deletions. That is no reason for a new client.
+        match self.with_client(|client| Ok(client.wait(client.store.delete(&self.path(name)?))))? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,
         }
