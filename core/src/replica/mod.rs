@@ -435,7 +435,7 @@ impl Replica {
             }
             Message::Forward(payload) => self.on_forward(from, None, payload, effects),
             Message::ForwardInTerm(term, payload) => {
-                self.on_forward(from, Some(term), payload, effects)
+                self.on_forward(from, Some(term), payload, effects);
             }
             Message::Report(report) => self.on_report(from, report, effects),
             Message::Refuse { counter, incarnation, failure } => {

@@ -369,7 +369,7 @@ impl Cluster {
             Effect::Send(_, Message::Raft(raft::Message::Chunk { .. })) if self.loses_snapshots => {
             }
             Effect::Send(to, message) if (self.holds)(id, to, &message) => {
-                self.held.push((id, to, message))
+                self.held.push((id, to, message));
             }
             Effect::Send(to, message) => self.mail.push_back((id, to, message)),
             Effect::Reply(request, reply) => self.replies.entry(request).or_default().push(reply),

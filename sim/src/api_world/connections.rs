@@ -134,7 +134,7 @@ impl Server {
         for Connection { talk, wire, .. } in &mut self.connections {
             match self.fleet.wires.read(*wire, 0, usize::MAX) {
                 Read::Bytes(bytes) => {
-                    heard.extend(talk.hear_counting(&bytes, &mut self.fleet.trace.coverage)?)
+                    heard.extend(talk.hear_counting(&bytes, &mut self.fleet.trace.coverage)?);
                 }
                 Read::Nothing => {}
                 Read::End | Read::Broken => {

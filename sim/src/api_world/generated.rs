@@ -70,7 +70,7 @@ impl Model {
             match (&body, known.map(|it| &*requested[it].2)) {
                 (_, Some(Request::Op(op))) => _ = Rc::make_mut(&mut store).execute(op),
                 (&Some(Body::V3(Write::Compact { revision, .. })), _) => {
-                    _ = Rc::make_mut(&mut store).compact(revision)
+                    _ = Rc::make_mut(&mut store).compact(revision);
                 }
                 // The other workloads on such a cluster only put plain keys.
                 (Some(Body::V3(Write::Put(put))), _) => {
@@ -82,12 +82,12 @@ impl Model {
                     }));
                 }
                 (Some(Body::LeaseGrant { lease, .. }), _) => {
-                    _ = Rc::make_mut(&mut store).leases.entry(lease.0).or_insert(entry.index)
+                    _ = Rc::make_mut(&mut store).leases.entry(lease.0).or_insert(entry.index);
                 }
                 (Some(Body::LeaseRevoke { lease, expired }), _)
                     if expired.is_none_or(|it| store.leases.get(&lease.0) == Some(&it)) =>
                 {
-                    _ = Rc::make_mut(&mut store).revoke(lease.0)
+                    _ = Rc::make_mut(&mut store).revoke(lease.0);
                 }
                 _ => {}
             }
@@ -168,7 +168,7 @@ impl Generated {
         match self.requested.iter_mut().find(|it| Some(&it.0) == command.as_ref()) {
             Some(requested) => requested.1 += 1,
             None => {
-                self.requested.extend(command.clone().map(|it| Requested(it, 1, request.clone())))
+                self.requested.extend(command.clone().map(|it| Requested(it, 1, request.clone())));
             }
         }
         self.calls += 1;

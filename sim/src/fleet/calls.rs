@@ -158,7 +158,7 @@ impl Calls {
             for part in parts {
                 match part {
                     Heard::Head(_, status, fields) => {
-                        (call.response.status, call.response.fields) = (status, fields)
+                        (call.response.status, call.response.fields) = (status, fields);
                     }
                     Heard::Body(_, bytes) => call.response.body.extend_from_slice(&bytes),
                     Heard::End(_, trailers) => {

@@ -240,7 +240,7 @@ impl Fleet {
                 self.tell(seat, incarnation, Input::Read(id, bytes));
             }
             Event::JobDone(seat, incarnation, id, result) => {
-                self.tell(seat, incarnation, Input::Job(id, *result))
+                self.tell(seat, incarnation, Input::Job(id, *result));
             }
             Event::Backup(seat, incarnation, history, id, task) => {
                 let result = self.perform_backup(seat, history, *task)?;

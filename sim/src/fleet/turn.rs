@@ -87,7 +87,7 @@ impl Fleet {
         let wire =
             self.wires.open_direct(seat, [Owner::Client(0), Owner::Member(seat, incarnation)]);
         self.touch(seat, incarnation, |process, _| {
-            process.knock(wire, Listener::Client, remote, security)
+            process.knock(wire, Listener::Client, remote, security);
         });
         wire
     }
@@ -173,7 +173,7 @@ impl Fleet {
         let incarnation = self.machines[seat].incarnation;
         match action {
             Action::Write(_) | Action::Pause(..) | Action::Close { .. } => {
-                self.in_turn(seat, |turn| turn.perform(&action))?
+                self.in_turn(seat, |turn| turn.perform(&action))?;
             }
             Action::Connect(connection, url) => self.dial(seat, connection, &url)?,
             Action::Disk(lane, ticket, operations) => {

@@ -113,7 +113,7 @@ impl Workload for ImportWorld {
             News::Timer(..) => self.driver_turns += 1,
             News::Wire(_, wire) => self.calls.exchange(wire, &mut self.fleet.wires)?,
             News::Accepted(at, wire) => {
-                self.deployment(at).into_iter().for_each(|it| self.calls.on_accepted(wire, it))
+                self.deployment(at).into_iter().for_each(|it| self.calls.on_accepted(wire, it));
             }
             News::Started(at) => {
                 if let Some(flags) = self.import_flags[at] {
@@ -142,7 +142,7 @@ impl Workload for ImportWorld {
             }
             // What begins just before these faults end is slow as well.
             News::Struck(Fault::SlowLink | Fault::SlowDisk | Fault::AllDisksSlow) => {
-                self.trouble(2 * OUTAGE)
+                self.trouble(2 * OUTAGE);
             }
             News::Struck(_) => self.trouble(OUTAGE),
             News::Launch(_) | News::Logged(..) | News::Succession(_) => {}
@@ -168,7 +168,7 @@ impl Waiting for ImportWorld {
                     self.fleet.set_timer(self.fleet.now + delay, at, incarnation);
                 }
                 Report::Logged(at, line) => {
-                    self.fleet.note(Kind::Member(at), &format!("m{at} logs: {line}"))
+                    self.fleet.note(Kind::Member(at), &format!("m{at} logs: {line}"));
                 }
                 Report::Copy(at, revision, is_kept) => {
                     if let Some(deployment) = self.deployment(at) {

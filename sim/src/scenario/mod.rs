@@ -151,7 +151,7 @@ impl Drop for Scenario {
     fn drop(&mut self) {
         let Fleet { trace, now, .. } = &self.world.fleet;
         if let Some(story) = trace.story.as_ref().filter(|_| std::thread::panicking()) {
-            story.lines(*now).into_iter().for_each(|line| eprintln!("{}", trace.with_names(&line)));
+            story.lines(*now).for_each(|line| eprintln!("{}", trace.with_names(&line)));
         }
     }
 }

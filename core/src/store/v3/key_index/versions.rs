@@ -181,7 +181,7 @@ impl Versions {
                 *self = Self::Two { places: Box::new([self.newest(), revision]), is_ended };
             }
             Self::Two { places, .. } => {
-                *self = Self::many(&[places[0], places[1], revision], is_ended)
+                *self = Self::many(&[places[0], places[1], revision], is_ended);
             }
             Self::Many(several) => {
                 several.all.push(revision);
