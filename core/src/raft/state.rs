@@ -55,7 +55,7 @@ pub(super) struct Common {
     pub(super) campaigns_after: Option<Term>,
     /// This member was removed from the cluster.
     pub(super) is_removed: bool,
-    /// The last term in which this member has heard a leader.
+    /// The last term in which this member has heard a leader. Zero once it has withdrawn a pre-vote.
     pub(super) followed_in: Term,
     /// The peers that have reported, on their present connection, that they have lost nothing.
     pub(super) intact_peers: BTreeSet<MemberId>,

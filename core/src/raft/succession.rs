@@ -12,7 +12,7 @@
 use super::ballot::Request;
 use super::role::Role;
 use super::state::Common;
-use super::{Message, Notice, Output, Raft};
+use super::{Message, Notice, Output, Raft, Term};
 use crate::identity::MemberId;
 use crate::time::{Duration, Instant};
 
@@ -67,6 +67,8 @@ impl Raft {
             Role::Candidate(candidate) if request.last < own => candidate.hurry(),
             Role::Candidate(candidate) if request.last > own || from < state.id() => {
                 candidate.withdraw();
+                // Only once, because the other one may be unable to win.
+                self.state.followed_in = Term(0);
             }
             Role::Candidate(_) | Role::Leader(_) => {}
         }

@@ -125,6 +125,25 @@ fn an_exited_leader_is_replaced_at_once_whichever_follower_lags_or_notices_first
 }
 
 #[test]
+fn a_member_with_the_newest_log_but_no_quorum_does_not_block_the_election() {
+    let mut cluster = Cluster::started(5);
+    pass(&mut cluster, SECOND);
+    let mut ids = [1, 2, 3, 4, 5].map(MemberId);
+    ids.sort_by_key(|id| Some(*id) != cluster.leader());
+    let [leader, newest, bridge, ..] = ids;
+    for reached in [[newest, bridge], [newest, newest]] {
+        hold(&mut cluster, move |from, to, _| from == leader && !reached.contains(&to));
+        cluster.ask(leader, put("a", b""));
+        cluster.turn();
+    }
+    cluster.kill(leader);
+    hold(&mut cluster, move |from, to, _| {
+        [from, to].contains(&newest) && ![from, to].contains(&bridge)
+    });
+    assert!(cluster.call(bridge, put("b", b"")).outcome.is_ok());
+}
+
+#[test]
 fn a_follower_of_three_reads_without_a_heartbeat_round() {
     let (mut cluster, [leader, follower, _]) = three();
     hold(&mut cluster, |_, _, it| matches!(it, Message::Raft(raft::Message::Heartbeat { .. })));
