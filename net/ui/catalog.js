@@ -38,6 +38,7 @@ function parse(value) {
     const address = typeof host === 'string' && host ? `${host.includes(':') ? `[${host}]` : host}${port ? `:${port}` : ''}` : Addr;
     if (typeof address !== 'string') return { problem: 'it has neither host nor Addr' };
     if (!/^([\w.-]{1,254}|\[[\da-f:.]{2,45}\])(:\d{1,5})?$/i.test(address)) return { problem: 'the host is not an IP address or DNS name' };
+    if (!URL.canParse(`x://${address}`)) return { problem: 'the address or its port is invalid' };
     if (port && typeof Addr === 'string' && Addr.toLowerCase() !== address.toLowerCase()) return { problem: 'Addr differs from host and port' };
     return { address, metadata: labels(Metadata) };
   } catch {

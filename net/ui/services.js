@@ -48,6 +48,12 @@ async function read(prefix, scope, signal) {
  */
 async function follow(page, prefix, scope, first, report) {
   let shown = new AbortController();
+  // A watch on a frozen member never ends by itself.
+  let member = page.now.answers;
+  page.told = ({ answers }, silent) => {
+    if (silent || answers !== member) shown.abort();
+    member = answers;
+  };
   document.addEventListener('visibilitychange', () => document.hidden && shown.abort(), { signal: page.signal });
   /** @type {(known: Snapshot | null, signal: AbortSignal) => Promise<void>} */
   const watch = async (known, signal) => {

@@ -23,7 +23,7 @@ test('records for CoreDNS, for gRPC and for both have an address', () => {
 test('an invalid record says what is wrong', () => {
   for (const [value, problem] of [['', /JSON/], ['10.0.0.1:80', /JSON/], ['null', /neither/], [{ host: {} }, /neither/],
     [{ host: 'a', port: '80' }, /port/], [{ host: 'a', port: 65536 }, /port/], [{ host: 'a\nb' }, /DNS name/], [{ Addr: '<b>' }, /DNS name/],
-    [{ host: 'a', port: 1, Addr: 'b:1' }, /differs/],
+    [{ host: 'a', port: 1, Addr: 'b:1' }, /differs/], [{ Addr: 'a:99999' }, /invalid/], [{ host: ':::::', port: 80 }, /invalid/],
   ]) assert.match(parsed(value).problem, problem);
 });
 
