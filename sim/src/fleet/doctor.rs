@@ -22,13 +22,16 @@ async fn if_healthy(
     Ok(response.ok().filter(|it| it.level == "good"))
 }
 
-/// The machines of the voters that a member lists.
+/// The machines of the voters that a member lists. A copy of a disk lists its original's address as its own.
 fn voters(workload: &mut impl Waiting, seat: usize) -> Vec<usize> {
     let replica = workload.fleet().machines[seat].replica();
     let members = replica.into_iter().flat_map(|it| it.membership().members.values());
     members
         .filter(|it| !it.is_learner)
-        .filter_map(|it| Some(address_of(it.peer_urls.first()?)?.0))
+        .filter_map(|it| match replica?.id() == it.id {
+            true => Some(seat),
+            false => Some(address_of(it.peer_urls.first()?)?.0),
+        })
         .collect()
 }
 
