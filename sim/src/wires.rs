@@ -24,6 +24,8 @@ pub(crate) type WireId = u64;
 const PATIENCE: u64 = 8_000_000_000;
 /// What a full-sized segment carries.
 const SEGMENT_BYTES: usize = 1_460;
+/// The most that arrives in one piece.
+pub(crate) const BURST_BYTES: usize = 20 * SEGMENT_BYTES;
 
 /// Who has an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -407,7 +409,7 @@ impl Wires {
             let cut = match self.chance.between(0, 9) {
                 0 => 1 + self.chance.index(rest.len()),
                 1..4 => SEGMENT_BYTES,
-                _ => 20 * SEGMENT_BYTES,
+                _ => BURST_BYTES,
             };
             let piece = rest.split_to(cut.min(rest.len()));
             self.send(id, side, Parcel::Bytes(piece));

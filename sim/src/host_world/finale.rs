@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorra_core::format::Level;
 use quorra_core::history::Stage;
 use quorra_core::raft::Index;
-use quorra_core::replica::Response;
+use quorra_core::replica::{LeaderReason, Response};
 use quorra_core::store::v2::ErrorKind;
 
 use super::client::{Client, Dialect};
@@ -23,6 +23,7 @@ use crate::fleet::machine::Machine;
 use crate::fleet::{BACKUP_PATIENCE, SECOND, Workload};
 use crate::history::Outcome;
 use crate::member::Standing;
+use crate::wires::BURST_BYTES;
 use crate::wires::WireId;
 use crate::world::{Step, World, disks, idle, processes, slow_disks};
 
@@ -30,9 +31,18 @@ use crate::world::{Step, World, disks, idle, processes, slow_disks};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl HostWorld {
+    /// On a narrow link, nothing of a burst arrives for longer than an election timeout. To the members
+    /// that looks like a link that drops entries.
+    fn has_resigned_during_burst(&self) -> bool {
+        let silence = self.fleet.wires.network.sending_time(BURST_BYTES);
+        let mut replicas = self.fleet.machines.iter().filter_map(Machine::replica);
+        silence > nanos(self.fleet.swarm.knobs.election_timeout)
+            && replicas.any(|it| it.leader_reason() == LeaderReason::NoCommits)
+    }
+
     /// Heals, demands progress, and judges.
     pub(super) fn finish(&mut self) -> Verdict {
-        if self.fleet.swarm.is_calm() {
+        if self.fleet.swarm.is_calm() && !self.has_resigned_during_burst() {
             self.fleet.histories[HISTORY].was_quiet()?;
         }
         let raised = self.raised_alarm();
