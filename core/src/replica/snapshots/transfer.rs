@@ -360,7 +360,7 @@ mod tests {
             transfers.review_inbound(now, standing, &mut bulk, &mut effects);
             assert_eq!(transfers.inbound.is_none(), is_given_up, "{now:?} {standing:?}");
             let applied = Position { term: Term(1), index: Index(6) };
-            let load = Load { log: u64::MAX, disk: 0, is_short: false };
+            let load = Load { log: 1 << 40, disk: 0, is_short: false };
             let state = &mut State::new(10);
             transfers.advance(NOW, load, applied, state, &mut bulk, &mut effects);
             assert_eq!(bulk.in_flight(Purpose::Checkpoint), 1, "its own checkpoint has begun");

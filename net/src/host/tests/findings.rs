@@ -161,13 +161,14 @@ fn both_links_of_a_distant_member_are_slow() {
     let mut cluster = Cluster::of(3);
     cluster.nodes[2].latency = SECOND / 5;
     cluster.run(30 * SECOND);
-    cluster.finds(0, &["slow-link", "slow-link"]);
+    cluster.finds(0, &["slow-link", "slow-link", "leader-moved"]);
+    assert_ne!(cluster.leader(), 2, "the distant member has handed over");
 }
 
 #[test]
 fn three_elections_are_too_many() {
     let mut cluster = Cluster::of(3);
-    for expected in [&[][..], &[], &["elections"]] {
+    for expected in [&["leader-moved"][..], &["leader-moved"], &["elections", "leader-moved"]] {
         let next = cluster.nodes[cluster.follower()].host.replica.status().member;
         let asked = json!({ "targetID": next.0.to_string() });
         cluster.post(cluster.leader(), "maintenance/transfer-leadership", &asked);
@@ -240,7 +241,10 @@ fn a_member_that_hears_heartbeats_but_no_entries_lags() {
     cluster.nodes[follower].congestion = 60 * SECOND;
     cluster.put("/long", 2_000);
     cluster.load(5, 250);
-    assert_eq!(cluster.finds(cluster.leader(), &["lag"])["about"], format!("m{follower}"));
+    assert_eq!(
+        cluster.finds(cluster.leader(), &["lag", "member-stalled"])["about"],
+        format!("m{follower}")
+    );
 }
 
 /// The member whose clock was wrong used to blame all the others.
