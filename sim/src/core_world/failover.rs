@@ -28,7 +28,8 @@ impl CoreWorld {
             return Ok(());
         };
         let base = |world: &Self| world.members[follower].replica().map(|it| it.raft().base());
-        let (base_before, mut writes) = (base(self), Vec::new());
+        let term = |world: &Self| world.members[follower].replica().map(|it| it.raft().term());
+        let (base_before, term_before, mut writes) = (base(self), term(self), Vec::new());
         for step in 0..6 {
             match (step, self.chance.index(3)) {
                 (3, 0) => self.crash(leader, Crash::Process),
@@ -51,15 +52,11 @@ impl CoreWorld {
                 Outcome::Refused(Timeout | TimeoutLeaderLost | TimeoutDisconnected)
             )
         };
-        // A snapshot hides whether a write was applied.
-        Rule::Failover.require(
-            !writes.iter().any(has_timed_out) || base(self) != base_before,
-            || {
-                format!(
-                    "a write at m{follower} has timed out, only because m{leader} no longer leads"
-                )
-            },
-        )?;
+        // A snapshot hides whether a write was applied, and a cut that heals within the term proves nothing.
+        let lacks_proof = base(self) != base_before || term(self) == term_before;
+        Rule::Failover.require_unless(lacks_proof, !writes.iter().any(has_timed_out), || {
+            format!("a write at m{follower} has timed out, only because m{leader} no longer leads")
+        })?;
         self.network.heal();
         self.start(leader)?;
         self.come_to_rest("the old leader has returned")
