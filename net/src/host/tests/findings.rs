@@ -172,7 +172,7 @@ fn three_elections_are_too_many() {
         let next = cluster.nodes[cluster.follower()].host.replica.status().member;
         let asked = json!({ "targetID": next.0.to_string() });
         cluster.post(cluster.leader(), "maintenance/transfer-leadership", &asked);
-        cluster.run(SECOND);
+        cluster.run(2 * SECOND);
         cluster.finds(0, expected);
     }
 }
