@@ -10,7 +10,8 @@ import { base64, below, keyOf, quoted } from './values.js';
 /** @typedef {import('./catalog.js').Instance} Instance */
 /**
  * @typedef {{ signal: AbortSignal, given: Record<string, string | undefined>, session: { user?: string, services_prefix?: string },
- *   note: (changed: object) => void, again: () => void }} Page
+ *   note: (changed: object) => void, again: () => void, now: { answers: string },
+ *   told: (now: { answers: string }, silent?: number) => void }} Page
  */
 /** @typedef {{ catalog: Catalog, revision: number }} Snapshot */
 
