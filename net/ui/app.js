@@ -30,7 +30,8 @@ let toldAt = 0;
 
 /** Shows what the address says. `again` keeps the focus and the old rows until the new ones are there. */
 async function show(again) {
-  const asked = place(location.hash);
+  let { hash } = location;
+  const asked = place(hash);
   const name = Object.hasOwn(pages, asked.name) ? asked.name : 'cluster';
   const { given } = asked;
   const before = current;
@@ -40,7 +41,12 @@ async function show(again) {
     /** Nobody's text goes by a slip: not by a click elsewhere, nor by a key. */
     mayLeave: () => !page.unsaved || confirm('Discard your unsaved changes?'),
     /** Notes the state of the view in the address without a new page. */
-    note: (changed) => history.replaceState(null, '', address(name, Object.assign(given, changed))) };
+    note(changed) {
+      // A late response must not undo a navigation, even before its hashchange event.
+      if (location.hash !== hash) return;
+      history.replaceState(null, '', address(name, Object.assign(given, changed)));
+      ({ hash } = location);
+    } };
   const mine = current = { page, left, failed: null };
   const put = (nodes) => main.replaceChildren(...[nodes].flat(Infinity).filter(Boolean));
   const late = again !== true && setTimeout(() => put(loading()), 300);
