@@ -150,6 +150,12 @@ export async function watch(page) {
     return (open = null);
   };
   document.addEventListener('visibilitychange', seen, { signal });
+  // A watch on a frozen member never ends by itself.
+  let member = page.now.answers;
+  page.told = ({ answers }, silent) => {
+    if (silent || answers !== member) open?.abort();
+    member = answers;
+  };
   follow();
 
   let asking = false;
