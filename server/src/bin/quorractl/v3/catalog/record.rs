@@ -10,6 +10,7 @@ use std::str::FromStr;
 
 use quorra_net::proto::KeyValue;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::go;
@@ -160,7 +161,7 @@ struct Record {
     #[serde(rename = "Addr")]
     address: Option<String>,
     #[serde(rename = "Metadata")]
-    metadata: Option<Metadata>,
+    metadata: Option<Value>,
 }
 
 /// The value of an instance's key. It refuses what a reader would skip.
@@ -171,7 +172,7 @@ pub(crate) fn encode(address: &Address, metadata: Metadata) -> Result<String, In
         // Without it, older versions of CoreDNS derive a TTL from the lease ID.
         ttl: Some(DNS_TTL),
         address: Some(address.to_string()),
-        metadata: (!metadata.is_empty()).then_some(metadata),
+        metadata: (!metadata.is_empty()).then(|| Value::from_iter(metadata)),
     })?;
     decode(value.as_bytes())?;
     Ok(value)
@@ -190,7 +191,12 @@ pub(crate) fn decode(value: &[u8]) -> Result<(Address, Metadata), Invalid> {
         (None, None) => for_grpc,
         _ => None,
     };
-    let metadata = record.metadata.unwrap_or_default();
+    // etcd's gRPC resolver allows any JSON here.
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let metadata: Metadata = match record.metadata {
+        Some(Value::Object(all)) => all.into_iter().map(|(name, it)| (name, text(it))).collect(),
+        _ => Metadata::new(),
+    };
     for (name, value) in &metadata {
         let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
         if !is_plain || !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
@@ -273,6 +279,19 @@ mod tests {
         ] {
             assert!(decode(record.to_string().as_bytes()).is_err(), "{record}");
         }
+    }
+
+    #[test]
+    fn other_programs_may_register_any_json_as_metadata() {
+        let read = |metadata| {
+            let record = json!({ "Op": 0, "Addr": "a:1", "Metadata": metadata });
+            json!(decode(record.to_string().as_bytes()).unwrap().1)
+        };
+        assert_eq!(
+            read(json!({ "weight": 2, "tags": [1] })),
+            json!({ "weight": "2", "tags": "[1]" })
+        );
+        assert_eq!(read(json!("text")), json!({}));
     }
 
     fn addresses() -> impl Strategy<Value = Address> {
