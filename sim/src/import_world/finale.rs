@@ -130,7 +130,7 @@ impl ImportWorld {
         self.note("the operator stops the source, and ends the watch");
         self.checker.is_source_gone = true;
         self.remove(self.source.clone());
-        self.command("end-watch").await?;
+        self.command("force-end-watch").await?;
         if self.chance.per_mille(500) {
             self.act(Act::RestartCopy)?;
         }

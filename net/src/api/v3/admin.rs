@@ -54,20 +54,28 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
 }
 
 /// Without the watch, a lease that is renewed only at the source expires here while its holder goes on.
+/// That no renewal has been seen proves nothing: the next one may be most of a TTL away.
 fn check_no_renewals(view: View<'_>) -> Result<(), Status> {
-    let is_current =
-        |contact, unverified: &str| contact == Contact::Answering && unverified.is_empty();
-    // Unlike the status, this counts during an election too, because the command would wait for a leader.
-    let watch = view.replica.state().source_watch();
-    let watch = watch.filter(|it| !it.is_ended && is_current(it.contact, &it.observed.unverified));
-    let Some(lease) = watch.and_then(|it| it.observed.renewed_leases.first()) else {
+    let state = view.replica.state();
+    let Some(watch) = state.source_watch().filter(|_| state.shares_leases_with_source()) else {
         return Ok(());
     };
+    // Unlike the status, this counts during an election too, because the command would wait for a leader.
+    let is_current = watch.contact == Contact::Answering && watch.observed.unverified.is_empty();
+    let obstacle = match watch.observed.renewed_leases.first().filter(|_| is_current) {
+        Some(lease) => {
+            format!("clients still renew leases at the source, such as {:016x}", lease.0)
+        }
+        None if watch.observed.is_source_stopped()
+            || state.longest_imported_ttl(SCANNED_LEASES_MAX) == Some(0) =>
+        {
+            return Ok(());
+        }
+        None => "the source is not known to have stopped, so clients may renew leases there".into(),
+    };
     let reason = format!(
-        "clients still renew leases at the source, such as {:016x}, and their locks could get a second \
-         holder. Move those clients and stop the source first. To end the watch anyway, use the action \
-         force-end-watch, or: quorractl import end-watch --force",
-        lease.0
+        "{obstacle}, and their locks could get a second holder. Move those clients and stop the source \
+         first. To end the watch anyway, use the action force-end-watch, or: quorractl import end-watch --force"
     );
     Err(Status::new(Code::FailedPrecondition, reason))
 }

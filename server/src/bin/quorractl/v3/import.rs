@@ -64,7 +64,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
         renewals::check(&client)?;
     }
     if path[1] == "end-watch" && !is_dry {
-        status = end_watch(&client, flags.is_set("force")).map_err(Failure::of_admin_call)?;
+        status = end_watch(&client).map_err(Failure::of_admin_call)?;
     } else if path[1] != "status" && !is_dry {
         let outcome = drive(&client, path[1], &mut status);
         show("");
@@ -135,12 +135,11 @@ fn ask(client: &Client, action: &str) -> Result<ImportResponse, CallError> {
     client.call("quorra.Admin/Import", &ImportRequest { action: action.into() }, Kind::Write)
 }
 
+/// The caller has ruled out renewals, which can take longer than one request, or was given `--force`.
 /// Version 0.3.0 never refuses, and does not know the forced action, so the plain one is tried first.
-fn end_watch(client: &Client, is_forced: bool) -> Result<ImportResponse, CallError> {
+fn end_watch(client: &Client) -> Result<ImportResponse, CallError> {
     match ask(client, "end-watch") {
-        Err(CallError::Refused(refusal))
-            if is_forced && refusal.code == Code::FailedPrecondition =>
-        {
+        Err(CallError::Refused(refusal)) if refusal.code == Code::FailedPrecondition => {
             ask(client, "force-end-watch")
         }
         outcome => outcome,
