@@ -343,6 +343,13 @@ impl Outgoing {
         if self.bytes == 0 {
             return self.finish(stream, sender);
         }
+        // An output that grew frame by frame would be copied several times.
+        let frames = self.queue.len() + self.bytes / PAYLOAD_BYTES_MAX;
+        let expected =
+            (self.bytes + frames * frame::HEAD_BYTES).min((*window).min(sender.window) as usize);
+        sender
+            .output
+            .reserve(expected.min(OUTPUT_BYTES_TARGET.saturating_sub(sender.output.len())));
         let room = room.min(PAYLOAD_BYTES_MAX);
         let sent = self.send(stream, room, sender);
         *window -= sent as i64;

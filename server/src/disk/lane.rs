@@ -1,6 +1,5 @@
 //! The two loops that perform operations.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::mpsc::Receiver;
@@ -60,15 +59,19 @@ fn perform_joined<'a>(
             perform(files, operation)?;
             continue;
         };
-        let mut joined = Cow::Borrowed(&bytes[..]);
+        let (mut pieces, mut length) = (vec![&bytes[..]], bytes.len());
         while let Some(DiskOp::Write { file: next, offset: at, bytes }) = operations.peek()
-            && (next, *at) == (file, offset + joined.len() as u64)
-            && joined.len() + bytes.len() <= JOINED_BYTES_MAX
+            && (next, *at) == (file, offset + length as u64)
+            && length + bytes.len() <= JOINED_BYTES_MAX
         {
-            joined.to_mut().extend_from_slice(bytes);
+            pieces.push(bytes);
+            length += bytes.len();
             operations.next();
         }
-        files.write(*file, *offset, &joined)?;
+        match pieces[..] {
+            [only] => files.write(*file, *offset, only)?,
+            _ => files.write(*file, *offset, &pieces.concat())?,
+        }
     }
     Ok(())
 }

@@ -50,6 +50,7 @@ impl Page {
     pub(super) fn put_events(&mut self, id: i64, is_behind: bool, bytes_max: Option<usize>) {
         let Self { format, header, events, out, messages, .. } = self;
         let answer = WatchAnswer { header: *header, watch_id: id, ..WatchAnswer::default() };
+        out.reserve(events.response_bytes(is_behind));
         events.for_each_answer(is_behind, answer, bytes_max, |answer, events| {
             put(*format, out, answer, events);
             *messages += 1;

@@ -52,6 +52,12 @@ impl EncodedEvents {
         self.ends.is_empty()
     }
 
+    /// About how large the responses are that [`Self::for_each_answer`] makes.
+    pub(super) fn response_bytes(&self, is_behind: bool) -> usize {
+        const ENVELOPE_BYTES: usize = 48;
+        self.events.len() + ENVELOPE_BYTES * if is_behind { 1 } else { self.revisions.len() }
+    }
+
     /// Reads on until there is so much, nothing is left, or it takes too long.
     pub(super) fn read(
         &mut self,
@@ -85,6 +91,11 @@ impl EncodedEvents {
                     *visits =
                         visits.saturating_sub(store.operations_of(revision) / OPERATIONS_PER_VISIT);
                     self.next = revision;
+                    // Many events grow the buffer in large steps, so that it is copied less often.
+                    let length = self.events.len();
+                    if self.events.capacity() - length < length / self.revisions.len().max(1) {
+                        self.events.reserve((7 * length).min(bytes));
+                    }
                     self.encode_next(wanted, store, format);
                 }
             }
