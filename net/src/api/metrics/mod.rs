@@ -268,7 +268,7 @@ fn own(families: &mut Families, view: View<'_>) {
     families.gauge("quorra_repairing", help, f64::from(view.replica.is_repairing()));
     let help = "1 while this member serves no clients because it has met another history, else 0.";
     families.gauge("quorra_history_yielded", help, f64::from(view.statistics.split.is_withdrawn));
-    let help = "Files that repairs have set aside as *.damaged, and that still exist.";
+    let help = "Files that repairs have set aside, and that still exist.";
     let files: u64 = view.statistics.set_aside.iter().map(|state| state.files).sum();
     families.gauge("quorra_damaged_files", help, files.max(measured.damaged_files) as f64);
     let names = Step::ALL.map(|(_, name)| [("step", name)]);
