@@ -47,6 +47,8 @@ backup:
   restoreAtPoint: ""
   # The series to restore, as "quorractl backup list" names it. It is needed if several clusters wrote to restoreFrom.
   restoreSeries: ""
+  # The restore's --bump-revision. It is needed if clients have used an earlier restore that backed up elsewhere, or not at all.
+  restoreBumpRevision: 0
 
 # The service account of the members' pods, for workload identity. It needs no permissions in Kubernetes.
 serviceAccount:

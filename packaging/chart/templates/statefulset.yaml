@@ -55,6 +55,9 @@ spec:
             {{- with $.Values.backup.restoreSeries }}
             - {{ print "--series=" . | quote }}
             {{- end }}
+            {{- with $.Values.backup.restoreBumpRevision }}
+            - --bump-revision={{ int64 . }}
+            {{- end }}
             {{- with $.Values.backup.restoreAtPoint }}
             - {{ print "--at-point=" . | quote }}
             {{- end }}
