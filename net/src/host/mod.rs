@@ -82,6 +82,7 @@ use self::observing::Observer;
 use self::peer_top::PeerTop;
 use self::publish::Publish;
 use self::shortage::Shortage;
+pub use self::shortage::reserved_bytes;
 pub use self::slow_log::SlowThresholds;
 use self::waiting::Waiting;
 use crate::api::{Backlog, Call, Service};

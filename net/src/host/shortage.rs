@@ -23,7 +23,8 @@ const CLEANUP_PART: u64 = 8;
 const BUFFER_BYTES: u64 = 16 << 20;
 
 /// The part of the limit that is kept free, because a cleanup of this size does not fit in the margin.
-fn reserved_bytes(cleanup_bytes: u64, bytes_max: u64) -> u64 {
+#[must_use]
+pub fn reserved_bytes(cleanup_bytes: u64, bytes_max: u64) -> u64 {
     cleanup_bytes.saturating_sub((bytes_max / CLEANUP_PART).saturating_sub(BUFFER_BYTES))
 }
 

@@ -117,6 +117,12 @@ impl Environment for Client {
         Ok(member)
     }
 
+    async fn connect_to(&self, url: &str) -> Option<SourceMember> {
+        let member = self.member(&Endpoint::parse(url, "http").ok()?);
+        Box::pin(member.failover.connect()).await.ok()?;
+        Some(member)
+    }
+
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
         let paths = self.paths.as_ref().ok_or("the member has no data directory yet")?;
         let kept = super::kept_copies::keep(&paths.of(checkpoint), &paths.member, revision);

@@ -55,6 +55,13 @@ impl SubAssign for KeyCount {
 }
 
 impl Store {
+    /// What [`crate::store::State::cleanup_bytes`] would be for so many keys with one version each.
+    /// `key_bytes` is their total length.
+    #[must_use]
+    pub fn cleanup_bytes_of(count: usize, key_bytes: usize) -> u64 {
+        KeyCount { count, key_bytes }.deletion_bytes() + count as u64 * VERSION_BYTES
+    }
+
     /// See [`crate::store::State::cleanup_bytes`].
     pub(in crate::store) fn cleanup_bytes(&self) -> u64 {
         // Both are too many: the index includes keys that are already placeholders, and the history

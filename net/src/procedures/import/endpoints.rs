@@ -7,6 +7,9 @@ use std::net::IpAddr;
 
 use super::{Environment, Source, Stop};
 
+/// The members' URLs follow these words. The warning is replicated, so every later leader has them too.
+const ADVICE: &str = "restart this cluster's members with --import-from=";
+
 /// See the module.
 pub(super) struct Endpoints {
     given: Vec<String>,
@@ -23,6 +26,21 @@ fn address(url: &str) -> (&str, &str) {
         if is_unspecified || ["127.0.0.1", "[::1]"].contains(&host) { "localhost" } else { host },
         port,
     )
+}
+
+/// The client URLs of the source's members, separated by commas, if an import's warning names them.
+#[must_use]
+pub fn advertised_urls(warning: &str) -> Option<&str> {
+    warning.split_once(ADVICE)?.1.split(". ").next()
+}
+
+/// Whether the import's password may be sent to an advertised URL: not without the TLS of the given
+/// endpoints, and not to this host if the source is on another one.
+pub(super) fn may_stand_in(url: &str, given: &[String]) -> bool {
+    let is_local = |url: &str| address(url).0 == "localhost";
+    given.iter().any(|given| {
+        given.split(':').next() == url.split(':').next() && (is_local(given) || !is_local(url))
+    })
 }
 
 impl Endpoints {
@@ -43,9 +61,9 @@ impl Endpoints {
         let urls = self.members.concat();
         (!urls.is_empty() && !self.is_given(&urls)).then(|| {
             format!(
-                "--import-from names no client URL of the source's members. If it is a load balancer \
-                 that checks their health, the fence cuts the import off, and neither cluster accepts \
-                 writes. To prevent or end that, restart this cluster's members with --import-from={}",
+                "the import began with an --import-from that names no client URL of the source's \
+                 members. A load balancer that checks their health would make the switch fail, because \
+                 it drops a fenced etcd. Unless you have done so, {ADVICE}{}",
                 urls.join(",")
             )
         })

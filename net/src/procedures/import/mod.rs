@@ -46,6 +46,7 @@ use quorra_core::store::bolt::File;
 use quorra_core::store::live_import::{Phase, Users};
 use quorra_core::time::{Duration, Instant};
 
+pub use self::endpoints::advertised_urls;
 use self::link::Link;
 pub use self::source::Source;
 use crate::grpc::Code;
@@ -75,6 +76,11 @@ pub trait Environment {
     fn discard_copy(&self, revision: i64);
     /// The number of watchers on all endpoints. None unless they all report it within `limit`.
     fn watchers(&self, limit: Duration) -> impl Future<Output = Option<u64>>;
+
+    /// Logs in at a URL that is not in `--import-from`, within [`TIMEOUT`].
+    fn connect_to(&self, _url: &str) -> impl Future<Output = Option<Self::Connection>> {
+        async { None }
+    }
 
     /// Whether every endpoint refuses connections, so that nothing listens there. Silence does not count.
     fn refuses_connections(&self) -> impl Future<Output = bool> {

@@ -17,7 +17,7 @@ use super::access::Access;
 use super::changes::Changes;
 use super::comparison::{Comparisons, Fingerprint};
 use super::concurrency::{both, race};
-use super::endpoints::Endpoints;
+use super::endpoints::{Endpoints, advertised_urls};
 use super::link::Link;
 use super::old_copy;
 use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
@@ -69,7 +69,13 @@ async fn attempt<E: Environment, M: Member>(
     link: &mut Link<'_, E, M>,
     passwords_due: &mut Instant,
 ) -> Result<(), Stop> {
-    let source = Source::open(env, Some(link.report())).await?;
+    let source = match Source::open(env, Some(link.report())).await {
+        // A load balancer drops a fenced source, and takes it back only when the fence is gone.
+        Err(stop) if link.phase() == Phase::Releasing => {
+            Source::open_fenced_member(env, link.report()).await.ok_or(stop)?
+        }
+        opened => opened?,
+    };
     let fences = link.report().fences();
     if link.phase() == Phase::Releasing {
         source.release(fences.current()).await?;
@@ -463,10 +469,11 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         if self.link.phase() != Phase::Finishing {
             return Err(Stop::Interrupted);
         }
+        let given = self.env.endpoints().join(",");
         let way_back = format!(
             "the import fences the source. Should this cluster never finish it, make the source writable \
              with: etcdctl --endpoints {} alarm disarm",
-            self.env.endpoints().join(",")
+            advertised_urls(&self.link.report().progress.origin.warning).unwrap_or(&given)
         );
         self.env.log(true, &way_back);
         let (fenced, fences) = (self.env.now(), self.link.report().fences());

@@ -11,6 +11,7 @@ use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
 use super::concurrency::{all, next, within};
+use super::endpoints::{advertised_urls, may_stand_in};
 use super::{CallError, Connection, Environment, Events, Stop, TIMEOUT};
 use crate::grpc::Code;
 use crate::proto::admin::{ImportRequest, ImportResponse};
@@ -130,6 +131,21 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
+    /// Logs in at a URL that the source has advertised, if `--import-from` names none of those. Such a
+    /// URL may lead to another cluster from here, so the member must have the current fence.
+    pub(super) async fn open_fenced_member(env: &'a E, report: &ImportReport) -> Option<Self> {
+        let (origin, fences) = (&report.progress.origin, report.fences());
+        let urls = advertised_urls(&origin.warning)?.split(',');
+        for url in urls.filter(|url| may_stand_in(url, &env.endpoints())) {
+            let Some(connection) = env.connect_to(url).await else { continue };
+            let source = Self { env, connection, cluster: origin.cluster, limit: TIMEOUT };
+            if source.alarms(fences).await.is_ok_and(|it| it.own.contains(&fences.current())) {
+                return Some(source);
+            }
+        }
+        None
+    }
+
     /// The endpoint that has answered.
     pub fn connection(&self) -> &E::Connection {
         &self.connection
@@ -236,6 +252,19 @@ impl<'a, E: Environment> Source<'a, E> {
     /// If it does not answer.
     pub async fn status(&self) -> Result<StatusResponse, String> {
         self.read_status().await.map_err(Stop::into_reason)
+    }
+
+    /// The number of keys, and their total length if all are like the first thousand. None if the
+    /// source does not count them in time.
+    pub async fn key_sizes(&self) -> Option<(usize, usize)> {
+        let (key, range_end) = (LOWEST_KEY, LOWEST_KEY);
+        let request =
+            RangeRequest { key, range_end, limit: 1_000, keys_only: true, ..Default::default() };
+        let response = self.connection.call("etcdserverpb.KV/Range", &request, 6 * TIMEOUT).await;
+        let RangeResponse { count, kvs, .. } = response.ok()?;
+        let count = usize::try_from(u32::try_from(count).ok()?).ok()?;
+        let sampled: usize = kvs.iter().map(|kv| kv.key.len()).sum();
+        Some((count, count.saturating_mul(sampled.div_ceil(kvs.len().max(1)))))
     }
 
     pub(super) async fn read_status(&self) -> Result<StatusResponse, Stop> {

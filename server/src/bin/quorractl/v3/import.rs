@@ -10,6 +10,7 @@ use clap::Command;
 use quorra::shell;
 use quorra_core::limits::{IMPORT_GRACE_SECONDS, IMPORT_LISTED_MAX};
 use quorra_net::grpc::Code;
+use quorra_net::procedures::import::advertised_urls;
 use quorra_net::proto::admin::{ImportRequest, ImportResponse};
 use serde_json::json;
 
@@ -253,11 +254,16 @@ fn delay(status: &ImportResponse, retries: bool) -> Option<String> {
     }
 }
 
+/// Where a fenced source can be reached, as one word for a shell. A load balancer may have dropped it.
+fn source_members(status: &ImportResponse) -> String {
+    shell::quote(&go::visible(advertised_urls(&status.warning).unwrap_or(&status.source)))
+}
+
 fn way_back(status: &ImportResponse) -> String {
     format!(
         "To undo that, run \"quorractl import abort\". Only if this cluster is lost, and will never be \
          started again, run: etcdctl --endpoints {} alarm disarm",
-        shell::quote(&go::visible(&status.source))
+        source_members(status)
     )
 }
 
@@ -272,7 +278,7 @@ fn state_of_source(status: &ImportResponse) -> String {
         "finished" => String::new(),
         "releasing" => format!(
             ". The source may be fenced. To make it writable, run: etcdctl --endpoints {} alarm disarm",
-            shell::quote(&go::visible(&status.source))
+            source_members(status)
         ),
         _ => format!(". The source may be fenced. {}", way_back(status)),
     }
@@ -301,7 +307,7 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
             "The import is aborted. Fence unverified: {}.\nIf the source rejects writes, run: etcdctl \
              --endpoints {} alarm disarm",
             go::visible(&status.unverified),
-            shell::quote(&source)
+            source_members(status)
         ),
         "aborted" => writeln!(
             out,
