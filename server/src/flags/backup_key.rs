@@ -36,7 +36,8 @@ fn seems_to_name_key(name: &str) -> bool {
     // Backup scripts keep the credentials of their bucket in such variables.
     let is_credential = has(&["access", "account", "aws", "s3", "storage"]);
     let is_about_key = has(&["backup"]) && has(&["key", "crypt", "recipient"])
-        || has(&["encryptionkey", "agekey"]);
+        || has(&["encryptionkey", "agekey", "ageidentity"])
+        || damerau_levenshtein(letters.trim_start_matches("etcd"), "backupkey") <= 1;
     is_misspelling(name) || is_about_key && !is_credential
 }
 
