@@ -66,6 +66,46 @@ def restore_a_host_late(home: Path, programs: Path) -> None:
         copy.start(third)
         assert third.v3("kv/range", key=encode("a"), range_end=encode("z"))["count"] == "1"
 
+        # Restored again, it would vote without the writes that it has acknowledged.
+        third.v3("kv/put", key=encode("newer"))
+        third.stop()
+        shutil.rmtree(third.data)
+        again = ["restore", site.url, *point]
+        rejoin = advice(r"--rejoin\S+", site.run(*again, "--", *third.identity(), code=1))
+        assert "nothing was restored" in site.run(*again, "--if-new", "--", *third.identity(), *rejoin)
+        copy.start(third, flags=rejoin)
+        assert wait_for("the rejoin", lambda: third.v3("kv/range", key=encode("newer")))["count"] == "1"
+
+
+def restore_again_and_from_a_file(home: Path, programs: Path) -> None:
+    site, file = Site(home, programs, "a"), str(home / "saved.db")
+    (node,) = site.nodes
+
+    def restore(*command: str) -> str:
+        site.stop()
+        shutil.rmtree(node.data)
+        report = site.run(*command, *node.identity())
+        site.start()
+        return report
+
+    with supervised(site.nodes):
+        site.start()
+        site.uploaded()
+        first = json.loads(restore("restore", site.url, "-w", "json"))["point"]
+        site.uploaded()
+        for key in "abc":
+            site.run("put", key, "1")
+        site.uploaded()
+        warning = site.quorractl("restore", site.url, "--dry-run", f"--at-point={first}").stderr
+        assert "leaves behind 3 " in warning, warning
+        assert site.restored_keys("--at-point", *advice(r"\S+@\d+", warning)) == 3
+
+        site.run("snapshot", "save", file)
+        site.flags = []
+        for command in ["restore"], ["snapshot", "restore"]:
+            restore(*command, file)
+            assert "(restored-without-backup)" in site.quorractl("doctor").stdout
+
 
 def salvage_a_damaged_snapshot(home: Path, programs: Path) -> None:
     site, copy, file = Site(home, programs, "a"), Site(home, programs, "c"), str(home / "saved.db")
@@ -113,4 +153,4 @@ def salvage_a_damaged_snapshot(home: Path, programs: Path) -> None:
             shutil.rmtree(copy.nodes[0].data)
 
 
-SCENARIOS = [discard_a_trial_restore, restore_a_host_late, salvage_a_damaged_snapshot]
+SCENARIOS = [discard_a_trial_restore, restore_a_host_late, restore_again_and_from_a_file, salvage_a_damaged_snapshot]

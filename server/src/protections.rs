@@ -13,6 +13,8 @@ use std::time::Duration;
 use quorra_net::statistics::Protections;
 use sha2::{Digest, Sha256};
 
+use crate::backup::PARENT_BACKED_UP;
+use crate::disk::Paths;
 use crate::flags::Config;
 use crate::threads;
 use crate::tls::files;
@@ -35,6 +37,10 @@ pub(crate) fn watch(config: &Config) -> io::Result<Protections> {
         ("peer-trusted-ca-file", &peers.trusted_ca_file, trusted),
     ];
     let (mut summaries, mut watched) = (of_flags(config), Vec::new());
+    // A member that has joined later reports nothing here, so this never counts as a difference.
+    if Paths::new(&config.data_dir, None).member.join(PARENT_BACKED_UP).exists() {
+        summaries.insert("parent-backup-to", "set".into());
+    }
     for (flag, path, summarize) in sources {
         summaries.insert(flag, UNSET.into());
         watched.extend(path.clone().map(|path| WatchedFile { flag, path, summarize, stamp: None }));

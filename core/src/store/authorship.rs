@@ -6,6 +6,7 @@
 //! ```text
 //! key                            value
 //! "authors"                      the names, in the order of their numbers
+//! "backup"                       1, and present only if the cluster had a continuous backup
 //! "times" first revision (8)     for each revision, as varints: its distance from the first
 //!                                revision, milliseconds since 1970, the author's number
 //! ```
@@ -24,6 +25,7 @@ use crate::time::WallTime;
 /// The name of the bucket.
 pub(super) const BUCKET: &str = "quorra_history";
 const AUTHORS_KEY: &[u8] = b"authors";
+pub(super) const BACKUP_KEY: &[u8] = b"backup";
 const TIMES_PREFIX: &[u8] = b"times";
 /// A value ends once it is this long. With its last revision and its key it still fits one page.
 const TIMES_BYTES: usize = PAGE_BYTES - 128;
@@ -40,12 +42,20 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Writes the names, which come first.
-    pub(super) fn begin(authors: &Authors, tree: &mut Tree, pages: &mut Pages) -> Self {
+    /// Writes the keys that come before the times.
+    pub(super) fn begin(
+        authors: &Authors,
+        is_backed_up: bool,
+        tree: &mut Tree,
+        pages: &mut Pages,
+    ) -> Self {
         let mut names = Vec::new();
         authors.write(&mut names);
         if !names.is_empty() {
             tree.push(pages, AUTHORS_KEY, names.len(), |out| out.put_bytes(&names));
+        }
+        if is_backed_up {
+            tree.push(pages, BACKUP_KEY, 1, |out| out.put_byte(1));
         }
         Self::default()
     }

@@ -77,6 +77,7 @@ pub struct Export {
     pin: Pin,
     v2: Option<Dump>,
     authors: Rc<Authors>,
+    is_backed_up: bool,
     leases: LeaseTable,
     /// What they take once the store has changed all of its own.
     /// What is small beside keys and leases: buckets by their names.
@@ -151,7 +152,20 @@ impl Export {
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
         let authors = Rc::clone(&state.particulars().authors);
-        Some(Self { pin, v2, authors, leases, others, pass, pages: None, ahead, left: 0, digest })
+        let is_backed_up = state.backup_record().is_some();
+        Some(Self {
+            pin,
+            v2,
+            authors,
+            is_backed_up,
+            leases,
+            others,
+            pass,
+            pages: None,
+            ahead,
+            left: 0,
+            digest,
+        })
     }
 
     /// What keeps its history. It can go on as long as the store [is held](v3::Store::is_held_by) by it.
@@ -237,9 +251,13 @@ impl Export {
             let Some(bucket) = BUCKETS.get(self.pass.roots.len()) else { return true };
             let is_complete = match *bucket {
                 "key" => self.pass.put_history(&self.pin, state.v3(), visits),
-                authorship::BUCKET => {
-                    self.pass.put_authorships(&self.pin, &self.authors, state.v3(), visits)
-                }
+                authorship::BUCKET => self.pass.put_authorships(
+                    &self.pin,
+                    &self.authors,
+                    self.is_backed_up,
+                    state.v3(),
+                    visits,
+                ),
                 V2_BUCKET => {
                     self.v2.as_mut().is_none_or(|dump| self.pass.put_v2(dump, state, visits))
                 }
@@ -293,12 +311,13 @@ impl Pass {
         &mut self,
         pin: &Pin,
         authors: &Authors,
+        is_backed_up: bool,
         store: &v3::Store,
         visits: &mut usize,
     ) -> bool {
         let Self { pages, tree, authorships, .. } = self;
         let (journal, writer) = authorships.get_or_insert_with(|| {
-            (Journal::of(pin), authorship::Writer::begin(authors, tree, pages))
+            (Journal::of(pin), authorship::Writer::begin(authors, is_backed_up, tree, pages))
         });
         let is_complete = journal.advance(store, visits, |entry| {
             writer.add(entry.revision(), entry.authorship(), tree, pages);

@@ -1,11 +1,17 @@
 //! Says what cannot be restored from a backup, and what can.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorra_core::backup::{
-    Damaged, Hole, Overview, Piece, Point, Recovered, Refusal, Refused, RestoreError,
+    Damaged, Hole, Omitted, Overview, Piece, Point, PointName, Recovered, Refusal, Refused,
+    RestoreError, Series,
 };
+use quorra_core::identity::ClusterId;
+use quorra_core::raft::Index;
 use quorra_core::time::WallTime;
+
+use super::Target;
 
 /// In RFC 3339 and UTC, exact enough for `--at-time` to select the same entry.
 #[must_use]
@@ -72,6 +78,34 @@ pub(super) fn warnings(recovered: &Recovered, has_key: bool) -> Vec<String> {
     ];
     let damaged = damaged.map(|damage| format!("{damage}. Other pieces hold the same data"));
     damaged.chain(others.into_iter().flatten()).collect()
+}
+
+/// A warning for each history that was restored or forced from that of `series`, and may have writes.
+pub(super) fn omitted_of_descendants(
+    target: &mut Target,
+    series: Series,
+    except: Option<ClusterId>,
+) -> Vec<String> {
+    let catalog = match target.catalog() {
+        Ok((catalog, _)) => catalog,
+        Err(reason) => {
+            return vec![format!("cannot count the writes of later histories: {reason}")];
+        }
+    };
+    let later = catalog
+        .series()
+        .filter(|it| Some(it.cluster) != except && catalog.descends_from(*it, series));
+    let one_of_each = BTreeSet::from_iter(later.filter_map(|it| catalog.related(it).pop()));
+    let omitted = one_of_each
+        .into_iter()
+        .filter_map(|it| Omitted::after(&catalog, PointName::new(it, Index(0)), target));
+    Vec::from_iter(omitted.map(|it| {
+        format!(
+            "this leaves behind {it} of a cluster that was restored or forced from this history, which \
+             the backup holds up to the point {}",
+            it.last
+        )
+    }))
 }
 
 /// What is taken from a restore point. That decides how a refusal names other points.

@@ -30,6 +30,10 @@ pub(crate) use self::worker::Worker;
 /// Begins the name of a checkpoint that a live import has kept.
 pub(crate) const IMPORT_COPY_PREFIX: &str = "import-copy-";
 
+/// An empty file in `member/`: the member was restored from a cluster that had a continuous backup.
+/// The replicated state does not say so after a restore from a snapshot file, or below format level 3.
+pub(crate) const PARENT_BACKED_UP: &str = "parent-backed-up";
+
 /// The `--backup-*` flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {

@@ -16,7 +16,7 @@ use quorra_core::store::State;
 use quorra_core::store::membership::Membership;
 use quorra_core::time::WallTime;
 
-use super::explanation::{Scope, describe, warnings};
+use super::explanation::{Scope, describe, omitted_of_descendants, warnings};
 use super::revisions::{Raise, Revisions};
 use super::snapshot_file::SnapshotFile;
 use super::{Access, IMPORT_COPY_PREFIX, Location, Target};
@@ -54,6 +54,8 @@ pub struct Point {
     pub warnings: Vec<String>,
     /// No revision in the source is higher.
     revision_bound: i64,
+    /// Its cluster had a continuous backup.
+    was_backed_up: bool,
     /// Its exact name. None if it comes from a snapshot file.
     pub name: Option<PointName>,
     /// The time up to which it has every write. None if it comes from a snapshot file.
@@ -117,7 +119,12 @@ impl Wanted {
             }
             result => result.map_err(|refused| describe(&refused, scope))?,
         };
-        let warnings = warnings(&recovered, target.has_key());
+        let mut warnings = warnings(&recovered, target.has_key());
+        // The default is the end of the newest history, which has no descendants.
+        if scope == Scope::Everything && (request.goal != Goal::Latest || request.series.is_some())
+        {
+            warnings.extend(omitted_of_descendants(&mut target, recovered.series, request.except));
+        }
         let Restored { state, point, is_exact, .. } = recovered.restored;
         Ok(Point {
             revision: state.revision(),
@@ -126,6 +133,7 @@ impl Wanted {
             is_exact,
             warnings,
             revision_bound: recovered.revision_bound,
+            was_backed_up: true,
             complete_until: Some(recovered.complete_until),
             name: Some(PointName::new(recovered.series, point.index)),
         })
@@ -178,6 +186,7 @@ impl Wanted {
                 .chain(partial)
                 .collect(),
             revision_bound: newest,
+            was_backed_up: file.was_backed_up,
             name: None,
             complete_until: None,
             state: file.state,
@@ -241,7 +250,8 @@ impl Member {
         check_unused(config)?;
         let raise = |except| Raise::of(revisions, (&wanted.source, access), config, except);
         // Members that were restored before this one may have started, and written backups of their own.
-        if let Some(running) = bootstrap::running_cluster(config) {
+        let running = bootstrap::running_cluster(config);
+        if let Some(running) = &running {
             let mut request = wanted.request();
             request.except = Some(running.id);
             let fork = running.parent.filter(|_| running.awaits_member);
@@ -252,7 +262,13 @@ impl Member {
             }
             let point = wanted.read(&request, access);
             match point.and_then(|it| Self::of(it, config, raise(request.except).as_ref())) {
-                Ok(member) if member.bootstrap.cluster == running.id => return Ok(member),
+                Ok(member) if member.bootstrap.cluster == running.id => {
+                    return if running.has_run_member {
+                        Err(repeated(running.id))
+                    } else {
+                        Ok(member)
+                    };
+                }
                 _ if !running.awaits_member => {}
                 Ok(_) => return Err(mismatch(running.id, theirs)),
                 Err(reason) => return Err(format!("{}: {reason}", wanted.source)),
@@ -261,6 +277,13 @@ impl Member {
         let (point, raise) = (wanted.load_with(access, None)?, raise(None));
         let mut member = Self::of(point, config, raise.as_ref())?;
         member.point.warnings.extend(raise.and_then(|raise| raise.warning));
+        member.point.warnings.extend(running.filter(|it| it.has_run_member).map(|old| {
+            format!(
+                "other members still run as the cluster {}, and this restore lacks all writes that they \
+                 accept from now on. Stop or restore each of them next",
+                old.id
+            )
+        }));
         Ok(member)
     }
 
@@ -297,8 +320,22 @@ impl Member {
     pub fn write(self, config: &Config) -> Result<(), String> {
         check_unused(config)?;
         let directory = DataDir::lock_for_restore(&config.data_dir, config.wal_dir.as_deref())?;
-        Ok(etcd::install_restored(directory, &self.bootstrap, self.point.state)?)
+        Ok(etcd::install_restored(
+            directory,
+            &self.bootstrap,
+            self.point.state,
+            self.point.was_backed_up,
+        )?)
     }
+}
+
+/// With its old ID and without its log, a member could elect a leader that lacks acknowledged writes.
+fn repeated(running: ClusterId) -> String {
+    format!(
+        "this member has already run in the restored cluster {running}, which is still running, so \
+         nothing was written. Start it with its data, or with --rejoin-wiped if that is lost. To restore \
+         the whole cluster again, stop all members first"
+    )
 }
 
 /// Why a member that could never join the running ones is not written.

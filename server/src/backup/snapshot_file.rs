@@ -19,6 +19,8 @@ const TIME_STEP: i64 = 1_000_000;
 /// The content of such a file.
 pub(super) struct SnapshotFile {
     pub(super) state: State,
+    /// Its cluster had a continuous backup.
+    pub(super) was_backed_up: bool,
     /// When it was taken, if its name says so.
     taken: Option<WallTime>,
 }
@@ -36,9 +38,9 @@ impl SnapshotFile {
         }
         let piece = Piece::parse(name);
         let taken = piece.and_then(|piece| piece.taken());
-        let state = match (piece, source) {
+        let (state, was_backed_up) = match (piece, source) {
             (Some(piece), _) if taken.is_some() => {
-                backup::load_full(&piece, parent).map_err(|fault| fault.to_string())?
+                (backup::load_full(&piece, parent).map_err(|fault| fault.to_string())?, true)
             }
             (Some(_), _) => {
                 return Err("a log piece cannot be restored alone. Give its directory".into());
@@ -56,7 +58,7 @@ impl SnapshotFile {
                 load(&copy.path())?
             }
         };
-        Ok(Some(Self { state, taken }))
+        Ok(Some(Self { state, was_backed_up, taken }))
     }
 
     pub(super) fn time_of(&self, revision: i64) -> Option<WallTime> {
@@ -101,7 +103,8 @@ impl SnapshotFile {
     }
 }
 
-fn load(path: &Path) -> Result<State, String> {
+/// Also returns whether the cluster had a continuous backup.
+fn load(path: &Path) -> Result<(State, bool), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
     let mut next = || read_part(&mut file).map_err(|error| error.to_string());
     let (mut bytes, mut loader) = (next()?, Loader::new(SLICE_KEYS));
@@ -117,5 +120,6 @@ fn load(path: &Path) -> Result<State, String> {
     }
     let (_, mut state) = loader.finish().map_err(|error| error.rule)?;
     state.finish_work();
-    Ok(state)
+    let was_backed_up = state.backup_record().is_some();
+    Ok((state, was_backed_up))
 }

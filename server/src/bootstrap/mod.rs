@@ -62,7 +62,10 @@ pub(crate) fn first_start(config: &Config, tls: &MemberTls) -> Result<Start, Str
 /// If the flags are wrong, or the member's ports are in use.
 pub fn may_restore(config: &Config) -> Result<bool, String> {
     if !config.bootstrap_requires_all_members {
-        return Ok(true);
+        let is_own = |it: RunningCluster| {
+            it.has_run_member && procedures::restored_id(it.id, &config.token) == it.id
+        };
+        return Ok(!(config.rejoin_wiped && running_cluster(config).is_some_and(is_own)));
     }
     check_lists_members(config)?;
     let tls = MemberTls::read(config, &config.data_dir)?;
@@ -167,6 +170,8 @@ pub(crate) struct RunningCluster {
     pub(crate) id: ClusterId,
     /// It was restored with this member, which has never started.
     pub(crate) awaits_member: bool,
+    /// This member has run in it, and so may have voted and acknowledged writes.
+    pub(crate) has_run_member: bool,
     /// The point that it was restored to, if it knows that.
     pub(crate) parent: Option<Fork>,
 }
@@ -186,12 +191,20 @@ pub(crate) fn running_cluster(config: &Config) -> Option<RunningCluster> {
                 running.members.iter().filter(|it| it.client_urls.is_empty() && !it.is_learner);
             let awaits_member = procedures::restored_id(id, &config.token) == id
                 && unstarted.any(|it| it.peer_urls.iter().any(|url| own.contains(url)));
-            Some(RunningCluster { id, awaits_member, parent })
+            let mut started = running.members.iter().filter(|it| !it.client_urls.is_empty());
+            let has_run_member = started.any(|it| it.peer_urls.iter().any(|url| own.contains(url)));
+            Some(RunningCluster { id, awaits_member, has_run_member, parent })
         }
-        Answer::Behind(id) => Some(RunningCluster { id, awaits_member: false, parent: None }),
+        Answer::Behind(id) => {
+            Some(RunningCluster { id, awaits_member: false, has_run_member: false, parent: None })
+        }
         _ => None,
     });
-    clusters.min_by_key(|cluster| !cluster.awaits_member)
+    let mut clusters = Vec::from_iter(clusters);
+    // A member that lags may not know yet that this one has started.
+    let known = Vec::from_iter(clusters.iter().filter(|it| it.has_run_member).map(|it| it.id));
+    clusters.retain(|it| it.has_run_member || !known.contains(&it.id));
+    clusters.into_iter().min_by_key(|cluster| !cluster.awaits_member)
 }
 
 /// The cluster that the flags would found, if they list its members. Nobody is asked.

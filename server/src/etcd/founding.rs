@@ -51,9 +51,14 @@ pub(crate) fn install_restored(
     mut directory: DataDir,
     bootstrap: &Bootstrap,
     state: State,
+    was_backed_up: bool,
 ) -> Result<(), DataDirError> {
     let installed = install_state(&mut directory, bootstrap, state);
     let member = directory.target().member.clone();
+    if was_backed_up && installed.is_ok() {
+        // Without the file, `doctor` still reports a missing backup, so the restore need not fail.
+        let _unmarked = std::fs::write(member.join(crate::backup::PARENT_BACKED_UP), "");
+    }
     // This removes the lock file of a failed restore.
     drop(directory);
     installed.map(drop).inspect_err(|_| drop(std::fs::remove_dir(member)))

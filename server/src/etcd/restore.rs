@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorra_core::limits;
 use quorra_core::store::State;
 use quorra_core::store::bolt::Bolt;
-use quorra_core::store::import::{current_revision, import, import_v2};
+use quorra_core::store::import::{current_revision, import, import_v2, was_backed_up};
 use quorra_core::store::membership::Membership;
 
 use super::founding::install_restored;
@@ -85,7 +85,8 @@ pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<R
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
     let (state, restored) =
         read(&bolt, membership, compact_revision).map_err(|error| named(&error))?;
-    install_restored(DataDir::lock(&asked.data_dir, wal_dir)?, &bootstrap, state)?;
+    let had_backup = was_backed_up(&bolt).map_err(|error| named(&error))?;
+    install_restored(DataDir::lock(&asked.data_dir, wal_dir)?, &bootstrap, state, had_backup)?;
     Ok(restored)
 }
 
@@ -104,8 +105,9 @@ fn read(
     Ok((state, Restored { orphans, has_v2 }))
 }
 
-/// The state in a snapshot file, without members. A copy of etcd's `db` has no checksum, and is refused.
-pub(crate) fn load(path: &Path) -> Result<State, String> {
+/// The state in a snapshot file, without members, and whether its cluster had a continuous backup.
+/// A copy of etcd's `db` has no checksum, and is refused.
+pub(crate) fn load(path: &Path) -> Result<(State, bool), String> {
     let snapshot = Snapshot::open(path).map_err(|error| error.to_string())?;
     let bolt = Bolt::open(&snapshot)
         .map_err(|error| format!("it is not a snapshot, or is damaged: {error}"))?;
@@ -114,7 +116,7 @@ pub(crate) fn load(path: &Path) -> Result<State, String> {
          \"snapshot restore --skip-hash-check\""
     })?;
     read(&bolt, Membership::default(), -1)
-        .map(|(state, _)| state)
+        .and_then(|(state, _)| Ok((state, was_backed_up(&bolt)?)))
         .map_err(|error| error.to_string())
 }
 

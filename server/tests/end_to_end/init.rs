@@ -38,6 +38,12 @@ pub(crate) fn shell(directory: &Directory, script: &str) -> Result<String, Strin
     if output.status.success() { Ok(text) } else { Err(text) }
 }
 
+/// The first `quorractl` command in a message, for [`shell`].
+fn advised_command(message: &str) -> String {
+    let line = message.lines().find_map(|line| line.split_once(" quorractl "));
+    format!("ctl {}", line.expect(message).1)
+}
+
 pub(crate) fn three_ports_in_a_row() -> Vec<Url> {
     wait_for("free ports", || Some(free_urls(3)).filter(|it| it[0].port() + 2 == it[2].port()))
 }
@@ -47,7 +53,8 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
     let directory = Directory::new("init it's $odd");
     let planned = ["root", "no", "007"].map(|name| (name, three_ports_in_a_row()));
     let list = planned.each_ref().map(|(name, urls)| format!("{name}={}", urls[0].address));
-    shell(&directory, &format!("ctl init --days 2 {}", list.join(" "))).expect("it is valid");
+    let steps =
+        shell(&directory, &format!("ctl init --days 2 {}", list.join(" "))).expect("it is valid");
     let _members = planned.each_ref().map(|(name, urls)| {
         let mut member = Member::new(directory.path(), name, &urls[0], &urls[1]);
         let own = directory.path().join("cluster/members").join(name);
@@ -65,7 +72,7 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
             ),
         )
     };
-    let enable = "ctl auth enable --create-root --user root --password-file cluster/root.password";
+    let enable = &advised_command(&steps);
     wait_for("all members", || admin("ctl endpoint health").ok());
     assert_eq!(admin(enable).as_deref(), Ok("Authentication Enabled\n"), "and no warning of v2");
     admin("ctl user add a.b --no-password; ctl user grant-role a.b root; ctl cert client a.b")
@@ -102,9 +109,11 @@ fn the_files_form_a_cluster_with_tls_and_authentication() {
         assert!(error.contains("tls: "), "{line}: {error}");
     }
 
-    let warns = || admin("ctl doctor || true").expect("it cannot fail").contains("(cert-expiry)");
-    wait_for("the warning", || warns().then_some(()));
-    admin("ctl cert renew root no 007 a.b").expect("all exist");
+    let renewal = wait_for("the warning", || {
+        let report = admin("ctl doctor").err()?;
+        Some(advised_command(report.split_once("(cert-expiry)")?.1))
+    });
+    admin(&format!("cd /; {renewal}")).expect("it names the directory");
     assert_eq!(put("clients/a.b").as_deref(), Ok("OK\n"));
     for (_, urls) in &planned {
         let served = format!(

@@ -148,8 +148,12 @@ fn doctor_reports_an_unfinished_setup_and_a_stale_crl() {
         assert!(put().expect_err("it has no role").contains("permission denied"));
         admin("ctl auth disable").expect("root may");
     }
-    admin("ctl cert revoke app; cp -r cluster/members/a hosts").expect("it exists");
-    let evidence = doctor("settings-differ", true)["evidence"].to_string();
+    admin("ctl cert revoke app; cp -r cluster/members/a hosts; cp -r hosts/b/shared cluster/members/b").expect("it exists");
+    let finding = doctor("settings-differ", true);
+    let follow =
+        |finding: &Value| admin(finding["mend"].as_str().expect("a command")).expect("it works");
+    follow(&finding);
+    let evidence = finding["evidence"].to_string();
     assert!(
         evidence.contains("--client-crl-file: 0 revoked (e3b0c442) on b; 1 revoked"),
         "{evidence}"
@@ -157,7 +161,8 @@ fn doctor_reports_an_unfinished_setup_and_a_stale_crl() {
     admin("cp -r cluster/members/b hosts; ctl cert renew root --days 2").expect("both exist");
     doctor("settings-differ", false);
     wait_for("the revocation", || put().err());
-    assert!(doctor("client-cert-expiry", true)["evidence"].to_string().contains("root.crt"));
+    assert!(follow(&doctor("client-cert-expiry", true)).contains("root.crt"));
+    doctor("client-cert-expiry", false);
 }
 
 #[test]
@@ -177,6 +182,8 @@ fn an_ignored_key_setting_never_gives_a_plaintext_backup() {
     assert!(with_file("", &[("ETCD_BACKUP_KEY_FILE", "k")]).is_err());
     for (name, starts) in [
         ("ETCD_BACKUP_KEYFILE", false),
+        ("ETCD_BAKUP_KEY", false),
+        ("ETCD_BACKUP_KYE", false),
         ("ETCD_BACKUP_ENCRYPTION_KEY", false),
         ("QUORRA_BACKUP_KEY_FILE", false),
         ("ETCD_BACKUP_KEY_FILE", true),

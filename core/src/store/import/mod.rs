@@ -134,6 +134,21 @@ fn own_bucket<'a, F: File>(
     Ok(buckets.remove(name.as_bytes()))
 }
 
+/// Whether the file says that its cluster had a continuous backup. Versions before 0.4.0 never say so.
+///
+/// # Errors
+/// If the file is damaged or cannot be read.
+pub fn was_backed_up<F: File>(bolt: &Bolt<'_, F>) -> Result<bool, F::Error> {
+    let mut is_marked = false;
+    if let Some(items) = own_bucket(bolt, authorship::BUCKET)? {
+        each(items, |key, _| {
+            is_marked = key[..] == *authorship::BACKUP_KEY;
+            Ok(key[..] < *authorship::BACKUP_KEY)
+        })?;
+    }
+    Ok(is_marked)
+}
+
 /// The v2 store that a snapshot of Quorra's holds. None if the file has none, or if an etcd has run on it
 /// since: that carries the bucket along unchanged, with keys and passwords of long ago.
 ///

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorra::shell::quote;
 use quorra::tls::CertificateSummary;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
@@ -9,6 +10,7 @@ use time::{Duration, OffsetDateTime};
 use super::source::{list, text};
 use crate::connect;
 use crate::flags::Flags;
+use crate::setup::{INSTALL, is_cluster_directory};
 
 const NOTICE: Duration = Duration::days(14);
 
@@ -38,8 +40,15 @@ pub(super) fn of_settings(reports: &[(String, Value)], known: &[Value]) -> Vec<V
     let without_backup = settings.get("backup-to").and_then(|groups| groups.get("unset"));
     let is_reported = known.iter().any(|it| text(&it["id"]).contains("backup"));
     if without_backup.is_some_and(|names| names.len() == reports.len()) && !is_reported {
+        let (id, what) = match settings.contains_key("parent-backup-to") {
+            true => (
+                "restored-without-backup",
+                "The restored cluster is not backed up, although its parent was",
+            ),
+            false => ("no-backup", "The cluster has no continuous backup"),
+        };
         findings.push(json!({
-            "id": "no-backup", "level": "note", "what": "The cluster has no continuous backup",
+            "id": id, "level": "note", "what": what,
             "evidence": "No member that responds has --backup-to.",
             "follows": "Unless you save snapshots, the data cannot be restored after a loss.", "mend": "",
         }));
@@ -70,4 +79,35 @@ pub(super) fn of_own_certificate(flags: &Flags<'_>) -> Option<Value> {
         "evidence": format!("The certificate file is {}.", path.display()),
         "follows": "No client can connect with it once it has expired. Renew it.", "mend": "",
     }))
+}
+
+/// If `--cacert` lies in a directory of `init`, adds the command that fixes a finding from there.
+pub(super) fn add_command(finding: &mut Value, flags: &Flags<'_>) {
+    let Some(ca) = connect::file(flags, "cacert", "CA_FILE") else { return };
+    let Some(directory) = ca.parent().filter(|it| is_cluster_directory(it)) else { return };
+    let is_about = |file: &str| text(&finding["evidence"]).contains(&format!("{file}."));
+    let own = connect::file(flags, "cert", "CERT_FILE").filter(|path| {
+        path.starts_with(directory.join("clients")) && is_about(&path.to_string_lossy())
+    });
+    // A renewal does not extend a CA.
+    let (command, needs_install) = match text(&finding["id"]) {
+        "settings-differ" => ("settings sync".into(), true),
+        "cert-expiry" if is_about("server.crt") || is_about("peer.crt") => {
+            ("cert renew --all".into(), true)
+        }
+        "client-cert-expiry" if let Some(name) = own.as_ref().and_then(|it| it.file_stem()) => {
+            (format!("cert renew {}", quote(&name.to_string_lossy())), false)
+        }
+        _ => return,
+    };
+    let directory = if directory.as_os_str().is_empty() {
+        ".".into()
+    } else {
+        quote(&directory.to_string_lossy())
+    };
+    finding["mend"] = format!("quorractl {command} --dir {directory}").into();
+    if needs_install {
+        let follows = text(&finding["follows"]);
+        finding["follows"] = format!("{follows} Run this command first. {INSTALL}").into();
+    }
 }

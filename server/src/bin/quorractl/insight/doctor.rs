@@ -66,12 +66,20 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 /// Also checks this client's certificate, which may be why no member responds.
 fn examine_with_client(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Value, Failure> {
     let report = Source::open(flags, out).and_then(|source| examine(&source));
-    let Some(own) = checklist::of_own_certificate(flags) else { return report };
+    let advise = |mut finding| {
+        checklist::add_command(&mut finding, flags);
+        finding
+    };
+    let own = checklist::of_own_certificate(flags).map(advise);
     let report = report.map_err(|mut failure| {
-        failure.message += &format!("{}. {}\n", text(&own["what"]), text(&own["evidence"]));
+        if let Some(own) = &own {
+            let [what, evidence, mend] = ["what", "evidence", "mend"].map(|it| text(&own[it]));
+            let label = if mend.is_empty() { "" } else { " To renew it, run: " };
+            failure.message += &format!("{what}. {evidence}{label}{mend}\n");
+        }
         failure
     })?;
-    let findings = [list(&report["findings"]), &[own]].concat();
+    let findings = list(&report["findings"]).iter().cloned().map(advise).chain(own).collect();
     Ok(conclude(report, findings))
 }
 

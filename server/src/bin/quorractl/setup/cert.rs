@@ -21,7 +21,8 @@ use crate::flags::{Flags, boolean, verb};
 use crate::new_files::{NewFiles, PRIVATE, PUBLIC};
 
 const IF_IT_EXISTS: &str = "To extend its validity, use \"quorractl cert renew\". For a new key or \
-                            address, move the old files away first";
+                            address, move the old files away first. They stay valid unless you \
+                            give them to \"quorractl cert revoke\"";
 
 pub(super) fn command() -> Command {
     let nameless = "Name no user, for clients of the JSON gateway. They log in with a password.";

@@ -77,7 +77,7 @@ impl Directory {
 
     /// Sorted.
     pub(super) fn member_names(&self) -> Result<Vec<String>, Error> {
-        if !self.join("cluster-token").exists() {
+        if !is_cluster_directory(&self.0) {
             return Err(Error::NoCluster(self.quoted("")));
         }
         let path = self.join("members");
@@ -124,6 +124,11 @@ impl Directory {
         let relative = certificate.strip_prefix(&self.0).expect("it lies in this directory");
         self.join("replaced").join(relative).with_extension(format!("{suffix}.crt"))
     }
+}
+
+/// Whether `init` has written this directory.
+pub(crate) fn is_cluster_directory(path: &Path) -> bool {
+    path.join("cluster-token").exists()
 }
 
 /// Creates or replaces a file with one rename.

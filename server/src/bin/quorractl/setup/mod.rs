@@ -20,6 +20,8 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, repeated, time_in, valued};
 use crate::insight::wants_json;
 use directory::Directory;
+pub(crate) use directory::is_cluster_directory;
+pub(crate) use settings::INSTALL;
 
 pub(crate) fn commands() -> [Command; 3] {
     [init::command(), cert::command(), settings::command()]

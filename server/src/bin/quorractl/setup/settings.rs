@@ -22,7 +22,7 @@ const BEGIN: &str = "# BEGIN settings.env";
 const END: &str = "# END settings.env";
 const YAML_MARK: &str = "  # from settings.env";
 
-pub(super) const INSTALL: &str =
+pub(crate) const INSTALL: &str =
     "Copy each member's directory to its host, and run \"sudo ./install\" in it.";
 
 pub(super) fn command() -> Command {
