@@ -160,21 +160,23 @@ scene__security__rotate_or_revoke_a_certificate() {
 }
 scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false ETCD_LISTEN_METRICS_URLS=http://0.0.0.0:2381; }
 scene__backup() { shared_disk; secure_cluster; }
-# A restore on hosts that have survived, to a time, and with settings that have lost the backup.
+# A restore on hosts whose members still run, to a time, and with settings that have lost the backup.
 scene__backup__back_up_a_stopped_member() {
-  local install=$PWD/cluster/members/infra1/install time output
+  local install=$PWD/cluster/members/infra1/install time output stop
   time=$(date -u +%FT%T.%NZ)
   ctl del greeting
   ctl backup now
   on infra1 "$install" --restore --dry-run --at-time "$time" | grep "would restore revision 2"
   output=$(! on infra1 "$install" --restore 2>&1)
-  each sh -c "${output##*on every host: }"
-  on infra1 "$install" --restore absent.db 2>&1 | grep "Moved the old data back"
+  stop=${output##*and add }
+  on infra1 "$install" --restore absent.db "$stop" 2>&1 | grep "Moved the old data back"
+  retry ctl endpoint health
   sed -i /BACKUP_TO/d cluster/settings.env
   output=$(! on infra1 "$install" 2>&1)
   sh -c "$(cut -d '"' -f 2 <<<"$output")"
-  output=$(install_all --restore file:///mnt/backups/production --at-time "$time" 2>&1) || { echo "$output"; false; }
-  [[ $output == *"Removed ETCD_BACKUP_TO"*"Moved the old data to"*"is not backed up"* ]]
+  output=$(install_all --restore file:///mnt/backups/production --at-time "$time" "$stop" 2>&1) ||
+    { echo "$output"; false; }
+  [[ $output == *"Removed ETCD_BACKUP_TO"*"Moved the old data to"*"other members still run"*"is not backed up"* ]]
   retry ctl endpoint health
   ctl get greeting | grep hello
   ctl doctor | grep "^INFO .*(restored-without-backup)"

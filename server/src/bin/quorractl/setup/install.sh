@@ -2,8 +2,9 @@
 # Installs this member's certificates and settings for quorra.service, and starts it.
 # If the member is already installed, its certificates and the shared settings are replaced.
 # With --restore, its data is restored first: from SOURCE, or else from the backup in its settings.
+# With --stop, a running member is stopped for that, and started again if the restore fails.
 set -eu
-usage="usage: sudo $0 [--no-start] [--restore [SOURCE] [FLAGS OF quorractl restore]]"
+usage="usage: sudo $0 [--no-start] [--restore [--stop] [SOURCE] [FLAGS OF quorractl restore]]"
 caller=$PWD
 cd "$(dirname "$0")"
 drop_in=/etc/systemd/system/quorra.service.d/paths.conf
@@ -112,8 +113,10 @@ run_restore() ( # SETTINGS [SOURCE] FLAG...
   exec quorractl restore "$@"
 )
 
-# Old data is moved aside, and back if the restore fails.
+# Old data is moved aside, and back if the restore fails or is interrupted.
 restore() {
+  [ -z "$is_running" ] || systemctl stop quorra
+  trap : HUP INT TERM
   data=$(value DATA_DIR $settings) wal=$(value WAL_DIR $settings) suffix=$(date +%FT%T).$$
   case $wal in "$data"/*) wal= ;; esac
   for path in "${data%/}" ${wal:+"${wal%/}"}; do
@@ -124,23 +127,29 @@ restore() {
     install -d -o quorra -g quorra -m 700 "$path"
   done
   run_restore $settings "$@" && return
+  # The terminal may be gone, so nothing is printed until all is back.
+  outcome="The member was not started." moved=
   for path in "${data%/}" ${wal:+"${wal%/}"}; do
-    [ ! -e "$path.$suffix" ] || { rm -r "$path" && mv -T "$path.$suffix" "$path" && echo "Moved the old data back."; }
+    [ ! -e "$path.$suffix" ] || { rm -r "$path" && mv -T "$path.$suffix" "$path" && moved=" Moved the old data back."; } ||
+      fail "nothing was restored. Move $path.$suffix back to $path."
   done
-  fail "nothing was restored, and the member was not started."
+  if [ -n "$is_running" ] && systemctl start --no-block quorra 9<&-; then outcome="The member was started again."; fi
+  fail "nothing was restored.$moved $outcome"
 }
 
-starts=yes restores='' is_dry='' needs_restart=''
+starts=yes restores='' stops='' is_running='' is_dry='' needs_restart=''
 for argument; do
   shift
   case $restores:$argument in
     *:--no-start) starts= ;;
+    *:--stop) stops=yes ;;
     :--restore) restores=yes ;;
     :* | *:-h | *:--help | *-dry-run=* | *-if-new*) fail "$usage" ;;
     *:--dry-run | *:-dry-run) is_dry=yes ;;
     *) set -- "$@" "$argument" ;;
   esac
 done
+[ -z "$stops" ] || [ -n "$restores" ] || fail "$usage"
 [ "$(id -u)" = 0 ] || fail "run this script with sudo."
 id quorra >/dev/null 2>&1 || fail "there is no user quorra. Install the package first."
 command -v openssl >/dev/null || fail "install openssl first, which checks the certificates."
@@ -220,12 +229,15 @@ if [ -n "$restores" ]; then
     # Neither the old data nor members that still run may affect it.
     printf '%s\n' "ETCD_DATA_DIR=$data.dry-run" ETCD_WAL_DIR= \
       "ETCD_INITIAL_CLUSTER=$(value NAME quorra.env)=$(value INITIAL_ADVERTISE_PEER_URLS quorra.env)" >>"$work/preview"
-    run_restore "$work/preview" "$@" --dry-run
+    run_restore "$work/preview" "$@" --dry-run >"$work/report"
+    # The real restore has another directory, member list and ID.
+    sed -e '/^This is member /d; s/\.dry-run, with /, with /' \
+      -e 's/^The cluster has the ID .* starts \(at revision [0-9]*\).*/The cluster would start \1./' "$work/report"
     exit
   fi
-  case $(systemctl is-active quorra) in
-    active | activating | deactivating) fail "the member is running. First run on every host: sudo systemctl stop quorra" ;;
-  esac
+  case $(systemctl is-active quorra) in active | activating | deactivating) is_running=yes ;; esac
+  [ -z "$is_running" ] || [ -n "$stops" ] ||
+    fail "the member is running. To replace the cluster's data, run this command on one host after the other, and add --stop"
 fi
 
 for path in /etc/quorra /etc/quorra/shared; do
@@ -271,4 +283,6 @@ elif [ -n "$installed" ]; then
 fi
 exec 9<&-
 [ -z "$starts" ] || systemctl enable --now --no-block quorra
-echo "Installed $(value NAME $settings). Delete $PWD, which holds copies of its keys."
+# In the cluster's own directory, these are the originals.
+if [ -e ../../cluster-token ]; then advice=; else advice=" Delete $PWD, which holds copies of its keys."; fi
+echo "Installed $(value NAME $settings).$advice"
