@@ -10,9 +10,15 @@ pub(super) fn disputes(standing: &Standing<'_>, view: View<'_>) -> Vec<Finding> 
         id: if it.outcome == Outcome::Split { "split-brain" } else { "history-yielded" },
         level: if it.is_over { Level::Advice } else { Level::Bad },
         about: Some(standing.name(view.replica.id())),
-        what: it.summary.clone(),
+        what: it.summary.clone() + if it.is_over { ", as of its last contact" } else { "" },
         evidence: it.evidence.clone(),
-        follows: it.advice.clone(),
+        follows: match it.is_over {
+            true => format!(
+                "Ignore this if it has been restored, has rejoined or is stopped for good. {}",
+                it.advice
+            ),
+            false => it.advice.clone(),
+        },
         mend: String::new(),
     };
     view.statistics.split.disputes().map(finding).collect()
