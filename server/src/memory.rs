@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use quorra_core::limits::LOG_TAIL_BYTES_MAX;
+use quorra_core::limits::{INFLIGHT_BYTES_MAX, LOG_TAIL_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use quorra_core::time::{Duration, Instant};
 
 use crate::process::page_bytes;
@@ -21,6 +21,9 @@ const INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// The log entries in memory take at most this fraction of the limit, but may always take the minimum.
 const LOG_TAIL_PART: u64 = 32;
 const LOG_TAIL_BYTES_MIN: u64 = 4 << 20;
+/// The same for the data in flight to one follower. Reading and sending it takes about four times its size.
+const INFLIGHT_PART: u64 = 128;
+const INFLIGHT_BYTES_MIN: u64 = 2 << 20;
 
 /// How often the limit of the cgroup is read.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,6 +89,17 @@ pub(crate) fn limit_bytes(flag: Option<u64>) -> u64 {
 pub(crate) fn log_tail_bytes(flag: Option<u64>) -> usize {
     (limit_bytes(flag) / LOG_TAIL_PART).clamp(LOG_TAIL_BYTES_MIN, LOG_TAIL_BYTES_MAX as u64)
         as usize
+}
+
+/// How much may be in flight to one follower. A full leader must be able to bring it up to date.
+pub(crate) fn inflight_bytes(flag: Option<u64>) -> usize {
+    (limit_bytes(flag) / INFLIGHT_PART).clamp(INFLIGHT_BYTES_MIN, INFLIGHT_BYTES_MAX as u64)
+        as usize
+}
+
+/// A snapshot's window is a number of parts, so they shrink with [`inflight_bytes`].
+pub(crate) fn snapshot_part_bytes(flag: Option<u64>) -> usize {
+    inflight_bytes(flag) / (INFLIGHT_BYTES_MAX / SNAPSHOT_PART_BYTES)
 }
 
 /// Four fifths of what there is for this process.
@@ -185,6 +199,16 @@ mod tests {
             memory.bytes_max = 7;
             let limit = memory.measure(Instant(1) + LIMIT_INTERVAL).map(|(_, limit)| limit);
             assert_eq!(limit, expected);
+        }
+    }
+
+    #[test]
+    fn a_small_limit_reduces_the_data_in_flight_to_a_follower() {
+        for (limit, mebibytes, part_kibibytes) in
+            [(Some(160 << 20), 2, 16), (Some(1 << 30), 8, 64), (None, 16, 128)]
+        {
+            assert_eq!(inflight_bytes(limit), mebibytes << 20);
+            assert_eq!(snapshot_part_bytes(limit), part_kibibytes << 10);
         }
     }
 
