@@ -34,6 +34,9 @@ pub(super) struct Shortage {
     full_bytes: Option<u64>,
     /// What the process may take though it is beyond its limit.
     granted_bytes: u64,
+    /// The largest `full_bytes` from which a deletion has recovered. The compaction's own memory can cause
+    /// another shortage, which must end without another deletion.
+    former_full_bytes: Option<u64>,
 }
 
 impl Shortage {
@@ -45,8 +48,12 @@ impl Shortage {
         } else if self.full_bytes.is_some_and(|full| stored_bytes <= below(full))
             && resident <= bytes_max.saturating_add(bytes_max / EXCESS_PART)
         {
-            self.full_bytes = None;
+            self.former_full_bytes = self.former_full_bytes.max(self.full_bytes.take());
             self.granted_bytes = resident + bytes_max / 100;
+        } else if self.former_full_bytes.is_some_and(|full| stored_bytes <= below(full))
+            && resident <= bytes_max - bytes_max / 100
+        {
+            self.full_bytes = None;
         } else if self.full_bytes.is_none() && resident > bytes_max.max(self.granted_bytes) {
             self.full_bytes = Some(stored_bytes);
         }
@@ -117,6 +124,14 @@ mod tests {
             let found = shortage.is_there(resident, 1_000, stored);
             assert_eq!(found, expected, "{resident} in use, {stored} stored");
         }
+    }
+
+    #[test]
+    fn a_shortage_that_a_compaction_causes_ends_with_it() {
+        let mut shortage = Shortage::default();
+        let measured = [(1_001, 500), (1_010, 470), (1_025, 420), (1_200, 420), (960, 420)];
+        let found = measured.map(|(resident, stored)| shortage.is_there(resident, 1_000, stored));
+        assert_eq!(found, [true, false, true, true, false]);
     }
 
     #[test]
