@@ -4,7 +4,7 @@ use super::quorum::majority;
 use super::role::Role;
 use super::{Configuration, HardState, Index, Position, Raft, RoleName, Term};
 use crate::identity::MemberId;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 
 impl Raft {
     /// The present term.
@@ -55,10 +55,9 @@ impl Raft {
         self.state.may_campaign()
     }
 
-    /// Whether the last WAL write, or the present one, has taken a good part of an election timeout.
-    pub(crate) fn is_disk_slow(&self, now: Instant) -> bool {
-        let waits = self.state.writes.stalled_for(now) >= self.state.options.election_timeout / 4;
-        waits || !self.state.slow_sync_time().is_zero()
+    /// The duration of the last WAL write, or of the present one if that is longer.
+    pub(crate) fn disk_latency(&self, now: Instant) -> Duration {
+        self.state.writes.stalled_for(now).max(self.state.writes.sync_time())
     }
 
     /// Whether no entry waits to be synced or applied.

@@ -26,6 +26,9 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// There is no room on the disk but for what the replica keeps for itself.
     pub(crate) is_full: bool,
+    /// How long its disk takes, and the writes in progress with the time of their completion.
+    pub(crate) disk_latency: Duration,
+    syncing: VecDeque<(Instant, Lane, Ticket)>,
     /// The disk does not read this file at a start.
     pub(crate) unreadable: Option<File>,
     /// The format level that its binary supports, from its next start on.
@@ -86,6 +89,8 @@ impl Cluster {
             stopped: None,
             spoils: false,
             is_full: false,
+            disk_latency: Duration::ZERO,
+            syncing: VecDeque::new(),
             unreadable: None,
             level: Level::CURRENT,
             finalize_after: None,
@@ -295,6 +300,11 @@ impl Cluster {
         self.deliver();
         let ids: Vec<MemberId> = self.nodes.keys().copied().collect();
         for id in ids {
+            let syncing = &mut self.nodes.get_mut(&id).expect("it was just listed").syncing;
+            if let Some((_, lane, ticket)) = syncing.pop_front_if(|it| it.0 <= self.now.monotonic) {
+                self.input(id, Input::Durable(lane, ticket));
+                self.input(id, Input::Flush);
+            }
             let due = |replica: &Replica| replica.deadline() <= self.now.monotonic;
             if self.nodes[&id].replica.as_ref().is_some_and(due) {
                 self.input(id, Input::Tick);
@@ -356,7 +366,10 @@ impl Cluster {
             }
             Effect::Disk(lane, ticket, ops) => {
                 node.write(ops);
-                answer(lane, ticket, inputs);
+                match node.disk_latency {
+                    Duration::ZERO => answer(lane, ticket, inputs),
+                    time => node.syncing.push_back((self.now.monotonic + time, lane, ticket)),
+                }
             }
             Effect::Read(read, _)
                 if self.fails_loading && node.replica.as_ref().is_some_and(Replica::is_fenced) =>

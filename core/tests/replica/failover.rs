@@ -236,3 +236,45 @@ fn late_times_do_not_shorten_a_lease_that_was_renewed_since() {
         assert!(has_lease(&mut cluster, second));
     }
 }
+
+#[test]
+fn a_hung_disk_stalls_its_member_unless_the_others_are_very_slow_too() {
+    for (others, is_stalled) in [(SECOND * 3 / 10, true), (2 * SECOND, false)] {
+        let (mut cluster, [leader, hung, _]) = three();
+        for (id, node) in &mut cluster.nodes {
+            node.disk_latency = if *id == hung { 60 * SECOND } else { others };
+        }
+        assert!(cluster.call(leader, put("a", b"")).outcome.is_ok());
+        pass(&mut cluster, 6 * SECOND);
+        assert_eq!(replica(&mut cluster, hung).is_stalled(), is_stalled);
+    }
+}
+
+#[test]
+fn blocked_commits_are_still_reported_after_a_reconnection() {
+    let (mut cluster, [leader, follower, other]) = three();
+    cluster.kill(other);
+    hold(&mut cluster, |_, _, it| has_entries(it));
+    cluster.ask(leader, put("a", b""));
+    pass(&mut cluster, 7 * SECOND);
+    for (at, peer) in [(leader, follower), (follower, leader)] {
+        cluster.input(at, Input::Disconnected(peer));
+        cluster.input(at, Input::Connected { peer, acknowledged: Position::default() });
+        cluster.input(at, Input::Level(peer, Level::CURRENT));
+    }
+    for _ in 0..8 {
+        pass(&mut cluster, SECOND / 2);
+        let first = replica(&mut cluster, follower).obstacles().next();
+        assert_eq!(first, Some(Obstacle::NoCommits(leader)));
+    }
+}
+
+#[test]
+fn a_blocked_link_is_reported_for_a_while() {
+    let (mut cluster, [leader, follower, _]) = three();
+    replica(&mut cluster, leader).note_blocked_link(follower);
+    for expected in [Some(Obstacle::LinkBlocked(follower, leader)), None] {
+        pass(&mut cluster, 10 * SECOND);
+        assert_eq!(replica(&mut cluster, leader).obstacles().next(), expected);
+    }
+}

@@ -572,6 +572,8 @@ impl Host {
                 self.on_order(now, order);
             } else if let Some(peer) = self.links.next_exited() {
                 self.replica.note_peer_exit(now.monotonic, peer);
+            } else if let Some(peer) = self.links.next_blocked() {
+                self.replica.note_blocked_link(peer);
             } else {
                 return;
             }

@@ -13,6 +13,7 @@ mod announcements;
 mod attempt;
 mod backlog;
 mod belonging;
+mod blocked;
 mod channel;
 mod exits;
 mod greeting;
@@ -72,6 +73,7 @@ pub struct Links {
     orders: VecDeque<Order>,
     tops: VecDeque<(MemberId, TopMessage)>,
     exited: Vec<MemberId>,
+    blocked: Vec<MemberId>,
     disk_hangs: BTreeMap<MemberId, DiskHang>,
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
@@ -129,6 +131,7 @@ impl Links {
             orders: VecDeque::new(),
             tops: VecDeque::new(),
             exited: Vec::new(),
+            blocked: Vec::new(),
             disk_hangs: BTreeMap::new(),
             writable: Vec::new(),
             keys: Keys::default(),
@@ -573,7 +576,10 @@ impl Links {
         for (connection, due) in due {
             match due {
                 Due::Ping => self.put(now, connection, frame::put_ping),
-                Due::GiveUp(reason) => self.give_up(now, connection, reason),
+                Due::GiveUp(reason) => {
+                    self.blocked.extend(self.blocked_peer(now, connection));
+                    self.give_up(now, connection, reason);
+                }
             }
         }
         let ids: Vec<_> = self.peers.keys().copied().collect();

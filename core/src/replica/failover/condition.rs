@@ -97,6 +97,7 @@ pub struct Condition {
     pub(super) is_preferable: bool,
     /// It has lost no entry, term or vote.
     pub(super) is_intact: bool,
+    /// A WAL write takes an election timeout or more, so a similar disk could look stalled.
     pub(super) is_disk_slow: bool,
     /// Nothing has arrived for its log since the last report, and it has nothing to sync or apply.
     pub(super) is_log_idle: bool,

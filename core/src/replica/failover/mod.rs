@@ -84,7 +84,7 @@ impl Failover {
         let awaits_commit = leads
             && (before.term, before.commit_index) == (raft.term(), commit_index)
             && before.last.1 > commit_index;
-        let is_disk_slow = raft.is_disk_slow(now);
+        let disk_latency = raft.disk_latency(now);
         self.own = Condition {
             sent: now.0,
             echo: None,
@@ -96,10 +96,12 @@ impl Failover {
             commit_wait: count(before.commit_wait, awaits_commit),
             links: self.survey.links(now, facts.timeout, &facts.older),
             policy: self.policy,
-            can_lead: facts.is_in_service && raft.may_campaign() && !is_disk_slow,
+            can_lead: facts.is_in_service
+                && raft.may_campaign()
+                && disk_latency < facts.timeout / 4,
             is_preferable: facts.has_space && !self.placement.has_failed_lately(),
             is_intact: raft.is_intact(),
-            is_disk_slow,
+            is_disk_slow: disk_latency >= facts.timeout,
             is_log_idle: !is_receiving && before.last() == last && raft.is_log_idle(),
             is_stalled: self.left_behind_for >= STALLED_AFTER_MIN.max(facts.timeout * 4),
         };
@@ -152,6 +154,11 @@ impl Replica {
     /// A part of a long message has arrived, so this peer's link is slow and not broken.
     pub fn note_partial_message(&mut self, from: MemberId) {
         self.failover.is_receiving |= self.raft.leader() == Some(from);
+    }
+
+    /// A peer's connection for large messages has timed out, although its small messages arrive.
+    pub fn note_blocked_link(&mut self, from: MemberId) {
+        self.failover.obstacles.note_blocked_link(from, self.member);
     }
 
     /// Whether the others commit writes, and this member has stored none for seconds. Its clients

@@ -11,6 +11,8 @@ use crate::time::{Duration, WallTime};
 const REVIEWS: u32 = 4;
 /// A leader that can resign has done so by then.
 const COMMIT_WAIT_MIN: Duration = Duration::from_secs(3);
+/// Within this time, a client that repeats its large write makes the connection time out again.
+const BLOCKED_FOR: Duration = Duration::from_secs(15);
 
 /// Something that keeps writes from completing, although the members concerned are running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,11 +26,25 @@ pub enum Obstacle {
     NoLeader(MemberId),
     /// These two cannot reach each other.
     LinkDown(MemberId, MemberId),
+    /// Only the small messages of the first member reach the second one, which alone knows that.
+    LinkBlocked(MemberId, MemberId),
 }
 
-/// For how many reviews in a row each obstacle has been seen, and since when.
+#[derive(Debug)]
+struct Record {
+    since: WallTime,
+    /// In how many reviews the obstacle was seen, and how many have passed since the last of them.
+    reviews: u32,
+    missed: u32,
+}
+
+/// The present obstacles.
 #[derive(Debug, Default)]
-pub(super) struct Obstacles(BTreeMap<Obstacle, (u32, WallTime)>);
+pub(super) struct Obstacles {
+    records: BTreeMap<Obstacle, Record>,
+    /// For how much longer each link counts as blocked.
+    blocked_links: BTreeMap<(MemberId, MemberId), Duration>,
+}
 
 impl Obstacles {
     pub(super) fn review(
@@ -56,31 +72,45 @@ impl Obstacles {
                 seen.extend(missed.map(|&other| Obstacle::LinkDown(id.min(other), id.max(other))));
             }
         }
-        let count = |it| {
-            (
-                it,
-                self.0
-                    .get(&it)
-                    .map_or((1, now), |(reviews, since)| (reviews.saturating_add(1), *since)),
-            )
-        };
-        self.0 = seen.into_iter().map(count).collect();
+        self.blocked_links.retain(|&(from, to), left| {
+            seen.extend(configuration.contains(from).then_some(Obstacle::LinkBlocked(from, to)));
+            *left = left.saturating_sub(timeout / 2);
+            !left.is_zero()
+        });
+        // A link that drops large packets reconnects every few seconds, which interrupts the reports.
+        let is_followed = |id| members.values().any(|it| it.leader == Some(id));
+        self.records.retain(|obstacle, record| {
+            let is_unknown = match *obstacle {
+                Obstacle::NoCommits(id) => !members.contains_key(&id) && is_followed(id),
+                Obstacle::Stalled(id) => !members.contains_key(&id),
+                _ => false,
+            };
+            record.missed += 1;
+            seen.contains(obstacle) || is_unknown && record.missed <= REVIEWS
+        });
+        for obstacle in seen {
+            let new = Record { since: now, reviews: 0, missed: 0 };
+            let record = self.records.entry(obstacle).or_insert(new);
+            (record.reviews, record.missed) = (record.reviews.saturating_add(1), 0);
+        }
+    }
+
+    pub(super) fn note_blocked_link(&mut self, from: MemberId, to: MemberId) {
+        self.blocked_links.insert((from, to), BLOCKED_FOR);
     }
 
     pub(super) fn since(&self, obstacle: Obstacle) -> Option<WallTime> {
-        self.0
-            .get(&obstacle)
-            .filter(|_| self.lasting().any(|it| it == obstacle))
-            .map(|(_, since)| *since)
+        let record = self.records.get(&obstacle)?;
+        self.lasting().any(|it| it == obstacle).then_some(record.since)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.records.is_empty()
     }
 
     /// The most serious one comes first. A stalled member has already waited before it says so.
     pub(super) fn lasting(&self) -> impl Iterator<Item = Obstacle> {
-        let all = self.0.iter().map(|(obstacle, (reviews, _))| (*obstacle, *reviews));
+        let all = self.records.iter().map(|(obstacle, record)| (*obstacle, record.reviews));
         all.filter(|(it, reviews)| *reviews >= REVIEWS || matches!(it, Obstacle::Stalled(_)))
             .map(|(it, _)| it)
     }

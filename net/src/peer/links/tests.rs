@@ -465,3 +465,15 @@ fn a_connection_that_breaks_a_rule_is_closed() {
         assert!(closed);
     }
 }
+
+#[test]
+fn a_link_is_blocked_if_only_its_connection_for_entries_times_out() {
+    let mut world = World::new(&[1, 2, 3]);
+    let [one, two, three] = [1, 2, 3].map(MemberId);
+    world.run(Duration::from_secs(1));
+    let entries = world.member(one).peers[&two].incoming[&Lane::Entries];
+    world.wires.retain(|_, to| *to != (one, entries));
+    world.silent.insert(three);
+    world.run(Duration::from_secs(6));
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| world.member(one).next_blocked())), [two]);
+}

@@ -118,6 +118,9 @@ pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacl
             Obstacle::LinkDown(one, other) => {
                 format!("{} and {} cannot reach each other", name(one), name(other))
             }
+            Obstacle::LinkBlocked(from, to) => {
+                format!("{} receives no large messages from {}", name(to), name(from))
+            }
             _ => return None,
         };
         Some((obstacle, what))

@@ -39,6 +39,13 @@ pub(super) fn all(standing: &Standing<'_>, view: View<'_>) -> Vec<Finding> {
                 "One more failure can lose quorum. Check routes and firewalls between their peer URLs, in both \
                  directions.",
             ),
+            Obstacle::LinkBlocked(_, to) => (
+                "link-down",
+                Level::Warn,
+                Some(to),
+                "The connection for large messages has timed out, although small ones arrive.",
+                "Large writes can time out. Check the MTU between the two members.",
+            ),
             _ => return None,
         };
         let about = about.map(|id| standing.name(id));
