@@ -7,12 +7,13 @@ use quorra_core::disk::Ticket;
 use quorra_core::format::Level;
 use quorra_core::raft::{Index, RoleName, Term};
 use quorra_core::replica::{
-    Bootstrap, Effect, Effects, Input, Job, JobId, Replica, Request, RequestId, StopReason,
+    Bootstrap, Effect, Effects, Input, Job, Replica, Request, RequestId, StopReason,
 };
 
 use super::Settings;
 use super::model::History;
-use crate::backup_target::{Key, Pending};
+use super::upload::{Flags, Sender, Upload};
+use crate::backup_target::Pending;
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::core_world::clock::Clock;
@@ -21,34 +22,6 @@ use crate::disk::{Condition, Crash, Disk};
 
 /// A cluster that takes more turns in a row spins.
 const TURNS_MAX: usize = 5_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Destination {
-    Shared,
-    Other,
-}
-
-/// The flags in which members can differ.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Flags {
-    pub(super) destination: Option<Destination>,
-    pub(super) keys: Vec<Key>,
-}
-
-/// The process that has begun a task.
-pub(super) struct Sender {
-    pub(super) seat: usize,
-    pub(super) incarnation: u64,
-    pub(super) term: Term,
-    pub(super) begun: u64,
-    pub(super) flags: Flags,
-}
-
-pub(super) struct Upload {
-    pub(super) sender: Sender,
-    pub(super) id: JobId,
-    pub(super) task: Pending,
-}
 
 pub(super) struct Member {
     pub(super) bootstrap: Bootstrap,

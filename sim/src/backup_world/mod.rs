@@ -14,6 +14,7 @@ mod operator;
 mod restores;
 mod schedule;
 mod space;
+mod upload;
 
 use std::time::Duration;
 
@@ -28,8 +29,9 @@ use crate::faults::{Knobs, Swarm};
 use crate::queue::Queue;
 use crate::story::Kind;
 use crate::trace::Trace;
-use cluster::{Cluster, Destination, Upload};
+use cluster::Cluster;
 use model::Model;
+use upload::{Destination, Upload};
 
 const EPISODES: usize = 4;
 const TURN: u64 = 20_000;

@@ -10,8 +10,8 @@ use quorra_core::store::command::{Body, Command};
 use quorra_core::store::v3;
 use quorra_core::time::WallTime;
 
-use super::cluster::Sender;
 use super::items::Item;
+use super::upload::Sender;
 use crate::backup_target::{Change, Key};
 use crate::check::{Rule, Verdict};
 

@@ -5,9 +5,9 @@ use quorra_core::replica::Request;
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Put, Write};
 
-use super::cluster::Destination;
 use super::items::Item;
 use super::model::WRONG_KEY;
+use super::upload::Destination;
 use super::{BackupWorld, SECOND, STEP};
 use crate::chance::Chance;
 use crate::check::Verdict;

@@ -6,8 +6,9 @@ use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
 use quorra_core::store::membership::Membership;
 
-use super::cluster::{Cluster, Destination, Flags, Member};
+use super::cluster::{Cluster, Member};
 use super::model::{History, Origin};
+use super::upload::{Destination, Flags};
 use super::{BackupWorld, SECOND, STEP};
 use crate::check::{Rule, Verdict};
 use crate::core_world::{identity, member};

@@ -3,8 +3,8 @@
 use quorra_core::backup::{Done, Piece};
 use quorra_core::replica::Request;
 
-use super::cluster::Sender;
 use super::model::is_heartbeat;
+use super::upload::Sender;
 use super::{BackupWorld, SECOND, STEP};
 use crate::backup_target::Change;
 use crate::chance::nanos;
