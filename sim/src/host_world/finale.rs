@@ -214,13 +214,19 @@ impl HostWorld {
     /// A cluster that this version has bootstrapped with a peer secret refuses a new voter of an older
     /// version, and tells the operator to upgrade it.
     fn refused_old_voter(&self) -> Option<usize> {
-        let leader = self.fleet.machines[self.fleet.leader()?].replica()?;
-        leader.standing().foundation().filter(|_| self.fleet.swarm.knobs.has_peer_secret)?;
-        self.fleet.machines.iter().position(|member| {
-            member.replica().is_some_and(|replica| {
-                let listed = leader.membership().members.get(&replica.id());
-                replica.levels().supported() < Level::CURRENT
-                    && listed.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
+        let leader = self.fleet.leader();
+        // Without that voter, there may be no quorum for an election.
+        let asked = leader.map_or_else(|| self.fleet.running(), |it| vec![it]);
+        asked.into_iter().find_map(|seat| {
+            let refuser = self.fleet.machines[seat].replica()?;
+            refuser.standing().foundation().filter(|_| self.fleet.swarm.knobs.has_peer_secret)?;
+            self.fleet.machines.iter().position(|member| {
+                member.replica().is_some_and(|replica| {
+                    let listed = refuser.membership().members.get(&replica.id());
+                    (leader.is_some() || refuser.standing().is_final())
+                        && replica.levels().supported() < Level::CURRENT
+                        && listed.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
+                })
             })
         })
     }
