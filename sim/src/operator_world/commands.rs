@@ -97,6 +97,24 @@ impl OperatorWorld {
         }
     }
 
+    /// After a split, a command may reach any history that runs. It must do only what all of them need.
+    pub(super) fn limit_commands_to(&mut self, at: usize) {
+        let replica = self.fleet.machines[at].replica();
+        let Some(replica) = replica.filter(|it| self.ledger.has_split && it.has_joined()) else {
+            return;
+        };
+        let listed = &replica.membership().members;
+        for run in self.runs.iter_mut().filter(|run| run.result.is_none()) {
+            let is_disputed = |id: &mut MemberId| {
+                !self.ledger.is_removed(*id)
+                    && listed.get(id).map(|it| &it.name)
+                        != self.ledger.member(*id).map(|it| &it.name)
+            };
+            run.leaving.extract_if(.., is_disputed).for_each(|_| Rule::WholeJob.excuse());
+            run.removed_before.retain(|id| !listed.contains_key(id));
+        }
+    }
+
     pub(super) fn on_exit(&mut self, run: usize, result: Result<(), String>) -> Verdict {
         self.note(Kind::Phase, format!("command {run} exits: {result:?}"));
         let has_succeeded = result.is_ok();
@@ -107,10 +125,6 @@ impl OperatorWorld {
         });
         self.runs[run].result = Some(result);
         if !has_succeeded {
-            return Ok(());
-        }
-        if self.ledger.has_split {
-            Rule::WholeJob.excuse();
             return Ok(());
         }
         Rule::WholeJob.judge();

@@ -62,8 +62,10 @@ impl OperatorWorld {
             })?;
             self.recover_from_disaster().await?;
         }
+        // The writes of the histories that the operator has given up are lost.
+        let kept_from = if self.ledger.has_split { self.fleet.now } else { 0 };
         self.complete_cluster().await?;
-        self.check_end().await
+        self.check_end(kept_from).await
     }
 
     async fn serves_writes(&mut self, limit: u64) -> Result<bool, Violation> {
@@ -206,7 +208,7 @@ impl OperatorWorld {
     }
 
     /// Every member catches up, and no directory has lost a write.
-    async fn check_end(&mut self) -> Verdict {
+    async fn check_end(&mut self, kept_from: u64) -> Verdict {
         let time = self.fleet.now;
         self.require_writes().await?;
         self.wait(2 * SECOND).await?;
@@ -218,7 +220,7 @@ impl OperatorWorld {
         if let Some(at) = lags(self) {
             return Err(Rule::Recovers.broken(&format!("m{at} does not catch up")));
         }
-        self.wanted.iter().try_for_each(|at| self.ledger.check_complete(*at, time))?;
+        self.wanted.iter().try_for_each(|at| self.ledger.check_complete(*at, kept_from..time))?;
         let at = self.wanted[0];
         if !self.ledger.has_split {
             doctor::await_health(self, at).await?;

@@ -6,6 +6,7 @@
 //! directory from before a restore or a forced start shares a later write with the result of that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use quorra_core::identity::{ClusterId, MemberId};
@@ -325,13 +326,12 @@ impl Ledger {
         })
     }
 
-    /// If there has been only one history, this machine must hold every write acknowledged before `time`.
-    pub(super) fn check_complete(&self, at: usize, time: u64) -> Verdict {
+    /// This machine must hold every acknowledged write that was sent in this time.
+    pub(super) fn check_complete(&self, at: usize, time: Range<u64>) -> Verdict {
         let writes = &self.directories[at].writes;
         let is_held = |write: &&WriteId| writes.get(self.applied[write].position) == Some(write);
-        let lost = self.acknowledged.range(..time).find(|write| !is_held(write));
-        Rule::KeptWrite.require_unless(self.has_split, lost.is_none(), || {
-            format!("m{at} lacks {}", describe(*lost.unwrap_or(&0)))
-        })
+        let lost = self.acknowledged.range(time).find(|write| !is_held(write));
+        Rule::KeptWrite
+            .require(lost.is_none(), || format!("m{at} lacks {}", describe(*lost.unwrap_or(&0))))
     }
 }

@@ -260,7 +260,9 @@ impl OperatorWorld {
             self.ledger.observe(self.fleet.now, at, replica.state(), &mut service.seen)?;
         }
         self.check_right_side(at)?;
-        self.check_level(at, replica.state().level())
+        self.check_level(at, replica.state().level())?;
+        self.limit_commands_to(at);
+        Ok(())
     }
 
     fn report_activities(&mut self) {

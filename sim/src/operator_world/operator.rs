@@ -62,7 +62,10 @@ impl OperatorWorld {
         if self.deployment.grows_from_one {
             actions.extend([Action::ResetFirst; 2]);
         }
+        // Members that join are refused at first, and each action is a fault of its own.
+        self.fleet.is_disturbed |= self.deployment.grows_from_one;
         self.deploy().await?;
+        self.fleet.is_disturbed = true;
         // Otherwise too few restores and upgrades would meet each fault.
         let mut first =
             self.deployment.begins_with_previous_version.then_some(Action::ChangeVersion);
