@@ -16,10 +16,19 @@ fn main() -> ExitCode {
         eprintln!("the simulator needs --cfg madsim: RUSTFLAGS has replaced .cargo/config.toml's");
         return ExitCode::from(2);
     }
-    if cfg!(feature = "plants") && std::env::args().skip(1).eq(["--all"]) {
-        return find_plants();
-    }
-    match Options::parse(std::env::args().skip(1)).map_err(|it| it.to_string()).and_then(simulate) {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let result = match arguments.split_first().filter(|_| cfg!(feature = "plants")) {
+        Some((flag, [])) if flag == "--all" => Ok(find_plants(Search::all().collect())),
+        Some((flag, names @ [_, ..])) if flag == "--find" => {
+            let search = |name: &String| {
+                let found = Search::all().find(|it| it.plant.name() == *name);
+                found.ok_or_else(|| format!("{name} is not a bug in sim/tests/seeds.txt"))
+            };
+            names.iter().map(search).collect::<Result<_, _>>().map(find_plants)
+        }
+        _ => Options::parse(arguments.into_iter()).map_err(|it| it.to_string()).and_then(simulate),
+    };
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -131,13 +140,13 @@ fn write_timeline(file: &Path, report: Report, options: &Options) -> Result<(), 
     std::fs::write(file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
-/// Prints the first seed that finds each bug, and the rule that breaks.
-fn find_plants() -> ExitCode {
+/// Prints the first seed that finds each bug, and the rule that breaks. Returns whether all are found.
+fn find_plants(searches: Vec<Search>) -> bool {
     // The table tells what a panic said.
     std::panic::set_hook(Box::new(|_| {}));
     let (mut found, mut missed) = (0, 0);
     println!("{:<20} world  seed budget", "");
-    for search in Search::all() {
+    for search in searches {
         let outcome = search.run();
         *(if outcome.is_some() { &mut found } else { &mut missed }) += 1;
         let (seed, rule) = match &outcome {
@@ -148,5 +157,5 @@ fn find_plants() -> ExitCode {
         println!("{name:<20} {world} {seed:>6} {:>6}  {rule}", search.budget);
     }
     println!("{found} found, {missed} not found");
-    if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    missed == 0
 }

@@ -9,9 +9,6 @@ use crate::check::Violation;
 use crate::options::{Options, Plant, World, plant_of, world_of};
 use crate::runner::{run, run_seed};
 
-/// How many seeds run in parallel before the search looks at their verdicts.
-const BATCH: u64 = 10;
-
 /// Where a bug is looked for.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
@@ -49,10 +46,11 @@ impl Search {
     /// A seed that finds the bug, and the rule that breaks; none if the budget has no such seed.
     #[must_use]
     pub fn run(self) -> Option<(u64, Violation)> {
-        (0..self.budget.div_ceil(BATCH)).find_map(|batch| {
-            let (first, count) = self.ending.map_or((0, BATCH), |digit| (digit, 1));
-            let first = batch * BATCH + first;
-            let plain = Options::new(self.world, first..first + count);
+        // As many seeds as can run in parallel, so that none runs after the bug is found.
+        let batch = std::thread::available_parallelism().map_or(1, usize::from);
+        let (start, step, count) = self.ending.map_or((0, batch, batch as u64), |it| (it, 10, 1));
+        (start..self.budget).step_by(step).find_map(|first| {
+            let plain = Options::new(self.world, first..self.budget.min(first + count));
             let mut failures = Vec::new();
             run(&Options { plant: Some(self.plant), ..plain.clone() }, |report| {
                 failures.extend(report.verdict.err().map(|violation| (report.seed, violation)));
