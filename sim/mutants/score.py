@@ -63,6 +63,7 @@ def main() -> None:
     parser.add_argument("--fleet", type=int, default=880, help="the number of seeds of the fleet")
     parser.add_argument("--host", type=int, default=0, help="the number of seeds of the host workload alone")
     parser.add_argument("--api", type=int, default=400, help="the number of seeds of the API world")
+    parser.add_argument("--backup", type=int, default=0, help="the number of seeds of the backup world alone")
     parser.add_argument("--runs", type=int, default=300, help="the most seeds for a mutant that changes traces")
     parser.add_argument("--only", nargs="+", metavar="ID", help="tries only these mutants of the sample")
     arguments = parser.parse_args()
@@ -75,7 +76,7 @@ def main() -> None:
     sample = list(built.items())[: arguments.count]
     mutants = {number: site for number, site in sample if not arguments.only or site.id in arguments.only}
     print("running each seed without mutants", flush=True)
-    worlds = ["api", "core", "fleet", "host"]
+    worlds = ["api", "backup", "core", "fleet", "host"]
     trial = Trial(simulator, interleaved({world: getattr(arguments, world) for world in worlds}))
     for world, seed in trial.failing:
         print(f"{world} seed {seed} fails without mutants, and is left out")

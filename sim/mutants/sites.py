@@ -15,6 +15,7 @@ SCOPE = [
     "net/src/host", "net/src/peer", "net/src/http2", "net/src/api/v3/watch",
     "net/src/api/v3/keep_alive.rs", "net/src/api/v3/listing.rs", "net/src/api/v3/snapshot.rs",
     "net/src/api/v3/stream.rs",
+    "core/src/backup", "core/src/history", "core/src/history.rs", "net/src/arbitration", "net/src/procedures",
 ]
 # Tests, and code that only the simulator's checks or the fuzzer call.
 NOT_PRODUCT = re.compile(r"/tests(/|\.rs)|_tests\.rs|/difference\.rs|/hostile\.rs|/golden\.rs")
