@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::backup::{
-    self, Catalog, Done, Fault, Fetch, KeyRing, Listing, Parts, Piece, Store, Take, Task,
+    self, Catalog, Done, Fault, Fetch, Goal, KeyRing, Listing, Parts, Piece, PointName, Request,
+    Series, Store, Take, Task,
 };
 use quorra_core::disk::DiskRead;
+use quorra_core::raft::Index;
 
 use crate::chance::{Chance, nanos};
 use crate::disk::Disk;
@@ -75,6 +77,18 @@ impl Target {
         Catalog::of(self.objects.keys().map(String::as_str))
     }
 
+    /// The last entry that can be restored, if it holds one history.
+    pub(crate) fn last_entry(&self) -> Option<Index> {
+        let catalog = self.catalog();
+        catalog.series().flat_map(|series| catalog.spans(series)).map(|span| span.end.index).max()
+    }
+
+    /// It is `excess` bytes over its quota, and refuses to delete the first piece of this series.
+    pub(crate) fn fill(&mut self, series: Series, excess: usize) {
+        self.held = self.catalog().pieces_of(series).first().map(Piece::to_string);
+        self.quota = Some(self.bytes() - excess);
+    }
+
     /// A client with this key file. Its last key encrypts.
     pub(crate) fn client<'a>(&'a mut self, now: u64, keys: &'a [Key]) -> Client<'a> {
         Client {
@@ -92,6 +106,12 @@ impl Target {
         let longest = if self.chance.per_mille(self.failure_rate) { 3_000 } else { 10 };
         self.chance.between(1, longest * 1_000_000)
     }
+}
+
+/// The request of an operator who copies a point's name from a refusal.
+pub(crate) fn as_advised(offer: PointName) -> Request {
+    let name = PointName::parse(&offer.to_string()).expect("a printed name can be read");
+    Request::new(Goal::Point(name))
 }
 
 /// A task on its way to the target. It takes effect even if its member has crashed or was deposed.

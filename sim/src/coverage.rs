@@ -326,7 +326,7 @@ fn option_pairs(descriptor: &'static Descriptor) -> impl Iterator<Item = [&'stat
 
 /// Everything that a world should reach. The core world has no API.
 fn items(world: World) -> BTreeSet<Item> {
-    if matches!(world, World::Backup | World::Api) {
+    if matches!(world, World::Backup | World::Api | World::Memory) {
         return BTreeSet::new();
     }
     if matches!(world, World::Import | World::Operator | World::Requests) {

@@ -426,6 +426,12 @@ impl Disk {
         self.segments().max().unwrap_or(0)
     }
 
+    /// The memory that the simulator has allocated for the content of its files.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let images = self.files.values().flat_map(|slot| [&slot.published, &slot.temporary]);
+        images.flatten().map(Image::heap_bytes).sum()
+    }
+
     /// How many checkpoints there are.
     #[must_use]
     pub fn checkpoints(&self) -> usize {

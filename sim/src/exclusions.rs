@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::chance::Chance;
 use crate::faults::{Fault, Swarm};
-use crate::options::World::{self, Api, Host, Import, Operator, Requests};
+use crate::options::World::{self, Api, Host, Import, Memory, Operator, Requests};
 
 /// If a seed has drawn these, they also strike soon after an activity begins.
 pub(crate) const AIMED: [Fault; 3] = [Fault::FullDisk, Fault::FailedSync, Fault::Pause];
@@ -13,8 +13,10 @@ pub(crate) const AIMED: [Fault; 3] = [Fault::FullDisk, Fault::FailedSync, Fault:
 enum Excluded {
     Faults(&'static [Fault]),
     FaultsOtherThan(Fault),
-    /// The rule that a warning needs a fault.
-    WarningCheck,
+    /// The warnings that contain one of these texts need no fault.
+    Warnings(&'static [&'static str]),
+    /// The checks that keep a copy of the log.
+    Histories,
     /// Continuous backup.
     Backups,
 }
@@ -67,10 +69,32 @@ const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
     ),
     (&[Api], Excluded::Backups, "Its model must explain every log entry."),
     (
-        &[Operator, Import, Api],
-        Excluded::WarningCheck,
-        "Its actors cause warnings on purpose, by missing members, fences or overloads.",
+        &[Import, Api],
+        Excluded::Warnings(&["alarm raised", "alarm disarmed", "the v2 API accepts writes"]),
+        "Its actors raise alarms, and enable v3 authentication alone.",
     ),
+    (
+        &[Operator, Import, Api],
+        Excluded::Warnings(&["lost the connection to peer"]),
+        "Some members start late, or never.",
+    ),
+    (
+        &[Api, Memory],
+        Excluded::Warnings(&["--memory-limit is reached"]),
+        "It reaches that limit on purpose.",
+    ),
+    (
+        &[Api],
+        Excluded::Warnings(&["is exhausted", "slow watcher", "read too slowly"]),
+        "Some of its clients do not read their responses.",
+    ),
+    (
+        &[Memory],
+        Excluded::FaultsOtherThan(Fault::Kill),
+        "The allocator counts for the whole thread, so there is only one member.",
+    ),
+    (&[Memory], Excluded::Backups, "The target would count as the member's memory."),
+    (&[Memory], Excluded::Histories, "The checker's log would count as the member's memory."),
 ];
 
 fn of(workload: World) -> impl Iterator<Item = &'static Excluded> {
@@ -81,7 +105,7 @@ pub(crate) fn allows(workload: World, fault: Fault) -> bool {
     of(workload).all(|excluded| match excluded {
         Excluded::Faults(faults) => !faults.contains(&fault),
         Excluded::FaultsOtherThan(only) => fault == *only,
-        Excluded::WarningCheck | Excluded::Backups => true,
+        Excluded::Warnings(_) | Excluded::Histories | Excluded::Backups => true,
     })
 }
 
@@ -89,8 +113,13 @@ pub(crate) fn allows_backups(workload: World) -> bool {
     !of(workload).any(|it| matches!(it, Excluded::Backups))
 }
 
-pub(crate) fn excuses_warnings(workload: World) -> bool {
-    of(workload).any(|it| matches!(it, Excluded::WarningCheck))
+pub(crate) fn ignores_histories(workload: World) -> bool {
+    of(workload).any(|it| matches!(it, Excluded::Histories))
+}
+
+pub(crate) fn expected_warnings(workload: World) -> Vec<&'static str> {
+    let texts = |it: &Excluded| if let Excluded::Warnings(texts) = it { *texts } else { &[] };
+    of(workload).flat_map(texts).copied().collect()
 }
 
 /// Draws faults that strike seldom enough for a procedure of many seconds to make progress.

@@ -233,6 +233,31 @@ pub struct Knobs {
 }
 
 impl Knobs {
+    /// Production's timeouts, and sizes at which a short script takes no snapshot.
+    pub(crate) fn ordinary() -> Self {
+        Self {
+            election_timeout: Duration::from_secs(1),
+            heartbeat_interval: Duration::from_millis(100),
+            pre_vote: true,
+            segment_bytes: 64 << 10,
+            checkpoint_log_bytes: 1 << 30,
+            entries_kept: [1_000; 2],
+            snapshot_part_bytes: 128 << 10,
+            v2_history_events: 1_000,
+            slice_keys: 1_000,
+            inflight_messages_max: 256,
+            inflight_bytes_max: 16 << 20,
+            append_bytes_target: 1 << 20,
+            tail_bytes_max: 64 << 20,
+            uncommitted_bytes_max: 128 << 20,
+            lease_checkpoint_interval: None,
+            quota_bytes: None,
+            auto_compaction: AutoCompaction::Off,
+            strict_reconfig_check: true,
+            has_peer_secret: false,
+        }
+    }
+
     /// Entries that this member keeps behind a checkpoint.
     #[must_use]
     pub fn entries_kept(&self, member: MemberId) -> u64 {

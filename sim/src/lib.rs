@@ -37,6 +37,8 @@ mod http;
 mod import_world;
 pub mod leaseholders;
 mod member;
+#[cfg(madsim)]
+mod memory_workload;
 pub mod model;
 pub mod network;
 #[cfg(madsim)]

@@ -25,6 +25,8 @@ pub enum World {
     Api,
     /// A cluster of whole hosts under generated requests and faults.
     Requests,
+    /// One whole host at its memory limit.
+    Memory,
     /// The workloads of whole hosts, combined by the seed.
     Fleet,
 }
@@ -41,6 +43,7 @@ impl World {
             Self::Import => "import",
             Self::Api => "api",
             Self::Requests => "requests",
+            Self::Memory => "memory",
             Self::Fleet => "fleet",
         }
     }
@@ -136,10 +139,11 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
        cargo sim --seed N [--case CASE] [--shrink] [--brief | --trace] [--timeline FILE.html]
        cargo plants ...    the same, with bugs planted in the members' code
        cargo plants --all  find a seed for every planted bug
+       cargo plants --find BUG...  the same for these bugs
 
   --world WORLD      core: replicas and messages (default); backup: restores and forks, which core
                      seeds that end in 3 run as well; fleet: whole servers, with workloads that the
-                     seed combines; host, operator, import, api, requests: one workload of the fleet
+                     seed combines; host, operator, import, api, requests, memory: one of its workloads
   --plant BUG        plant one of the bugs below
   --coverage         list what was reached, what has met, and what each rule judged; fail on a gap
   --twice            run each seed twice, and compare the runs
@@ -255,6 +259,7 @@ pub(crate) fn world_of(name: &str) -> Result<World, Misuse> {
         "import" => Ok(World::Import),
         "api" => Ok(World::Api),
         "requests" => Ok(World::Requests),
+        "memory" => Ok(World::Memory),
         "fleet" => Ok(World::Fleet),
         _ => Err(Misuse(format!("{name} is not a world"))),
     }

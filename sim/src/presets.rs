@@ -9,6 +9,7 @@ use crate::exclusions;
 use crate::fleet::Fleet;
 use crate::host_world::HostWorld;
 use crate::import_world::ImportWorld;
+use crate::memory_workload::MemoryWorkload;
 use crate::operator_world::OperatorWorld;
 use crate::options::{Options, World};
 use crate::requests_world::RequestsWorld;
@@ -29,6 +30,7 @@ pub(crate) enum Preset {
     Import(Box<ImportWorld>),
     Api(Box<ApiWorld>),
     Requests(Box<RequestsWorld>),
+    Memory(Box<MemoryWorkload>),
 }
 
 impl Preset {
@@ -42,6 +44,7 @@ impl Preset {
             World::Import => Self::Import(ImportWorld::of_case(seed, case, trace).into()),
             World::Api => Self::Api(ApiWorld::of_case(seed, case, trace).into()),
             World::Requests => Self::Requests(RequestsWorld::of_case(seed, case, trace).into()),
+            World::Memory => Self::Memory(MemoryWorkload::of_case(seed, case, trace).into()),
             World::Core | World::Backup | World::Fleet => unreachable!("{main:?} is no workload"),
         };
         if let Self::Operator(operator) = &mut preset
@@ -52,10 +55,16 @@ impl Preset {
         }
         let fleet = preset.fleet();
         fleet.plant = options.plant;
-        fleet.is_disturbed |= exclusions::excuses_warnings(main);
+        fleet.expected_warnings = exclusions::expected_warnings(main);
+        if exclusions::ignores_histories(main) {
+            fleet.ignore_histories();
+        }
         let share = if main == World::Host { 250 } else { 600 };
         if combines && exclusions::allows_backups(main) && chance.per_mille(share) {
             fleet.enable_backups();
+            if chance.per_mille(300) {
+                fleet.tighten_backup_targets();
+            }
         }
         let backups = if fleet.backs_up() { ", with backups" } else { "" };
         fleet.note(Kind::Phase, &format!("the {} workload{backups}", main.name()));
@@ -68,6 +77,7 @@ impl Preset {
             Self::Operator(it) => &mut it.fleet,
             Self::Import(it) => &mut it.fleet,
             Self::Api(it) => &mut it.server.fleet,
+            Self::Memory(it) => &mut it.fleet,
             Self::Requests(it) => &mut it.fleet,
         }
     }
@@ -79,6 +89,7 @@ impl Preset {
             Self::Operator(it) => it.run().await,
             Self::Import(it) => it.run().await,
             Self::Api(it) => it.run(),
+            Self::Memory(it) => it.run(),
             Self::Requests(it) => it.run().await,
         }
     }
@@ -90,6 +101,7 @@ impl Preset {
             Self::Operator(it) => (it.fleet, Vec::new()),
             Self::Import(it) => (it.fleet, Vec::new()),
             Self::Api(it) => (it.server.fleet, Vec::new()),
+            Self::Memory(it) => (it.fleet, Vec::new()),
             Self::Requests(it) => (it.fleet, Vec::new()),
         }
     }

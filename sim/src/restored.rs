@@ -51,7 +51,11 @@ impl Restored {
         let (revision, compact_revision) = (state.revision(), state.v3().compact_revision());
         let (oldest, all) = (compact_revision.max(1), all_keys());
         let keys = [oldest, revision].map(|revision| {
-            match state.range(&Range { revision, ..Range::of(all_keys()) }) {
+            let mut outcome = state.range(&Range { revision, ..Range::of(all_keys()) });
+            while matches!(outcome, Outcome::Later(_)) {
+                outcome = state.work().pop().map_or(outcome, |(_, finished)| finished);
+            }
+            match outcome {
                 Outcome::V3(Ok(Answer::Range(range))) => range.records.iter().cloned().collect(),
                 other => panic!("a restored state answers {other:?} of revision {revision}"),
             }

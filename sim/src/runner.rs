@@ -123,11 +123,16 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
-/// Some seeds of the core world go on in the backup world.
+/// Some seeds go on in a world that cannot share a run with others.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
-    if options.world == World::Core && seed % 10 == 3 && report.verdict.is_ok() {
-        let second = live_in(World::Backup, seed, options);
+    let sequel = match options.world {
+        World::Core if seed % 10 == 3 => Some(World::Backup),
+        World::Fleet if seed % 200 == 199 => Some(World::Memory),
+        _ => None,
+    };
+    if let Some(world) = sequel.filter(|_| report.verdict.is_ok()) {
+        let second = live_in(world, seed, options);
         if second.verdict.is_err() {
             return second;
         }

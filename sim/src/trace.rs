@@ -77,6 +77,13 @@ impl Trace {
         step.hash(&mut self.hash);
         self.steps += 1;
         self.now = time;
+        if self.story.is_some() || self.lines.is_some() {
+            // The memory workload must count the same bytes with and without them.
+            allocation_counter::opt_out(|| self.keep(time, step));
+        }
+    }
+
+    fn keep(&mut self, time: u64, step: &impl Step) {
         if let Some(story) = &mut self.story {
             step.tell(time, story);
         }

@@ -1,8 +1,9 @@
 //! The operator takes a point that a refusal offers, by its printed name.
 
-use quorra_core::backup::{Goal, PointName, Recovered, Refusal, Refused, Request};
+use quorra_core::backup::{Recovered, Refusal, Refused, Request};
 
 use super::BackupWorld;
+use crate::backup_target::as_advised;
 use crate::check::{Rule, Violation};
 
 impl BackupWorld {
@@ -17,9 +18,8 @@ impl BackupWorld {
             Err(refused) if refused.offers.is_empty() => return Ok(None),
             Err(refused) => refused,
         };
-        let printed = self.chance.pick(&offers).to_string();
-        let name = PointName::parse(&printed).expect("a printed name can be read");
-        let result = self.restore(&Request::new(Goal::Point(name)), None)?;
+        let name = self.chance.pick(&offers);
+        let result = self.restore(&as_advised(name), None)?;
         self.trace.count("advised restores");
         let has_twin = self.model.writers[&name.series].iter().any(|it| self.model.has_twin(*it));
         let is_intact = self.model.harmed.is_empty() && !has_twin;
@@ -37,7 +37,7 @@ impl BackupWorld {
         };
         Rule::ExactRestore.require(holds, || {
             format!(
-                "{refusal:?} offers {printed}, which lacks writes or is refused: {:?}",
+                "{refusal:?} offers {name}, which lacks writes or is refused: {:?}",
                 result.as_ref().err()
             )
         })?;

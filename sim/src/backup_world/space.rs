@@ -23,12 +23,11 @@ impl BackupWorld {
             return Ok(());
         };
         let (revision, catalog) = (self.model.histories[number].revision, self.target.catalog());
-        let mut pieces = catalog.pieces_of(series).iter();
-        self.target.held = pieces.next().map(Piece::to_string);
+        let pieces = catalog.pieces_of(series).iter().skip(1);
         let newest = catalog.fulls(series).next_back().map(|full| full.end.index);
         let is_replaced = |it: &&Piece| it.taken().is_none() && Some(it.end.index) <= newest;
         let logs = Vec::from_iter(pieces.filter(is_replaced).map(Piece::to_string));
-        self.target.quota = Some(self.target.bytes() - self.chance.index(2));
+        self.target.fill(series, self.chance.index(2));
         self.note(format!("the target is full, and protects {:?}", self.target.held));
         self.write(number);
         self.pass(STEP)?;

@@ -14,6 +14,7 @@ pub mod consensus;
 pub(crate) mod derived;
 pub(crate) mod durability;
 pub(crate) mod inherited_leases;
+pub(crate) mod leadership;
 pub(crate) mod leases;
 pub mod lifetimes;
 pub mod membership;

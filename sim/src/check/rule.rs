@@ -87,6 +87,7 @@ pub enum Rule {
     Failover,
     LeaderRests,
     Diagnosis,
+    Cleanup,
 }
 
 /// How often a rule was judged, and how often it was excused.
@@ -127,6 +128,9 @@ impl Rule {
             }
             Self::LeaderRests => "On a steady network, the leadership comes to rest.",
             Self::Diagnosis => "A cluster is reported as healthy if, and only if, it works.",
+            Self::Cleanup => {
+                "What a member has admitted, it can snapshot, restart with and clean up in its container."
+            }
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
             Self::LogMatching => "An index and a term identify one log entry, and all before it.",

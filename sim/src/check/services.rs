@@ -15,7 +15,7 @@ use super::{Rule, Verdict};
 use crate::describe::Describe;
 use crate::model::rights::{Need, needs, needs_of_txn};
 use crate::model::{contest, v3::Change};
-use crate::restored::Authorship;
+use crate::restored::{Authorship, Restored};
 use crate::tenants::{Ask, Told, hash};
 
 /// Something that a tenant was told, and when.
@@ -72,16 +72,7 @@ pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict 
     // Of two equal writes, the one that ended first gets the first entry.
     let mut pending: Vec<Pending<'_>> = observations.iter().map(begin).collect();
     pending.sort_by_key(|it| it.seen.last);
-    let (models, queues) = (Models::new(&[]), contest::Model::default());
-    let mut state = State {
-        index: Index(0),
-        models,
-        queues,
-        past: Vec::new(),
-        authorships: Vec::new(),
-        rules_changed: Index(0),
-        unclaimed: None,
-    };
+    let mut state = State::new();
     pending.retain_mut(|it| !state.explains(it));
     for entry in ledger {
         if pending.is_empty() {
@@ -120,7 +111,48 @@ pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict 
     })
 }
 
+/// Compares a state that was restored up to this entry with the models.
+pub(crate) fn check_restored(
+    ledger: &[&Entry],
+    index: Index,
+    restored: &mut quorra_core::store::State,
+) -> Verdict {
+    let mut state = State::new();
+    for entry in ledger.iter().take_while(|entry| entry.index <= index) {
+        let command = decode(entry)?;
+        // The models do not follow an import, whose own rules compare it with its source.
+        if matches!(command, Some(Command { body: Body::Import(_), .. })) {
+            Rule::ExactRestore.excuse();
+            return Ok(());
+        }
+        let expires = command.as_ref().is_some_and(|command| command.body == Body::V2Sync);
+        state.apply(entry.index, command);
+        while expires && state.models.v2.expire(state.models.clock).is_some() {}
+    }
+    let Models { rights, v3, v2, .. } = &state.models;
+    let part = Restored::of(index, restored).difference(
+        (v3, &state.past, &state.authorships),
+        &rights.rules,
+        v2,
+    );
+    Rule::ExactRestore.require(part.is_none(), || {
+        format!("the restore of entry {index} differs from the models in its {part:?}")
+    })
+}
+
 impl State {
+    fn new() -> Self {
+        Self {
+            index: Index(0),
+            models: Models::new(&[]),
+            queues: contest::Model::default(),
+            past: Vec::new(),
+            authorships: Vec::new(),
+            rules_changed: Index(0),
+            unclaimed: None,
+        }
+    }
+
     fn apply(&mut self, index: Index, command: Option<Command>) {
         (self.index, self.unclaimed) = (index, None);
         let Some(command) = command else { return };

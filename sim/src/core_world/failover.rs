@@ -7,7 +7,7 @@ use quorra_core::replica::{Failure, PlacementPolicy, Replica};
 
 use super::CoreWorld;
 use crate::chance::nanos;
-use crate::check::{Rule, Verdict};
+use crate::check::{Rule, Verdict, leadership};
 use crate::disk::Crash;
 use crate::history::Outcome;
 use crate::world::World;
@@ -83,10 +83,7 @@ impl CoreWorld {
             leaders.dedup();
             world.now >= end
         })?;
-        // Each move is to a better member, so none leads twice.
-        let returns = (1..leaders.len()).any(|place| leaders[..place].contains(&leaders[place]));
-        Rule::LeaderRests
-            .require(!returns, || format!("the leaders on a steady network were {leaders:?}"))?;
+        leadership::check_rests(&leaders)?;
         self.network.heal();
         self.come_to_rest("the members are close again")
     }

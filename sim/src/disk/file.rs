@@ -192,6 +192,10 @@ impl Image {
         &self.synced
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.synced.capacity()
+    }
+
     /// Whether the platter may hold something else than what was written.
     pub(super) fn is_rotten(&self) -> bool {
         self.is_rotten

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorra_core::backup::{Goal, Piece, Policy, Request, Safeguards, Task, log_piece};
+use quorra_core::backup::{Piece, Policy, Safeguards, Task, log_piece};
 use quorra_core::raft::Index;
 use quorra_core::replica::{JobId, JobResult, Replica};
 
+use super::restores::Drill;
 use super::{Event, Fleet, SECOND};
 use crate::backup_target::{Change, Pending, Target};
 use crate::chance::Chance;
-use crate::check::{Rule, Verdict, Violation, derived};
+use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::{Hazard, Rare};
 
 /// How long a healed cluster may take to complete its backup. A failed checkpoint is retried after 30 s.
@@ -20,12 +21,39 @@ pub(super) struct Backups {
     policy: Policy,
     safeguards: Safeguards,
     targets: BTreeMap<usize, Target>,
+    /// While faults strike, targets run full and refuse deletions.
+    are_tight: bool,
     chance: Chance,
 }
 
 impl Backups {
     pub(super) fn enable(&self, replica: &mut Replica) {
         replica.enable_backups_with(self.policy.clone(), self.safeguards);
+    }
+
+    /// Ends the quotas and protections of all targets.
+    pub(super) fn relax(&mut self) {
+        for target in self.targets.values_mut() {
+            (target.quota, target.held, target.protection) = (None, None, 0);
+        }
+    }
+
+    fn fill(&mut self) {
+        for target in self.targets.values_mut() {
+            if let Some(series) = target.catalog().series().last() {
+                target.fill(series, self.chance.index(2));
+            }
+        }
+    }
+
+    /// Now and then, the targets run full, refuse all deletions, or recover.
+    fn vary_limits(&mut self) {
+        match self.chance.index(16) {
+            0 | 1 => self.fill(),
+            2 => self.targets.values_mut().for_each(|it| it.protection = u64::MAX),
+            3 | 4 => self.relax(),
+            _ => {}
+        }
     }
 
     fn target(&mut self, number: usize) -> &mut Target {
@@ -50,7 +78,30 @@ impl Fleet {
             (ms(chance.pick(&[0, 5_000, 3_600_000])), 0, 0);
         // A spool that overflows is worth a warning.
         self.is_disturbed |= policy.spool_bytes < 1 << 20 || self.swarm.large_values > 0;
-        self.backups = Some(Backups { policy, safeguards, targets: BTreeMap::new(), chance });
+        self.backups = Some(Backups {
+            policy,
+            safeguards,
+            targets: BTreeMap::new(),
+            are_tight: false,
+            chance,
+        });
+    }
+
+    /// Replaces the drawn interval of full backups, and the window of retention.
+    pub(crate) fn set_backup_schedule(&mut self, full_interval: Duration, window: Duration) {
+        let backups = self.backups.as_mut().expect("backups are enabled");
+        (backups.policy.full_interval, backups.safeguards.retention.window) =
+            (full_interval, window);
+    }
+
+    /// While faults strike, targets will run full and refuse deletions.
+    pub(crate) fn tighten_backup_targets(&mut self) {
+        self.backups.iter_mut().for_each(|it| it.are_tight = true);
+    }
+
+    /// The same at once, until the faults end.
+    pub(crate) fn fill_backup_targets(&mut self) {
+        self.backups.iter_mut().for_each(Backups::fill);
     }
 
     pub(crate) fn backs_up(&self) -> bool {
@@ -59,8 +110,12 @@ impl Fleet {
 
     pub(super) fn begin_backup(&mut self, seat: usize, id: JobId, task: Task) {
         let (Some(backups), machine) = (&mut self.backups, &self.machines[seat]) else { return };
+        let may_fail = self.troubled && self.is_disturbed;
+        if may_fail && backups.are_tight {
+            backups.vary_limits();
+        }
         let target = backups.target(machine.flags.backup_target);
-        target.failure_rate = if self.troubled && self.is_disturbed { 40 } else { 0 };
+        target.failure_rate = if may_fail { 40 } else { 0 };
         let task = Box::new(Pending::new(task, &machine.disk));
         let event = Event::Backup(seat, machine.incarnation, machine.history, id, task);
         self.queue.push(self.now + target.latency(), event);
@@ -75,7 +130,17 @@ impl Fleet {
     ) -> Result<JobResult, Violation> {
         let backups = self.backups.as_mut().expect("a backup task has begun");
         let target = backups.target(self.machines[seat].flags.backup_target);
+        let before = target.quota.and_then(|_| target.last_entry());
         let (done, changes) = task.perform(target.client(self.now, &[]));
+        if let Some(before) = before {
+            self.trace.count("tasks on a full target");
+            // The indexes of two histories cannot be compared.
+            let (has_forked, is_kept) =
+                (self.histories.has_forked, target.last_entry() >= Some(before));
+            Rule::Retention.require_unless(has_forked, is_kept, || {
+                format!("m{seat} gives up entry {before} on a full target")
+            })?;
+        }
         let mut has_uploaded = false;
         for change in changes {
             self.trace.record(self.now, &format!("m{seat}: {change:?}").as_str());
@@ -125,7 +190,7 @@ impl Fleet {
         catalog.is_some_and(|it| it.series().any(|series| it.reaches(series, goal)))
     }
 
-    /// The backup reaches the goal, and its newest point restores what a replay of the log gives.
+    /// The backup reaches the goal, and restores give the committed state.
     pub(crate) fn check_backup(&mut self, seat: usize, goal: Index) -> Verdict {
         Rule::Backup.require(self.is_backed_up(seat, goal), || {
             format!("entry {goal} is never backed up")
@@ -134,21 +199,10 @@ impl Fleet {
         let (Some(backups), Some(history)) = (&mut self.backups, machine.history) else {
             return Ok(());
         };
+        let chance = &mut backups.chance.clone();
         let target = backups.target(machine.flags.backup_target);
         target.failure_rate = 0;
-        let restored = Request::new(Goal::Latest).restore(&mut target.client(self.now, &[]));
-        let restored = restored
-            .map_err(|error| Rule::Backup.broken(&format!("the restore fails: {error:?}")))?
-            .restored;
-        let (index, consensus) = (restored.point.index, &self.histories[history]);
-        consensus.whole_ledger()?;
-        let difference = restored.state.difference(&derived::replay(
-            machine.cluster,
-            consensus.ledger(),
-            index,
-        )?);
-        Rule::Backup.require(index >= goal && difference.is_none(), || {
-            format!("entry {goal} is backed up, and the restore gives entry {index} with the difference {difference:?}")
-        })
+        let (cluster, log) = (machine.cluster, &self.histories[history]);
+        Drill { target, cluster, log, now: self.now, chance, trace: &mut self.trace }.run(goal)
     }
 }

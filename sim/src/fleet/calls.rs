@@ -132,6 +132,11 @@ impl Fleet {
         self.calls.0.insert(wire, OpenCall { reply, talk, response: Response::default() });
     }
 
+    /// The memory that incomplete responses take at their callers.
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.calls.0.values().map(|call| call.response.body.capacity()).sum()
+    }
+
     /// Sends a request to a client port, from a place that no partition cuts off.
     pub(crate) fn call(&mut self, seat: usize, call: &Call) -> Reply {
         let reply = Reply::default();

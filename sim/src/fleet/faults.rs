@@ -28,6 +28,7 @@ impl Fleet {
 
     pub(crate) fn end_faults(&mut self) {
         self.troubled = false;
+        self.backups.iter_mut().for_each(|it| it.relax());
         nemesis::end(self);
     }
 

@@ -31,6 +31,8 @@ struct History {
 pub(crate) struct Histories {
     /// A new data directory need not belong to the first history.
     pub(crate) has_forked: bool,
+    /// No directory gets a history.
+    are_ignored: bool,
     all: Vec<History>,
     named: BTreeMap<HistoryId, usize>,
     first_cluster: Option<ClusterId>,
@@ -66,6 +68,12 @@ fn current_history(replica: &Replica) -> Option<HistoryId> {
 }
 
 impl Fleet {
+    /// Leaves out the checks that keep a copy of the log.
+    pub(crate) fn ignore_histories(&mut self) {
+        self.histories.are_ignored = true;
+        self.machines.iter_mut().for_each(|it| it.history = None);
+    }
+
     /// Finds the history of a new data directory, if there can be only one.
     pub(super) fn affiliate(&mut self, seat: usize) {
         let (cluster, id) = (self.machines[seat].cluster, self.machines[seat].identity.id);
@@ -103,7 +111,9 @@ impl Fleet {
 
     /// Runs the common checks on a member that has started or taken its inputs.
     pub(super) fn observe(&mut self, seat: usize) -> Verdict {
-        if let Some(name) = self.machines[seat].replica().and_then(current_history) {
+        if !self.histories.are_ignored
+            && let Some(name) = self.machines[seat].replica().and_then(current_history)
+        {
             self.follow_name(seat, name);
         }
         let machine = &mut self.machines[seat];

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use quorra_core::identity::ClusterId;
-use quorra_core::replica::Bootstrap;
+use quorra_core::replica::{Bootstrap, PlacementPolicy};
 use quorra_net::arbitration::{RecordStore, Settings};
 use quorra_net::host::Host;
 
@@ -81,6 +81,7 @@ impl Fleet {
         let (flags, now) = (&machine.flags, machine.clock.read(self.now));
         flags.version.into_iter().for_each(|level| replica.limit_level(level));
         self.backups.iter().for_each(|backups| backups.enable(&mut replica));
+        replica.set_placement(PlacementPolicy::new(true, flags.leader_priority));
         if flags.imports {
             replica.enable_import();
         }

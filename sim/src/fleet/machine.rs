@@ -37,6 +37,7 @@ pub(crate) struct Flags {
     pub(crate) txn_ops_max: usize,
     pub(crate) audit: Option<(AuditLevel, AuditLog)>,
     pub(crate) imports: bool,
+    pub(crate) leader_priority: u32,
     /// Which of the fleet's backup targets it uses, if the fleet backs up.
     pub(crate) backup_target: usize,
     /// A supervisor restarts the process whenever it ends.
@@ -93,6 +94,7 @@ impl Machine {
                 txn_ops_max: V3Options::default().txn_ops_max,
                 audit: None,
                 imports: false,
+                leader_priority: 0,
                 backup_target: 0,
                 is_supervised: false,
                 decides_start: false,

@@ -9,7 +9,7 @@
 //! | `machine`, `lifecycle` | flags, disks and clocks; deploy, start, crash and wipe |
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
 //! | `faults` | the faults; [`crate::exclusions`] lists what each workload leaves out |
-//! | `histories`, `preconditions`, `backups`, `doctor` | the common checks |
+//! | `histories`, `preconditions`, `backups`, `restores`, `doctor` | the common checks |
 //! | `calls`, `waiting` | single requests, and workloads that have madsim tasks |
 
 mod backups;
@@ -22,6 +22,7 @@ mod lifecycle;
 pub(crate) mod machine;
 mod preconditions;
 mod process;
+mod restores;
 pub(crate) mod step;
 mod turn;
 #[cfg(madsim)]
@@ -148,6 +149,8 @@ pub(crate) struct Fleet {
     pub(crate) is_tended: bool,
     /// A fault, or something that the workload does, explains warnings from now on.
     pub(crate) is_disturbed: bool,
+    /// Parts of the warnings that the workload causes on purpose.
+    pub(crate) expected_warnings: Vec<&'static str>,
     activities: BTreeSet<Activity>,
     backups: Option<Backups>,
     calls: Calls,
@@ -180,6 +183,7 @@ impl Fleet {
             refused_per_mille: 0,
             is_tended: false,
             is_disturbed: !at_first.is_fast(),
+            expected_warnings: Vec::new(),
             activities: BTreeSet::new(),
             backups: None,
             calls: Calls::default(),

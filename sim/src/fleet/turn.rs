@@ -220,9 +220,10 @@ impl Fleet {
         self.trace.record(self.now, &Traffic::Logged { seat, line: &line });
         let history = self.machines[seat].history;
         let is_led = history.is_some_and(|it| self.now >= self.histories[it].led_from());
-        Rule::Quiet.require_unless(self.is_disturbed || !is_led, level > Level::Warn, || {
-            format!("m{seat} logs: {line}")
-        })?;
+        let is_expected = self.expected_warnings.iter().any(|it| line.contains(it));
+        let is_excused = self.is_disturbed || !is_led || is_expected;
+        Rule::Quiet
+            .require_unless(is_excused, level > Level::Warn, || format!("m{seat} logs: {line}"))?;
         self.news.push_back(News::Logged(seat, line));
         Ok(())
     }

@@ -67,8 +67,20 @@ impl Scenario {
     /// The status of an HTTP `GET`, such as `/readyz`. None without a response.
     #[track_caller]
     pub fn http_status(&mut self, at: usize, path: &str) -> Option<u16> {
-        let (target, body) = (path.into(), Bytes::new());
-        let call = Call { method: "GET", target, media: "text/plain", authorization: None, body };
+        self.http(at, "GET", path.into())
+    }
+
+    /// Sets a v2 key, which must succeed. Neither text is escaped.
+    #[track_caller]
+    pub fn set_v2(&mut self, at: usize, key: &str, value: &str) {
+        let status = self.http(at, "PUT", format!("/v2/keys/{key}?value={value}"));
+        assert!(matches!(status, Some(200 | 201)), "a v2 write at m{at} gets {status:?}");
+    }
+
+    #[track_caller]
+    fn http(&mut self, at: usize, method: &'static str, target: String) -> Option<u16> {
+        let call =
+            Call { method, target, media: "text/plain", authorization: None, body: Bytes::new() };
         let reply = self.world.fleet.call(at, &call);
         self.await_reply(reply).take().ok().map(|it| it.status)
     }

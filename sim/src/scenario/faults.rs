@@ -100,6 +100,11 @@ impl Scenario {
         self.harm_disk(at, Fault::FullDisk);
     }
 
+    /// The backup target cannot grow, and refuses to delete its first piece.
+    pub fn fill_backup_target(&mut self) {
+        self.step("the backup target is full").fill_backup_targets();
+    }
+
     /// The next fsync fails.
     pub fn fail_sync(&mut self, at: usize) {
         self.harm_disk(at, Fault::FailedSync);

@@ -14,16 +14,17 @@
 //! the fleet's common checks run. A broken rule or a failed expectation prints the run, and panics.
 
 mod clients;
+mod failover;
 mod faults;
 mod operator;
 
 use std::time::Duration;
 
 use madsim::runtime::Runtime;
-use quorra_core::replica::{AutoCompaction, Replica};
+use quorra_core::replica::Replica;
 
 use crate::chance::{Chance, nanos};
-use crate::check::Violation;
+use crate::check::{Verdict, Violation};
 use crate::faults::{Knobs, Swarm};
 pub use crate::fleet::calls::Failure;
 use crate::fleet::waiting::Waiting;
@@ -53,7 +54,7 @@ impl Scenario {
             .map_or(0, |it| it.parse().expect("a seed is a number"));
         let mut swarm = Swarm::draw(&mut Chance::new(0));
         swarm.calm_down();
-        (swarm.voters, swarm.knobs) = (members, default_knobs());
+        (swarm.voters, swarm.knobs) = (members, Knobs::ordinary());
         swarm.weather.delay.1 = Duration::from_millis(1);
         let mut trace = Trace::new(false);
         trace.story = Some(Story::default());
@@ -142,6 +143,13 @@ impl Scenario {
     }
 
     #[track_caller]
+    fn check(&self, verdict: Verdict) {
+        if let Err(violation) = verdict {
+            self.fail(&violation.0);
+        }
+    }
+
+    #[track_caller]
     fn fail(&self, text: &str) -> ! {
         panic!("at {:?}: {}", self.now(), self.world.fleet.trace.with_names(text))
     }
@@ -153,30 +161,5 @@ impl Drop for Scenario {
         if let Some(story) = trace.story.as_ref().filter(|_| std::thread::panicking()) {
             story.lines(*now).for_each(|line| eprintln!("{}", trace.with_names(&line)));
         }
-    }
-}
-
-/// Production's timeouts, and sizes at which a short script takes no snapshot.
-fn default_knobs() -> Knobs {
-    Knobs {
-        election_timeout: Duration::from_secs(1),
-        heartbeat_interval: Duration::from_millis(100),
-        pre_vote: true,
-        segment_bytes: 64 << 10,
-        checkpoint_log_bytes: 1 << 30,
-        entries_kept: [1_000; 2],
-        snapshot_part_bytes: 128 << 10,
-        v2_history_events: 1_000,
-        slice_keys: 1_000,
-        inflight_messages_max: 256,
-        inflight_bytes_max: 16 << 20,
-        append_bytes_target: 1 << 20,
-        tail_bytes_max: 64 << 20,
-        uncommitted_bytes_max: 128 << 20,
-        lease_checkpoint_interval: None,
-        quota_bytes: None,
-        auto_compaction: AutoCompaction::Off,
-        strict_reconfig_check: true,
-        has_peer_secret: false,
     }
 }

@@ -24,6 +24,8 @@ pub enum Flag {
     Existing,
     /// The binary supports format levels up to this one.
     Version(Level),
+    /// `--leader-priority`
+    LeaderPriority(u32),
 }
 
 impl Scenario {
@@ -37,6 +39,7 @@ impl Scenario {
             Flag::ForceNewCluster(forces) => service.history_flags.forces = forces,
             Flag::Alone => service.listing = Listing::Alone,
             Flag::Existing => service.listing = Listing::Members,
+            Flag::LeaderPriority(priority) => flags.leader_priority = priority,
             Flag::Version(level) => flags.version = Some(level),
         }
     }
@@ -56,7 +59,14 @@ impl Scenario {
         self.world.fleet.enable_backups();
     }
 
-    /// The backup must catch up, and restore the committed state. There must have been only one history.
+    /// The same, with this interval of full backups and this window of retention.
+    pub fn set_backup_schedule(&mut self, full_interval: Duration, window: Duration) {
+        self.set_backup_target();
+        self.world.fleet.set_backup_schedule(full_interval, window);
+    }
+
+    /// The backup must catch up, and restore the committed state, also by the advice of refusals.
+    /// There must have been only one history.
     #[track_caller]
     pub fn expect_backup(&mut self) {
         let leader = self.leader();

@@ -2,6 +2,8 @@
 
 #![cfg(madsim)]
 
+mod backups;
+mod failover;
 mod faults;
 mod histories;
 mod membership;

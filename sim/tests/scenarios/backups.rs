@@ -1,0 +1,35 @@
+//! Continuous backup on a target that runs full, and restores by the advice of a refusal.
+
+use quorra_net::proto::{AuthUserAddRequest, LeaseGrantRequest};
+use quorra_sim::scenario::Scenario;
+
+use crate::seconds;
+
+#[test]
+fn an_advised_restore_has_the_changes_after_the_last_revision() {
+    let mut s = Scenario::new(3);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    s.start_all();
+    s.put(0, "key", "value");
+    s.wait(seconds(2));
+    let user = AuthUserAddRequest { name: "a".into(), password: "b".into(), ..Default::default() };
+    s.call::<()>(0, "etcdserverpb.Auth/UserAdd", &user).expect("it is added");
+    let grant = LeaseGrantRequest { id: 7, ttl: 600 };
+    s.call::<()>(0, "etcdserverpb.Lease/LeaseGrant", &grant).expect("it is granted");
+    s.set_v2(0, "key", "value");
+    s.expect_backup();
+}
+
+#[test]
+fn retention_frees_a_full_target_that_refuses_a_deletion() {
+    let mut s = Scenario::new(3);
+    s.set_backup_schedule(seconds(2), seconds(10));
+    s.start_all();
+    for _ in 0..8 {
+        s.put(0, "key", &"x".repeat(1_000));
+        s.wait(seconds(1));
+    }
+    s.fill_backup_target();
+    s.put(0, "key", "new");
+    s.expect_backup();
+}
