@@ -102,7 +102,8 @@ impl ImportWorld {
             let delete = |_| source.stream("etcdserverpb.KV/DeleteRange", &nothing);
             for _ in 0..AGE / 20 {
                 for response in Vec::from_iter((0..20).map(delete)) {
-                    response.pop().await.ok()?;
+                    // A follower that gets a snapshot lets a write time out, although it is in the log.
+                    _ = response.pop().await;
                 }
             }
             add_user(&source, ROOT, ROOT).await
