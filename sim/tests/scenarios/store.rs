@@ -1,7 +1,10 @@
 //! Leases and compaction.
 
 use quorra_core::replica::AutoCompaction;
-use quorra_net::proto::{CompactionRequest, LeaseGrantRequest, PutRequest};
+use quorra_net::proto::{
+    CompactionRequest, Compare, CompareTarget, LeaseGrantRequest, PutRequest, RangeRequest,
+    RequestOp, RequestOpKind, ResponseOpKind, TxnRequest, TxnResponse,
+};
 use quorra_sim::scenario::Scenario;
 
 use crate::seconds;
@@ -51,4 +54,32 @@ pub(crate) fn periodic_compaction_keeps_its_retention() {
         assert!(compacted(&s) <= (revision - 8).max(1));
     }
     assert!(compacted(&s) > 1);
+}
+
+#[test]
+fn a_compaction_does_not_overtake_a_transaction_with_a_long_comparison() {
+    let mut s = Scenario::new(1);
+    s.knobs().slice_keys = 1;
+    s.start_all();
+    let revision = s.put(0, "a", "old");
+    s.put(0, "a", "new");
+    (0..500).for_each(|number| _ = s.put(0, &format!("k{number}"), ""));
+    let target_union = Some(CompareTarget::Version(1));
+    let compare =
+        Compare { key: "k".into(), range_end: "l".into(), target_union, ..Default::default() };
+    let read =
+        RequestOpKind::Range(RangeRequest { key: "a".into(), revision, ..Default::default() });
+    let success = vec![RequestOp { request: Some(read) }];
+    let txn = TxnRequest { compare: vec![compare], success, failure: Vec::new() };
+    let sent = s.send(0, "etcdserverpb.KV/Txn", &txn);
+    s.wait(seconds(1) / 200);
+    // The comparison fails from here on, so no state has both its success and the compaction.
+    s.put(0, "k0", "");
+    let compact = CompactionRequest { revision: revision + 1, physical: true };
+    s.call::<()>(0, "etcdserverpb.KV/Compact", &compact).expect("it is compacted");
+    let response: TxnResponse = s.receive(sent).expect("it began before the compaction");
+    let Some(ResponseOpKind::Range(read)) = &response.responses[0].response else {
+        panic!("{response:?}")
+    };
+    assert_eq!(read.kvs[0].value, "old");
 }

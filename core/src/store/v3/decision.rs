@@ -48,6 +48,8 @@ impl Operations {
 #[derive(Debug)]
 pub(super) struct Decision {
     at: Revision,
+    /// See [`Self::oldest_read`].
+    oldest_read: i64,
     steps: Vec<Step>,
     /// What is left of the lists around the present place.
     lists: Vec<vec::IntoIter<Op>>,
@@ -74,12 +76,24 @@ impl Decision {
         let open = Some(Conditions::new(txn));
         Self {
             at,
+            oldest_read: i64::MAX,
             steps: Vec::new(),
             lists: Vec::new(),
             open,
             zones: Zones::default(),
             compared: 0,
         }
+    }
+
+    /// The same for a transaction that only reads. Compactions can be applied before it is decided.
+    pub(super) fn of_reads(txn: &Txn, at: Revision, compact_revision: i64) -> Self {
+        Self { oldest_read: oldest_read(txn, compact_revision), ..Self::new(txn.clone(), at) }
+    }
+
+    /// The oldest revision that any branch names, and that was readable at the start. A later
+    /// compaction must keep it.
+    pub(super) fn oldest_read(&self) -> i64 {
+        self.oldest_read
     }
 
     /// Visits at most `keys` more keys; true when everything is decided.
@@ -125,6 +139,17 @@ impl Decision {
         assert!(self.lists.is_empty() && self.open.is_none(), "a decision is complete");
         self.steps
     }
+}
+
+fn oldest_read(txn: &Txn, compact_revision: i64) -> i64 {
+    let revisions = txn.success.iter().chain(&txn.failure).map(|op| match op {
+        Op::Range(range) if range.revision != 0 && range.revision >= compact_revision => {
+            range.revision
+        }
+        Op::Txn(nested) => oldest_read(nested, compact_revision),
+        _ => i64::MAX,
+    });
+    revisions.fold(i64::MAX, i64::min)
 }
 
 impl Conditions {

@@ -306,7 +306,7 @@ fn check_txn(steps: &[Step], content: &Content, operations: &mut Operations) -> 
     let present = now(content).main;
     steps.iter().try_for_each(|step| match step {
         Step::Put(put) => check_put(put, content, operations),
-        step => check_ranges(core::slice::from_ref(step), present, content),
+        step => check_ranges(core::slice::from_ref(step), present, content.compact_revision),
     })
 }
 
@@ -327,20 +327,22 @@ fn check_lease(put: &Put, content: &Content) -> Result<(), Error> {
 
 /// The checks of a transaction's reads, on the state before it. Unlike a read by itself, a
 /// negative revision is not the present (etcd).
-pub(super) fn check_ranges(steps: &[Step], present: i64, content: &Content) -> Result<(), Error> {
+pub(super) fn check_ranges(steps: &[Step], present: i64, oldest: i64) -> Result<(), Error> {
     steps.iter().try_for_each(|step| match step {
-        Step::Range(range) if range.revision != 0 => {
-            check_revision(range.revision, present, content)
-        }
+        Step::Range(range) if range.revision != 0 => check_between(range.revision, oldest, present),
         _ => Ok(()),
     })
 }
 
 /// Whether a revision can be read when `present` is the newest.
 pub(super) fn check_revision(revision: i64, present: i64, content: &Content) -> Result<(), Error> {
+    check_between(revision, content.compact_revision, present)
+}
+
+fn check_between(revision: i64, oldest: i64, present: i64) -> Result<(), Error> {
     if revision > present {
         Err(Error::FutureRevision)
-    } else if revision < content.compact_revision {
+    } else if revision < oldest {
         Err(Error::Compacted)
     } else {
         Ok(())

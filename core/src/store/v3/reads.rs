@@ -81,7 +81,8 @@ impl Store {
     /// Carries out a transaction that changes nothing. Without an outcome it is long, and
     /// [`Self::work`] will tell the outcome under this id.
     pub fn read_txn(&mut self, txn: &Txn, work: WorkId) -> Option<Finished> {
-        let decision = Decision::new(txn.clone(), evaluation::now(&self.content));
+        let decision =
+            Decision::of_reads(txn, evaluation::now(&self.content), self.compact_revision());
         let mut keys = self.slice_keys;
         let queued = Queued { work, hole: Hole::new(), task: Task::Decide(decision), client: 0 };
         let outcome = self.decide(queued, &mut keys);
@@ -101,10 +102,10 @@ impl Store {
         let Task::Decide(decision) = queued.task else {
             panic!("the task was a decision a moment ago");
         };
-        let at = decision.at();
+        let (at, oldest) = (decision.at(), decision.oldest_read().min(self.compact_revision()));
         let operations = Operations::reads(decision.compared());
         let steps = decision.finish();
-        if let Err(error) = evaluation::check_ranges(&steps, at.main, &self.content) {
+        if let Err(error) = evaluation::check_ranges(&steps, at.main, oldest) {
             self.content.statistics.count(operations);
             return Some(Err(error));
         }

@@ -173,7 +173,9 @@ impl Store {
         let end = history.last_of(*compact_revision);
         let reads = |queued: &Queued| match &queued.task {
             Task::Read(reading) => reading.at() < end,
-            Task::Decide(decision) => decision.at() < end,
+            Task::Decide(decision) => {
+                decision.at() < end || decision.oldest_read() < *compact_revision
+            }
             Task::Remove(place) => place.main <= *compact_revision,
             Task::Hash(hashing) => hashing.needs_what_goes_at(*compact_revision),
         };
