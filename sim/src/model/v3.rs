@@ -69,7 +69,7 @@ pub fn holds(interval: &Interval, key: &Bytes) -> bool {
 /// Whether an operation may be refused, when it may already have changed something.
 fn can_fail(op: &Op) -> bool {
     match op {
-        Op::Range(range) => range.revision > 0,
+        Op::Range(range) => range.revision != 0,
         Op::Put(put) => put.value.is_none() || put.lease != Some(None),
         Op::DeleteRange(_) => false,
         Op::Txn(txn) => txn.success.iter().chain(&txn.failure).any(can_fail),
@@ -254,6 +254,8 @@ impl Model {
 
     fn perform(&mut self, op: &Op, step: &mut Step) -> Result<Answer, Error> {
         match op {
+            // Every check is made on the state before the transaction (etcd).
+            Op::Range(range) if range.revision >= step.coming => Err(Error::FutureRevision),
             Op::Range(range) => self.range_at(range, step.revision()).map(Answer::Range),
             Op::Put(put) => self.put(put, step),
             Op::DeleteRange(delete) => {
@@ -276,17 +278,18 @@ impl Model {
         if put.lease.flatten().is_some_and(|lease| !self.leases.contains_key(&lease)) {
             return Err(Error::LeaseNotFound);
         }
-        let old = self.live(&Interval::Key(put.key.clone()), step.coming).pop();
-        let value = match (&put.value, &old) {
-            (Some(value), _) => value.clone(),
-            (None, Some((_, version))) => version.value.clone().expect("it is live"),
-            (None, None) => return Err(Error::KeyNotFound),
-        };
+        let key = Interval::Key(put.key.clone());
+        if (put.value.is_none() || put.lease.is_none()) && self.live(&key, self.revision).is_empty()
+        {
+            return Err(Error::KeyNotFound);
+        }
+        let old = self.live(&key, step.coming).pop();
+        let value = put.value.clone().or_else(|| old.as_ref()?.1.value.clone()).unwrap_or_default();
         let (create, count) =
             old.as_ref().map_or((step.coming, 0), |(_, version)| (version.create, version.version));
         let lease = match put.lease {
             Some(lease) => lease.map_or(0, |lease| lease.0),
-            None => old.as_ref().ok_or(Error::KeyNotFound)?.1.lease,
+            None => old.as_ref().map_or(0, |(_, version)| version.lease),
         };
         let (modified, version) = (step.coming, count + 1);
         let version = Version { create, modified, version, value: Some(value), lease };
