@@ -156,12 +156,14 @@ impl OperatorWorld {
             _ => return Ok(()),
         };
         let (intent, verb) = (&*request.intent, if removes { "remove" } else { "promote" });
-        let Some(member) = id.ok().and_then(|id| self.ledger.member(MemberId(id))) else {
+        let id = id.ok().map(MemberId);
+        let Some(member) = id.and_then(|id| self.ledger.member(id)) else {
             return Err(Rule::MeantMember.broken(&format!("{intent:?} wants to {verb} no member")));
         };
         let machine = member.machine;
         let is_meant = match intent {
-            Intent::Rejoin(at) => machine == *at,
+            // A copy of a learner's disk promotes its own ID, which lists the original's machine.
+            Intent::Rejoin(at) => machine == *at || !removes && self.services[*at].id == id,
             Intent::Command(Command::Replace { name, to, gives_url }) => {
                 machine == *to || (removes || !gives_url) && member.name == *name
             }
