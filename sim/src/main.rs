@@ -26,7 +26,7 @@ fn main() -> ExitCode {
             };
             names.iter().map(search).collect::<Result<_, _>>().map(find_plants)
         }
-        _ => Options::parse(arguments.into_iter()).map_err(|it| it.to_string()).and_then(simulate),
+        _ => Options::parse(arguments).map_err(|it| it.to_string()).and_then(simulate),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,
