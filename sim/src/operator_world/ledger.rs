@@ -89,6 +89,10 @@ pub(super) struct Member {
 pub(super) struct Ledger {
     applied: BTreeMap<WriteId, Applied>,
     acknowledged: BTreeSet<WriteId>,
+    /// The machines whose newest writes cannot be read yet, because a long one is unfinished.
+    blocked: [bool; MACHINES],
+    /// The revisions of writes that were acknowledged meanwhile. They are checked when they appear.
+    unchecked: BTreeMap<WriteId, i64>,
     /// When each state was first restored, by its last write.
     restores: BTreeMap<Option<WriteId>, u64>,
     directories: [Directory; MACHINES],
@@ -209,6 +213,7 @@ impl Ledger {
         state: &State,
         seen: &mut usize,
     ) -> Verdict {
+        self.blocked[at] = state.is_blocked();
         // A member that loads a snapshot has no keys yet, and shows none to clients.
         if state.is_blocked() {
             return Ok(());
@@ -221,7 +226,12 @@ impl Ledger {
         for position in seen.saturating_sub(1)..count {
             let write = write_in(state, position);
             match (self.directories[at].writes.get(position), write) {
-                (None, Some(write)) => self.append(now, at, write)?,
+                (None, Some(write)) => {
+                    self.append(now, at, write)?;
+                    if let Some(revision) = self.unchecked.remove(&write) {
+                        self.acknowledge(write, revision)?;
+                    }
+                }
                 (known, _) if known.is_some() && known.copied() == write => {}
                 _ => return Err(self.replaced(at, position)),
             }
@@ -311,6 +321,10 @@ impl Ledger {
     pub(super) fn acknowledge(&mut self, write: WriteId, revision: i64) -> Verdict {
         self.acknowledged.insert(write);
         let count = self.applied.get(&write).map(|applied| applied.position + 1);
+        if count.is_none() && self.blocked.contains(&true) {
+            self.unchecked.insert(write, revision);
+            return Ok(());
+        }
         Rule::Explained.require(count == Some(writes_at(revision)), || {
             format!("{} is acknowledged at revision {revision}, which it has not", describe(write))
         })
@@ -329,7 +343,9 @@ impl Ledger {
     /// This machine must hold every acknowledged write that was sent in this time.
     pub(super) fn check_complete(&self, at: usize, time: Range<u64>) -> Verdict {
         let writes = &self.directories[at].writes;
-        let is_held = |write: &&WriteId| writes.get(self.applied[write].position) == Some(write);
+        let is_held = |write: &&WriteId| {
+            self.applied.get(write).is_some_and(|it| writes.get(it.position) == Some(write))
+        };
         let lost = self.acknowledged.range(time).find(|write| !is_held(write));
         Rule::KeptWrite
             .require(lost.is_none(), || format!("m{at} lacks {}", describe(*lost.unwrap_or(&0))))
