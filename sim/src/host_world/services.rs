@@ -42,7 +42,7 @@ const REFUSALS: [(&str, Error); 19] = [
 const GONE: [&str; 3] =
     ["mutex: session is expired", "election: not leader", "election: no leader"];
 /// Parts of the texts of a member that cannot answer now. Codes do not tell: `Lock` loses them.
-const UNAVAILABLE: [&str; 12] = [
+const UNAVAILABLE: [&str; 13] = [
     "has not yet caught up",
     "has not found a leader yet",
     "corrupt cluster",
@@ -50,6 +50,7 @@ const UNAVAILABLE: [&str; 12] = [
     "request timed out",
     "leader changed",
     "etcdserver: no leader",
+    "this member is stalled",
     "server stopped",
     "too many requests",
     "database space exceeded",
