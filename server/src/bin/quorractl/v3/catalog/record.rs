@@ -285,7 +285,7 @@ mod tests {
     fn other_programs_may_register_any_json_as_metadata() {
         let read = |metadata| {
             let record = json!({ "Op": 0, "Addr": "a:1", "Metadata": metadata });
-            json!(decode(record.to_string().as_bytes()).unwrap().1)
+            json!(decode(record.to_string().as_bytes()).expect("it is valid").1)
         };
         assert_eq!(
             read(json!({ "weight": 2, "tags": [1] })),
