@@ -108,6 +108,7 @@ impl OperatorWorld {
         let is_protected = || {
             [Protected::All, Protected::Survivor(at)].contains(&self.protected)
                 && self.ledger.has_first_write(at)
+                && !self.ledger.has_simultaneous_rival(at)
         };
         let is_wrong = self.fleet.machines[at].record.has_yielded()
             && (is_protected() || !self.ledger.has_split);
