@@ -95,7 +95,8 @@ pub(super) fn add_command(finding: &mut Value, flags: &Flags<'_>) {
         "cert-expiry" if is_about("server.crt") || is_about("peer.crt") => {
             ("cert renew --all".into(), true)
         }
-        "client-cert-expiry" if let Some(name) = own.as_ref().and_then(|it| it.file_stem()) => {
+        "client-cert-expiry" => {
+            let Some(name) = own.as_ref().and_then(|it| it.file_stem()) else { return };
             (format!("cert renew {}", quote(&name.to_string_lossy())), false)
         }
         _ => return,

@@ -73,9 +73,9 @@ fn examine_with_client(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Value, 
     let own = checklist::of_own_certificate(flags).map(advise);
     let report = report.map_err(|mut failure| {
         if let Some(own) = &own {
-            let [what, evidence, mend] = ["what", "evidence", "mend"].map(|it| text(&own[it]));
-            let label = if mend.is_empty() { "" } else { " To renew it, run: " };
-            failure.message += &format!("{what}. {evidence}{label}{mend}\n");
+            let [what, evidence, fix] = ["what", "evidence", "mend"].map(|it| text(&own[it]));
+            let label = if fix.is_empty() { "" } else { " To renew it, run: " };
+            failure.message += &format!("{what}. {evidence}{label}{fix}\n");
         }
         failure
     })?;
