@@ -131,12 +131,10 @@ impl Service {
     pub fn begin_peer(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         let begun = match decoded(&request.path) {
             Some(path) => match path.strip_prefix(b"/rejoin/") {
-                Some(_) if let Some(reason) = super::refusal(view) => {
-                    respond(plain_error(503, reason))
-                }
-                Some(rest) => {
-                    v3::own_membership::begin(request, rest, self.peer_key.as_ref(), view)
-                }
+                Some(rest) => match super::refusal(view) {
+                    Some(reason) => respond(plain_error(503, reason)),
+                    None => v3::own_membership::begin(request, rest, self.peer_key.as_ref(), view),
+                },
                 None => match plain::begin_peer(request, &path, view) {
                     (Outcome::Respond(list), None) if *path == *b"/members" => respond(
                         super::newcomers::annotated(list, request, self.peer_key.as_ref(), view),

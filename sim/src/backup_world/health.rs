@@ -146,12 +146,12 @@ impl BackupWorld {
                 is_ancestor || *found >= revision && !writes.any(is_late)
             }
             (Ok((_, found)), _) => *found == revision,
-            (Err(refused), _) if let Refusal::Unused(child, _) = *refused.refusal => {
-                self.model.writers[&child]
+            (Err(refused), _) => match *refused.refusal {
+                Refusal::Unused(child, _) => self.model.writers[&child]
                     .iter()
-                    .all(|it| self.model.histories[*it].writes.is_empty())
-            }
-            (Err(_), _) => matches!(goal, Goal::Time(_)) && self.model.has_wrong_clocks,
+                    .all(|it| self.model.histories[*it].writes.is_empty()),
+                _ => matches!(goal, Goal::Time(_)) && self.model.has_wrong_clocks,
+            },
         };
         Rule::BackupHealth.require(holds, || {
             format!("{goal:?} in {:?} should give revision {revision}: {result:?}", request.series)

@@ -78,12 +78,10 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     let Some((source, member_flags)) = arguments.split_first() else {
         return Err(failed(BAD_ARGUMENTS, "restore needs a backup or a snapshot file"));
     };
-    let goal = match (flags.text("at-time"), flags.given_number("at-revision")) {
-        _ if let Some(text) = flags.text("at-point") => {
-            Goal::Point(restore_point::point(text, flags)?)
-        }
-        (Some(text), _) => Goal::Time(restore_point::time("at-time", text)?),
-        (None, revision) => revision.map_or(Goal::Latest, Goal::Revision),
+    let goal = match (flags.text("at-point"), flags.text("at-time")) {
+        (Some(text), _) => Goal::Point(restore_point::point(text, flags)?),
+        (None, Some(text)) => Goal::Time(restore_point::time("at-time", text)?),
+        (None, None) => flags.given_number("at-revision").map_or(Goal::Latest, Goal::Revision),
     };
     let (is_json, is_dry) = (is_json(flags)?, flags.is_set("dry-run"));
     let (mut wanted, config) =
