@@ -16,6 +16,9 @@ use quorra_core::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(60);
 /// What all revisions may take after that time.
 const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
+/// Both limits while the memory limit rejects writes. A slow client must not undo the cleanup.
+const SHORT_GRACE: Duration = Duration::from_secs(10);
+const SHORT_BYTES_MAX: usize = BYTES_MAX / 32;
 /// How many changes are measured, copied or freed in one turn, and for how many a visit to a revision counts.
 const CHANGES_PER_TURN: usize = if cfg!(test) { 200 } else { 16_384 };
 const VISIT_CHANGES: usize = 128;
@@ -61,8 +64,15 @@ impl KeptRevisions {
     }
 
     /// Does one turn's work. Returns a revision that it has dropped although watches still read it.
-    pub(crate) fn maintain(&mut self, now: Instant, store: &Store) -> Option<i64> {
-        let dropped = self.visit_entries(now, store);
+    pub(crate) fn maintain(
+        &mut self,
+        now: Instant,
+        store: &Store,
+        is_short_of_memory: bool,
+    ) -> Option<i64> {
+        let limits =
+            if is_short_of_memory { (SHORT_GRACE, SHORT_BYTES_MAX) } else { (GRACE, BYTES_MAX) };
+        let dropped = self.visit_entries(now, store, limits);
         self.deadline = (self.copying.is_some() || !self.garbage.is_empty()).then_some(now);
         dropped
     }
@@ -72,7 +82,12 @@ impl KeptRevisions {
         self.deadline
     }
 
-    fn visit_entries(&mut self, now: Instant, store: &Store) -> Option<i64> {
+    fn visit_entries(
+        &mut self,
+        now: Instant,
+        store: &Store,
+        (grace, bytes_max): (Duration, usize),
+    ) -> Option<i64> {
         let mut budget = CHANGES_PER_TURN;
         self.free(&mut budget);
         for _ in 0..self.entries.len() {
@@ -84,7 +99,7 @@ impl KeptRevisions {
                 self.remove(self.visited);
             } else if let Some(kept) = &mut *entry.shared.borrow_mut() {
                 self.garbage.extend(kept.refresh(store));
-                if kept.is_detached(store) && *entry.detached.get_or_insert(now) + GRACE <= now {
+                if kept.is_detached(store) && *entry.detached.get_or_insert(now) + grace <= now {
                     if let Some(bytes) = kept.measure(&mut budget) {
                         self.bytes += bytes - std::mem::replace(&mut entry.bytes, bytes);
                         kept.copy_out(&mut budget);
@@ -92,7 +107,7 @@ impl KeptRevisions {
                     self.copying = (budget == 0).then_some(self.visited);
                 }
             }
-            if self.bytes > BYTES_MAX {
+            if self.bytes > bytes_max {
                 let (&largest, _) = self.entries.iter().max_by_key(|(_, entry)| entry.bytes)?;
                 self.remove(largest);
                 return Some(largest.0);

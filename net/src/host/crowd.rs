@@ -51,7 +51,9 @@ impl Host {
     /// Sends those away who do not take their events, if too many of these wait.
     pub(super) fn limit_backlog(&mut self, now: Now) {
         let store = self.replica.state().v3();
-        if let Some(revision) = self.backlog.revisions.get_mut().maintain(now.monotonic, store) {
+        let (revisions, is_short) =
+            (self.backlog.revisions.get_mut(), self.clients.budget.is_short);
+        if let Some(revision) = revisions.maintain(now.monotonic, store, is_short) {
             let line = format!(
                 "aborted the watch responses for revision {revision}, because their clients read \
                  too slowly after a compaction or a snapshot installation"

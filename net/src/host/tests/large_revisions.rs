@@ -158,6 +158,20 @@ fn a_watch_that_catches_up_gets_the_revisions_around_it() {
 }
 
 #[test]
+fn a_member_that_rejects_writes_for_memory_drops_a_compacted_revision_sooner() {
+    for (seconds, kept) in [(5, 1), (15, 0)] {
+        let mut driver = Driver::with_values_of(4_000);
+        driver.watch_as_json(0, true);
+        driver.takes = false;
+        driver.delete_and_put();
+        driver.input(Input::Memory { resident_bytes: 1_001, bytes_max: 1_000 });
+        driver.compact_and_wait(DELETION, seconds);
+        assert_eq!(driver.host.backlog.revisions.borrow().count(), kept);
+        assert_eq!(driver.log.concat().contains("responses for revision 302"), kept == 0);
+    }
+}
+
+#[test]
 fn a_compacted_revision_above_the_memory_limit_is_kept_for_a_minute() {
     for (seconds, is_kept) in [(55, true), (70, false)] {
         let [mut json, mut grpc] = [5_500; 2].map(Driver::with_values_of);
