@@ -1,6 +1,7 @@
 """Where the binaries are, and released versions of Quorra, built from git history."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -16,9 +17,11 @@ def build(commit: str) -> Path:
         source.mkdir(parents=True, exist_ok=True)
         archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, stdout=subprocess.PIPE)
         subprocess.run(["tar", "-xm"], cwd=source, input=archive.stdout, check=True)
-        settings = {"CARGO_TARGET_DIR": str(source / "target"), "CARGO_PROFILE_DEV_OPT_LEVEL": "0",
+        # The releases share most libraries.
+        built = home.parent.resolve() / "target"
+        settings = {"CARGO_TARGET_DIR": str(built), "CARGO_INCREMENTAL": "0", "CARGO_PROFILE_DEV_OPT_LEVEL": "0",
                     "CARGO_PROFILE_DEV_DEBUG": "false"}
         subprocess.run(["cargo", "build", "--locked", "--bins"], cwd=source, env=os.environ | settings, check=True)
         for name in "quorractl", "quorra":
-            (source / "target/debug" / name).rename(home / name)
+            Path(shutil.copy(built / "debug" / name, home / "partial")).rename(home / name)
     return home
