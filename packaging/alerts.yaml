@@ -84,8 +84,8 @@ groups:
         expr: quorra_repairing + quorra_damaged_files > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has found damaged files, and has begun a self-repair."
-          description: Check its disk. Then delete the *.damaged files in its data directory.
+          summary: "{{ $labels.instance }} is repairing itself, or has set a state aside."
+          description: Run "quorractl doctor" for the cause. Export the state before you delete it.
 
       - alert: QuorraBackupFailing
         expr: max by (job) (quorra_backup_failing) == 1

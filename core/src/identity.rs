@@ -43,7 +43,12 @@ impl Incarnation {
     #[must_use]
     pub fn following(previous: Self, now: WallTime) -> Option<Self> {
         let milliseconds = u64::try_from(now.0 / 1_000_000).unwrap_or(0);
-        previous.0.checked_add(1).map(|next| Self(next.max(milliseconds)))
+        if milliseconds > previous.0 {
+            return Some(Self(milliseconds));
+        }
+        // The clock was ahead once. With a fixed step, an older copy would repeat a forgotten start's number.
+        let microseconds = u64::try_from(now.0 / 1_000 % 1_000).unwrap_or(0);
+        previous.0.checked_add(1 + microseconds).map(Self)
     }
 }
 

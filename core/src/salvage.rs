@@ -128,10 +128,10 @@ fn recover(
     let mut newest_first = checkpoints.iter().rev();
     let loaded = newest_first
         .find_map(|file| load(*file, slice_keys, read).map_err(|at| damage.push(at)).ok());
-    let (start, mut state, mut gaps) = match (partial, loaded) {
-        (Some((start, state, gaps)), _) => (start, state, Some(gaps)),
-        (None, Some((start, state))) => (start, state, None),
-        (None, None) => (Position::default(), State::new(slice_keys), None),
+    let (start, mut state, mut gaps, mut unconfirmed) = match (partial, loaded) {
+        (Some((start, state, gaps)), _) => (start, state, Some(gaps), Vec::new()),
+        (None, Some((start, state, entries))) => (start, state, None, entries),
+        (None, None) => (Position::default(), State::new(slice_keys), None, Vec::new()),
     };
     let has_header = start.index > Index(0) && (gaps.is_none() || start.term.0 > 0);
 
@@ -158,13 +158,17 @@ fn recover(
         File::Checkpoint(index) => Some(Index(index)),
         _ => None,
     });
-    let last = named.chain(marked).fold(scan.last.max(at.index), Index::max);
+    let copied = unconfirmed.last().map(|entry| entry.index);
+    let last = named.chain(marked).chain(copied).fold(scan.last.max(at.index), Index::max);
     let member = scan.identity.map(|it| it.member).or_else(|| note?.member);
     // What a sole voter has written to its disk is committed.
     let is_alone = member.is_some_and(|own| state.configuration().voters == [own].into());
     // The held entries begin the log that the last intact header describes, also if later ones are
     // damaged. If the log went on behind that header, a lost record may have replaced them.
     let is_current = scan.last == last;
+    if unconfirmed.is_empty() && (is_alone || is_current) {
+        unconfirmed = scan.held.into();
+    }
     damage.extend(scan.damage);
     damage.sort_by_key(|at| at.file);
     Ok(Salvaged {
@@ -175,7 +179,7 @@ fn recover(
         is_end_lost: is_cut || scan.has_remains,
         damage,
         gaps,
-        unconfirmed: if is_alone || is_current { scan.held.into() } else { Vec::new() },
+        unconfirmed,
     })
 }
 
@@ -194,15 +198,15 @@ fn apply(
     Ok(Position { term: entry.term, index: entry.index })
 }
 
-/// Loads a checkpoint, or says where it is damaged.
+/// Loads a checkpoint and the entries that were set aside with it, or says where it is damaged.
 fn load(
     Found { file, length }: Found,
     slice_keys: usize,
     read: &mut dyn FnMut(DiskRead) -> Bytes,
-) -> Result<(Position, State), Tail> {
+) -> Result<(Position, State, Vec<Entry>), Tail> {
     let (mut loader, mut offset) = (Loader::new(slice_keys), 0);
     if matches!(file, File::Outvoted(_)) {
-        loader = loader.without_hash_check();
+        loader = loader.for_set_aside();
     }
     while offset < length {
         let wanted = DiskRead { file, offset, length: READ_BYTES.min(length - offset) };
@@ -212,7 +216,9 @@ fn load(
         }
     }
     let offset = offset - loader.unread() as u64;
-    loader.finish().map_err(|error| Tail { file, offset, reason: error.rule })
+    let entries = loader.take_entries();
+    let (at, state) = loader.finish().map_err(|error| Tail { file, offset, reason: error.rule })?;
+    Ok((at, state, entries))
 }
 
 /// A bad sector costs only its own page. The zeros in its place fail the checksums.

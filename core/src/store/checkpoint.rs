@@ -18,6 +18,7 @@ mod chunk_search;
 mod loading;
 pub(crate) mod partial;
 
+use alloc::collections::VecDeque;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
@@ -35,7 +36,7 @@ use crate::format::{CHECKPOINT_VERSION as VERSION, Level};
 use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
-use crate::raft::Position;
+use crate::raft::{Entry, Position};
 
 /// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
 const MAGIC: &[u8; 7] = b"quorra\0";
@@ -70,6 +71,8 @@ mod kind {
     pub(super) const BACKUP: u8 = 25;
     /// Identifies the log, before the leases. Only from level 4 on.
     pub(super) const TERM_MARKS: u8 = 27;
+    /// Log entries after the state, before the trailer. Only in a state that is set aside.
+    pub(super) const ENTRIES: u8 = 28;
     /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
     /// The progress of a live import, after the authors.
@@ -92,6 +95,8 @@ pub struct Writer {
     backup: Option<crate::backup::Record>,
     source_watch: Option<Rc<SourceWatch>>,
     term_marks: TermMarks,
+    /// See [`Self::add_entries`].
+    entries: VecDeque<Entry>,
     v3: v3::Snapshot,
     /// Of everything but the v3 store, and of the v3 store where it was known at the start.
     hashes: (u64, Option<u64>),
@@ -107,6 +112,7 @@ enum Stage {
     Leases,
     V3,
     V2,
+    Entries,
     End,
 }
 
@@ -187,6 +193,7 @@ impl Writer {
             backup: backup.map(|record| *record),
             source_watch,
             term_marks,
+            entries: VecDeque::new(),
             v3,
             hashes,
             chunk,
@@ -201,6 +208,11 @@ impl Writer {
         Self { chunk_bytes, ..self }
     }
 
+    /// Adds the log entries that follow the state. Only a salvage can read such a file.
+    pub(crate) fn add_entries(&mut self, entries: impl Iterator<Item = Entry>) {
+        self.entries.extend(entries);
+    }
+
     /// The next bytes; an empty block while a chunk is being filled, `None` behind the last one.
     pub fn next_chunk(&mut self, state: &mut State) -> Option<Bytes> {
         let is_header = self.chunk.get(FRONT_BYTES) == Some(&kind::HEADER);
@@ -209,6 +221,7 @@ impl Writer {
             Stage::Leases => self.v3.put_leases(SLICE_KEYS, self.chunk_bytes, &mut self.chunk),
             Stage::V3 => self.fill_v3(state),
             Stage::V2 => self.fill_v2(state),
+            Stage::Entries => self.fill_entries(),
             Stage::End => return None,
         };
         if !is_complete && self.chunk.len() < self.chunk_bytes {
@@ -281,12 +294,16 @@ impl Writer {
             }
             Stage::V3 if self.v3.has_rest() => open_chunk(&mut self.chunk, kind::V3_REST),
             Stage::V3 => open_chunk(&mut self.chunk, kind::V3),
-            Stage::V2 if is_complete => {
+            Stage::V2 if !is_complete => open_chunk(&mut self.chunk, kind::V2),
+            Stage::V2 | Stage::Entries if self.entries.is_empty() => {
                 state.v2_mut().end_checkpoint();
                 self.stage = Stage::End;
                 out.extend_from_slice(&self.trailer());
             }
-            Stage::V2 => open_chunk(&mut self.chunk, kind::V2),
+            Stage::V2 | Stage::Entries => {
+                self.stage = Stage::Entries;
+                open_chunk(&mut self.chunk, kind::ENTRIES);
+            }
             Stage::End => {}
         }
         Some(out.into())
@@ -302,6 +319,18 @@ impl Writer {
             false => (state.slice_keys(), self.chunk_bytes),
         };
         state.v2_mut().next_items(limit, bytes_max, &mut self.chunk) == 0
+    }
+
+    fn fill_entries(&mut self) -> bool {
+        while let Some(entry) = self.entries.pop_front() {
+            self.chunk.put_varint(entry.term.0);
+            self.chunk.put_byte(entry.kind.code());
+            self.chunk.put_block(&entry.payload);
+            if self.chunk.len() >= self.chunk_bytes {
+                break;
+            }
+        }
+        self.entries.is_empty()
     }
 
     /// What was written key by key is what the store took it for, where the store knew.

@@ -37,7 +37,7 @@ impl TermMarks {
         self.0.push_back(Mark { term: entry.term, checksum: entry.checksum, last: entry.index });
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

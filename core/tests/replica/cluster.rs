@@ -247,6 +247,7 @@ impl Cluster {
 
     /// Ends a member without a word. Its disk keeps everything.
     pub(crate) fn kill(&mut self, id: MemberId) {
+        self.nodes.get_mut(&id).expect("it is there").syncing.clear();
         self.nodes.get_mut(&id).expect("it is there").replica = None;
         self.mail.retain(|(from, to, _)| *from != id && *to != id);
         let others: Vec<MemberId> = self.nodes.keys().copied().filter(|o| *o != id).collect();

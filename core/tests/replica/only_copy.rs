@@ -1,10 +1,11 @@
 //! A quorum returns from older copies of its directories, and one member has writes that it lacks.
 
 use quorra_core::disk::File;
-use quorra_core::identity::MemberId;
+use quorra_core::format::Level;
+use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Request, StopReason};
 use quorra_core::store::State;
-use quorra_core::time::Duration;
+use quorra_core::time::{Duration, WallTime};
 
 use crate::cluster::Cluster;
 use crate::members::pass;
@@ -17,11 +18,27 @@ fn state(cluster: &Cluster) -> &State {
     cluster.nodes[&KEEPER].replica.as_ref().expect("it runs").state()
 }
 
+/// A host does this after each start.
+fn publish(cluster: &mut Cluster, id: MemberId) {
+    let request = Request::Publish { name: format!("m{id}"), client_urls: Vec::new() };
+    assert!(cluster.call(id, request).outcome.is_ok());
+}
+
+fn started(level: Level) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.values_mut().for_each(|node| node.level = level);
+    cluster.start_all();
+    pass(&mut cluster, Duration::from_secs(2));
+    OLDER.into_iter().for_each(|id| publish(&mut cluster, id));
+    pass(&mut cluster, Duration::from_secs(2));
+    assert_eq!(state(&cluster).level(), level);
+    cluster
+}
+
 /// The keeper is down, and the others run without `lost`. Also returns the hash of its state.
 /// It crashes right after `last`, before it has stored that this is committed.
-fn lose(lost: Request, last: Option<Request>) -> (Cluster, Option<u64>) {
-    let mut cluster = Cluster::started(3);
-    pass(&mut cluster, Duration::from_secs(2));
+fn lose(level: Level, lost: Request, last: Option<Request>) -> (Cluster, Option<u64>) {
+    let mut cluster = started(level);
     let copies = OLDER.map(|id| (id, cluster.nodes[&id].files.clone()));
     assert!(cluster.call(KEEPER, lost).outcome.is_ok());
     pass(&mut cluster, Duration::from_secs(2));
@@ -33,6 +50,7 @@ fn lose(lost: Request, last: Option<Request>) -> (Cluster, Option<u64>) {
         cluster.start(id);
     }
     cluster.wait(|it| it.leader().is_some());
+    OLDER.into_iter().for_each(|id| publish(&mut cluster, id));
     cluster.call(OLDER[0], set("/other", "v", None));
     (cluster, hash)
 }
@@ -51,12 +69,18 @@ fn assert_exits(cluster: &mut Cluster) {
     cluster.kill(KEEPER);
 }
 
-/// Whether the newer note in `mark` has a record number that no WAL reaches.
-fn refuses_rollback(cluster: &Cluster) -> bool {
-    let field = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("it has 8 bytes"));
+fn field(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().expect("it has 8 bytes"))
+}
+
+fn newer_note(cluster: &Cluster) -> &[u8] {
     let slots = cluster.nodes[&KEEPER].files[&File::Mark].chunks(512);
-    let newer = slots.max_by_key(|slot| field(&slot[8..16])).expect("it has two");
-    field(&newer[16..24]) >= 1 << 62
+    slots.max_by_key(|slot| field(&slot[8..16])).expect("it has two")
+}
+
+/// Whether `mark` has a record number that no WAL reaches.
+fn refuses_rollback(cluster: &Cluster) -> bool {
+    field(&newer_note(cluster)[16..24]) >= 1 << 62
 }
 
 /// Lets the keeper catch up, and returns the hashes of the states that it has set aside.
@@ -67,12 +91,18 @@ fn catch_up(cluster: &mut Cluster) -> Vec<Option<u64>> {
     assert_eq!(value_of(&cluster.call(KEEPER, range("other", false))), Some(vec![7; 10_000]));
     let node = &cluster.nodes[&KEEPER];
     let copies = node.files.keys().filter(|file| matches!(file, File::Outvoted(_)));
-    copies.map(|copy| node.salvage(|file| file == *copy).state.hash()).collect()
+    let export = |copy: &File| {
+        let mut salvaged = node.salvage(|file| file == *copy);
+        salvaged.apply_unconfirmed().expect("this version has written them");
+        assert_eq!(salvaged.at.index, salvaged.last);
+        salvaged.state.hash()
+    };
+    copies.map(export).collect()
 }
 
 #[test]
 fn a_conflict_is_remembered_until_a_snapshot_comes() {
-    let (mut cluster, hash) = lose(set("/kept", "v", None), None);
+    let (mut cluster, hash) = lose(Level::Four, set("/kept", "v", None), None);
     assert_exits(&mut cluster);
     assert_exits(&mut cluster);
     assert!(refuses_rollback(&cluster));
@@ -96,18 +126,59 @@ fn a_snapshot_that_comes_first_is_compared_with_the_state() {
         set("/kept", "v", None),
         Request::LeaseGrant { lease: None, ttl: 600 },
     ] {
-        let (mut cluster, hash) = lose(lost, None);
-        outgrow_log(&mut cluster);
-        assert_eq!(catch_up(&mut cluster), [hash]);
+        for level in [Level::Three, Level::Four] {
+            let (mut cluster, hash) = lose(level, lost.clone(), None);
+            outgrow_log(&mut cluster);
+            assert_eq!(catch_up(&mut cluster), [hash]);
+        }
     }
 }
 
 #[test]
-fn a_wal_with_writes_that_the_state_lacks_is_not_replaced() {
-    let (mut cluster, hash) = lose(put("kept", b"1"), Some(put("last", b"2")));
+fn the_copy_has_the_writes_that_only_the_wal_held() {
+    for level in [Level::Three, Level::Four] {
+        let lease = Request::LeaseGrant { lease: None, ttl: 600 };
+        let (mut cluster, hash) = lose(level, lease, Some(put("last", b"2")));
+        outgrow_log(&mut cluster);
+        assert_eq!(catch_up(&mut cluster), [hash]);
+        let committed = cluster.nodes[&KEEPER].salvage(|file| file == File::Outvoted(1));
+        assert_ne!(committed.state.hash(), hash);
+    }
+}
+
+#[test]
+fn a_restart_before_the_snapshot_is_installed_makes_no_second_copy() {
+    let (mut cluster, hash) = lose(Level::Four, put("kept", b"1"), None);
     outgrow_log(&mut cluster);
-    assert_exits(&mut cluster);
-    let mut salvaged = cluster.nodes[&KEEPER].salvage(|file| matches!(file, File::Segment(_)));
-    assert_eq!(salvaged.apply_unconfirmed().ok(), Some(1));
-    assert_eq!(salvaged.state.hash(), hash);
+    cluster.nodes.get_mut(&KEEPER).expect("it is there").disk_latency = Duration::from_millis(50);
+    cluster.start(KEEPER);
+    cluster.wait(|it| newer_note(it)[412..420] != [0; 8]);
+    assert_eq!(state(&cluster).hash(), hash);
+    cluster.kill(KEEPER);
+    assert_eq!(catch_up(&mut cluster), [hash]);
+}
+
+#[test]
+fn a_lagging_member_keeps_a_copy_only_below_level_4_and_after_a_voter_has_restarted() {
+    for (level, restarts, copies) in
+        [(Level::Three, false, 0), (Level::Three, true, 1), (Level::Four, true, 0)]
+    {
+        let mut cluster = started(level);
+        cluster.kill(KEEPER);
+        if restarts {
+            cluster.kill(OLDER[1]);
+            cluster.start(OLDER[1]);
+        }
+        cluster.wait(|it| it.leader().is_some());
+        OLDER.into_iter().for_each(|id| publish(&mut cluster, id));
+        outgrow_log(&mut cluster);
+        assert_eq!(catch_up(&mut cluster).len(), copies);
+    }
+}
+
+#[test]
+fn two_starts_from_one_copy_differ_although_the_clock_was_ahead() {
+    let starts =
+        [5_007_000, 9_300_000].map(|now| Incarnation::following(Incarnation(1_000), WallTime(now)));
+    assert_eq!(starts, [Some(Incarnation(1_008)), Some(Incarnation(1_301))]);
 }

@@ -12,6 +12,7 @@
 //! slot     magic (8)  number of the note (8)  record (8)  segment (8)  index (8)  member (8)  CRC (4)
 //!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
 //!          zeros, and at byte 400 perhaps a commit index (8) and its CRC (4): see `only_copy`
+//!          at byte 412 perhaps the index (8) of the state that is set aside, and its CRC (4)
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -42,6 +43,8 @@ const SLOT_BYTES: usize = 512;
 const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
 /// Where [`Remembered::only_copy`] lies in a slot. Versions before 0.4.0 ignore it.
 const ONLY_COPY_OFFSET: usize = 400;
+/// The same for [`Remembered::set_aside`].
+const SET_ASIDE_OFFSET: usize = 412;
 /// Set in the stored record number while a note has [`Remembered::only_copy`]. Versions before 0.4.0 would
 /// let a snapshot replace that copy. With this bit they take the WAL for truncated, and do not run on it.
 const ROLLBACK_GUARD: u64 = 1 << 62;
@@ -61,6 +64,8 @@ pub(crate) struct Remembered {
     pub(crate) tenure: Option<Tenure>,
     /// The commit index at which the member found that the leader lacks some of its committed writes.
     pub(crate) only_copy: Option<Index>,
+    /// The state at this commit index is set aside and not replaced yet. A restart need not copy it again.
+    pub(crate) set_aside: Option<Index>,
 }
 
 /// See the module.
@@ -77,7 +82,15 @@ impl Default for Remembered {
     /// There was a log.
     fn default() -> Self {
         let mark = Mark { record: 0, segment: 1, last: Index(0) };
-        Self { number: 0, mark, member: None, details: None, tenure: None, only_copy: None }
+        Self {
+            number: 0,
+            mark,
+            member: None,
+            details: None,
+            tenure: None,
+            only_copy: None,
+            set_aside: None,
+        }
     }
 }
 
@@ -134,10 +147,13 @@ impl Remembered {
             }
             out.put_u32(crc32c(&out));
         }
-        if let Some(index) = self.only_copy {
-            out.resize(ONLY_COPY_OFFSET, 0);
+        for (offset, index) in
+            [(ONLY_COPY_OFFSET, self.only_copy), (SET_ASIDE_OFFSET, self.set_aside)]
+        {
+            let Some(index) = index else { continue };
+            out.resize(offset, 0);
             out.put_u64(index.0);
-            out.put_u32(crc32c(&out[ONLY_COPY_OFFSET..]));
+            out.put_u32(crc32c(&out[offset..]));
         }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
@@ -150,7 +166,8 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
-    let only_copy = decode_only_copy(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len()))).ok();
+    let set_aside = decode_index(&slot.split_off(SET_ASIDE_OFFSET.min(slot.len()))).ok();
+    let only_copy = decode_index(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len()))).ok();
     let mut reader = Reader::new(slot.clone());
     if reader.bytes(MAGIC.len())? != MAGIC[..] {
         return Err(reader.error("the record has an invalid magic number"));
@@ -162,10 +179,10 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
     let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
-    Ok(Remembered { number, mark, member, details, tenure, only_copy })
+    Ok(Remembered { number, mark, member, details, tenure, only_copy, set_aside })
 }
 
-fn decode_only_copy(bytes: &Bytes) -> Result<Index, DecodeError> {
+fn decode_index(bytes: &Bytes) -> Result<Index, DecodeError> {
     let mut reader = Reader::new(bytes.clone());
     let index = Index(reader.u64()?);
     check_sum(bytes, &mut reader).map(|()| index)
@@ -198,6 +215,7 @@ pub(crate) struct Notes {
     details: Details,
     pub(super) tenure: Option<Tenure>,
     only_copy: Option<Index>,
+    set_aside: Option<Index>,
     is_there: bool,
     is_under_way: bool,
     /// The WAL waits until the newest prepared length is durable.
@@ -214,6 +232,7 @@ impl Notes {
             newest: Remembered { member: Some(identity.member), ..found.unwrap_or_default() },
             details: Details { cluster: identity.cluster, ..Details::default() },
             only_copy: found.and_then(|note| note.only_copy),
+            set_aside: found.and_then(|note| note.set_aside),
             is_there: found.is_some(),
             is_under_way: false,
             is_awaited: false,
@@ -225,16 +244,19 @@ impl Notes {
         let has_news = mark != self.newest.mark
             || self.newest.details != Some(self.details)
             || self.newest.only_copy != self.only_copy
+            || self.newest.set_aside != self.set_aside
             || self.newest.tenure != self.tenure;
         !self.is_under_way && mark.record > 0 && has_news
     }
 
-    /// See [`Remembered::only_copy`].
-    pub(crate) fn only_copy(&self) -> Option<Index> {
-        self.only_copy
+    /// Sets [`Remembered::set_aside`], and makes the next note due at once if that is a change.
+    pub(crate) fn record_set_aside(&mut self, index: Option<Index>) {
+        if core::mem::replace(&mut self.set_aside, index) != index {
+            self.next_at = Instant(0);
+        }
     }
 
-    /// Sets that, and makes the next note due at once.
+    /// Sets [`Remembered::only_copy`], and makes the next note due at once.
     pub(crate) fn record_only_copy(&mut self, committed: Index) {
         if self.only_copy.replace(committed) != Some(committed) {
             self.next_at = Instant(0);
@@ -292,6 +314,7 @@ impl Notes {
         let (number, details) = (self.newest.number + 1, Some(self.details));
         self.newest = Remembered { number, mark, details, tenure: self.tenure, ..self.newest };
         self.newest.only_copy = self.only_copy;
+        self.newest.set_aside = self.set_aside;
         let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
@@ -338,6 +361,7 @@ mod tests {
             details: None,
             tenure: None,
             only_copy: None,
+            set_aside: None,
         }
     }
 
@@ -358,7 +382,7 @@ mod tests {
     #[test]
     fn only_earlier_versions_read_an_unreachable_record_number_beside_an_only_copy() {
         for (only_copy, stored) in [(None, 40), (Some(Index(4)), 40 + ROLLBACK_GUARD)] {
-            let written = Remembered { only_copy, ..note(4) };
+            let written = Remembered { only_copy, set_aside: Some(Index(3)), ..note(4) };
             let bytes = written.encode();
             assert_eq!(Reader::new(bytes.slice(16..)).u64().ok(), Some(stored));
             assert_eq!(Remembered::decode(&bytes), Some(written));

@@ -83,7 +83,7 @@ impl Storage {
             read_back: ReadBack::default(),
             loading: None,
             notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
-            outvoted: Outvoted::keeping(parts.remembered.and_then(|note| note.only_copy)),
+            outvoted: Outvoted::new(parts.remembered.unwrap_or_default()),
             overruled_at: None,
             space: Space::default(),
             leaving: None,
@@ -167,6 +167,7 @@ impl Storage {
         if self.overruled_at.is_none() {
             self.notes.expire_only_copy(raft.commit_index());
         }
+        self.notes.record_set_aside(self.outvoted.note_for_restart(raft));
         self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }

@@ -5,16 +5,17 @@
 //! | --- | --- |
 //! | entries that conflict with committed ones | records that in the `mark` file, and exits |
 //! | a snapshot that lacks applied writes | records that, and refuses the snapshot |
-//! | any snapshot, once that is recorded | sets its state aside (`outvoted`), and installs it |
-//! | the same, while its WAL holds commands that it cannot apply | exits, because a copy of the state would lack them |
+//! | a snapshot that cannot be shown to have them | refuses the snapshot |
+//! | any snapshot after one of these | sets its state and the end of its log aside (`outvoted`), and installs it |
 //!
 //! The record is the member's commit index, and counts until that index advances. Until then, earlier
 //! versions refuse the data directory (`mark`). Below format level 4 a snapshot does not say
-//! which entries led to it, so [`compare`] then finds only the losses that have left a trace.
+//! which entries led to it. A voter can only lose entries across a restart, so [`compare`] then
+//! distrusts every snapshot that shows one.
 
 use super::Storage;
 use crate::identity::MemberId;
-use crate::raft::{self, EntryKind, Index, Position, Raft};
+use crate::raft::{self, Index, Position, Raft};
 use crate::replica::Effects;
 use crate::store::State;
 use crate::store::checkpoint::Remains;
@@ -25,8 +26,8 @@ enum Loss {
     /// It lacks some of them.
     Certain,
     /// It lacks this member's last start. A delayed proposal of an earlier start has the same effect.
-    /// Or it is too many terms ahead to be compared.
-    Likely,
+    /// Or the two logs cannot be compared.
+    Possible,
 }
 
 fn compare(
@@ -40,12 +41,13 @@ fn compare(
     }
     match theirs.term_marks().continues(own.term_marks()) {
         Some(false) => return Some(Loss::Certain),
-        None => return Some(Loss::Likely),
+        None => return Some(Loss::Possible),
         Some(true) => {}
     }
+    let is_unproven = own.term_marks().is_empty() && has_voter_restarted(member, own, theirs);
     // A live import may replace the store with an older one.
     if own.is_importing() || theirs.is_importing() {
-        return None;
+        return is_unproven.then_some(Loss::Possible);
     }
     let is_rewritten = snapshot.sample().is_some_and(|(revision, time)| {
         let mut dated = own.v3().authorships(revision).filter(|it| it.time.0 > 0).peekable();
@@ -59,13 +61,16 @@ fn compare(
         return Some(Loss::Certain);
     }
     let is_member = theirs.membership().members.contains_key(&member);
-    (is_member && theirs.published_in(member) < own.published_in(member)).then_some(Loss::Likely)
+    let lacks_start = is_member && theirs.published_in(member) < own.published_in(member);
+    (lacks_start || is_unproven).then_some(Loss::Possible)
 }
 
-/// Whether the log ends with commands that a former leader may have acknowledged.
-fn has_unconfirmed_commands(raft: &Raft) -> bool {
-    let indexes = raft.commit_index().0 + 1..=raft.last().index.0;
-    indexes.filter_map(|index| raft.entry(Index(index))).any(|it| it.kind != EntryKind::Empty)
+/// Whether another voter of `own` has restarted or left in `later`. A state in which no voter has
+/// published itself was just bootstrapped or restored, and has no writes of its own.
+fn has_voter_restarted(member: MemberId, own: &State, later: &State) -> bool {
+    let voters = own.configuration().voters;
+    voters.iter().any(|&it| own.published_in(it).is_some())
+        && voters.iter().any(|&it| it != member && later.published_in(it) != own.published_in(it))
 }
 
 impl Storage {
@@ -90,16 +95,10 @@ impl Storage {
         (raft, out): (&mut Raft, &mut raft::Output),
         effects: &mut Effects,
     ) {
-        if self.transfers.inbound().is_none() {
+        if self.transfers.inbound().is_none() || self.is_held_back(raft) {
             return;
         }
         let (member, committed) = (self.log.wal.identity().member, raft.commit_index());
-        if self.notes.only_copy() >= Some(committed) && has_unconfirmed_commands(raft) {
-            self.overruled_at.get_or_insert(committed);
-        }
-        if self.is_held_back(raft) {
-            return;
-        }
         let (is_saved, mut loss) = (self.outvoted.is_saved(raft), None);
         let accepts = |snapshot: &Remains, at| {
             loss = compare(member, own, (snapshot, at)).filter(|_| !is_saved);

@@ -4,6 +4,7 @@
 //! member still has. So the state is written to a file in the format of a checkpoint, and read back.
 //! The read-back compares bytes only, because a state that was corrupted in memory does not match its
 //! own hash. The same is done for a state that may be the only copy of committed writes (`only_copy`).
+//! That copy also has the entries after the commit index, which a former leader may have acknowledged.
 //!
 //! # Invariants
 //! - No snapshot is installed while [`Outvoted::holds_back`] is true.
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use crc32c::crc32c_append;
 
 use super::bulk_lane::{BulkLane, Purpose};
+use super::mark::Remembered;
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File};
 use crate::limits::SET_ASIDE_STATES_MAX;
 use crate::plant::Bug;
@@ -45,6 +47,8 @@ pub(crate) struct Outvoted {
     kept_until: Option<Index>,
     /// The applied index of the state that was last set aside.
     saved: Option<Index>,
+    /// The same from an earlier start. It does not count for an outvoted state, which may have changed in memory.
+    saved_earlier: Option<Index>,
     /// Why the last attempt has failed.
     obstacle: Option<&'static str>,
     /// The obstacle that the operator knows of.
@@ -76,9 +80,9 @@ impl Sum {
 }
 
 impl Outvoted {
-    /// Begins with what an earlier start has recorded: see [`Self::keep`].
-    pub(crate) fn keeping(kept_until: Option<Index>) -> Self {
-        Self { kept_until, ..Self::default() }
+    /// Begins with what an earlier start has recorded.
+    pub(crate) fn new(note: Remembered) -> Self {
+        Self { kept_until: note.only_copy, saved_earlier: note.set_aside, ..Self::default() }
     }
 
     /// The state at this commit index must be set aside before a snapshot replaces it.
@@ -88,7 +92,13 @@ impl Outvoted {
 
     /// Whether the state that a snapshot would replace is set aside.
     pub(crate) fn is_saved(&self, raft: &Raft) -> bool {
-        self.saved == Some(raft.snapshot_floor())
+        let earlier = self.saved_earlier.filter(|_| raft.fenced_at().is_none());
+        self.saved.or(earlier) == Some(raft.snapshot_floor())
+    }
+
+    /// See [`Remembered::set_aside`].
+    pub(crate) fn note_for_restart(&self, raft: &Raft) -> Option<Index> {
+        (raft.fenced_at().is_none() && self.is_saved(raft)).then(|| raft.commit_index())
     }
 
     /// Takes the numbers of the set-aside states that are on disk now.
@@ -132,7 +142,11 @@ impl Outvoted {
         if !is_due || applied.index < raft.snapshot_floor() || self.is_at_limit(raft) {
             return;
         }
-        let Some(writer) = state.begin_checkpoint(applied) else { return };
+        let Some(mut writer) = state.begin_checkpoint(applied) else { return };
+        if self.kept_until >= Some(raft.commit_index()) {
+            let indexes = applied.index.0 + 1..=raft.last().index.0;
+            writer.add_entries(indexes.map_while(|index| raft.entry(Index(index)).cloned()));
+        }
         let (number, sum) = (self.highest + 1, Sum::default());
         bulk.submit(
             Purpose::Outvoted,

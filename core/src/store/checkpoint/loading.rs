@@ -1,6 +1,7 @@
 //! Reads a checkpoint, to load it or only to verify it.
 
 use alloc::rc::Rc;
+use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
 use crc32c::crc32c;
@@ -10,7 +11,7 @@ use crate::codec::{DecodeError, Reader};
 use crate::format::Level;
 use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
-use crate::raft::{Index, Position, Term};
+use crate::raft::{Entry, EntryKind, Index, Position, Term};
 use crate::store::client_limits::ClientLimits;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::state::{Particulars, State};
@@ -117,7 +118,9 @@ pub struct Loader {
     trailer: Option<Trailer>,
     /// A chunk with a valid checksum could not be loaded.
     is_misunderstood: bool,
-    checks_hash: bool,
+    /// See [`Self::for_set_aside`].
+    is_set_aside: bool,
+    entries: Vec<Entry>,
 }
 
 #[derive(Debug)]
@@ -150,7 +153,8 @@ impl Loader {
             v2: None,
             trailer: None,
             is_misunderstood: false,
-            checks_hash: true,
+            is_set_aside: false,
+            entries: Vec::new(),
         }
     }
 
@@ -162,9 +166,14 @@ impl Loader {
         Self { adopts: true, ..self }
     }
 
-    /// Also accepts a state that does not match its own hash, as after a corruption in memory.
-    pub(crate) fn without_hash_check(self) -> Self {
-        Self { checks_hash: false, ..self }
+    /// Also accepts log entries, and a state that does not match its own hash, as after a corruption in memory.
+    pub(crate) fn for_set_aside(self) -> Self {
+        Self { is_set_aside: true, ..self }
+    }
+
+    /// The log entries that follow a state that was set aside.
+    pub(crate) fn take_entries(&mut self) -> Vec<Entry> {
+        core::mem::take(&mut self.entries)
     }
 
     /// The next bytes.
@@ -251,6 +260,9 @@ impl Loader {
                 self.v2.insert(v2).load(&mut reader)
             }
             (kind::V2, Some(_), Some(v2)) => v2.load(&mut reader),
+            (kind::ENTRIES, Some(_), Some(_)) if self.is_set_aside => {
+                self.load_entries(&mut reader)
+            }
             (kind::TRAILER, Some(_), Some(_)) => self.load_trailer(&mut reader),
             _ => Err(reader.error("a snapshot chunk has an unexpected type")),
         }
@@ -343,6 +355,18 @@ impl Loader {
         reader.end()
     }
 
+    fn load_entries(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let applied = self.head.as_ref().map_or(0, |head| head.at.index.0);
+        while reader.remaining() > 0 {
+            let (term, kind) = (Term(reader.varint()?), EntryKind::of_code(reader.u8()?));
+            let index = applied.checked_add(self.entries.len() as u64 + 1);
+            let (index, kind) =
+                index.zip(kind).ok_or_else(|| reader.error("an entry is invalid"))?;
+            self.entries.push(Entry::new(term, Index(index), kind, reader.block()?));
+        }
+        Ok(())
+    }
+
     fn load_trailer(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         if reader.u64()? != self.chunks {
             return Err(reader.error("the snapshot is missing chunks"));
@@ -375,7 +399,7 @@ impl Loader {
         let Head { at, particulars, .. } = head;
         let (v2, (v3, census)) = (v2.finish()?, v3.finish(self.slice_keys)?);
         let state = State::restored((v2, v3), particulars, self.slice_keys);
-        if self.checks_hash && state.hash() != Some(trailer.hash) {
+        if !self.is_set_aside && state.hash() != Some(trailer.hash) {
             return Err(error("the hash of the snapshot's state does not match"));
         }
         Ok((at, state, census))

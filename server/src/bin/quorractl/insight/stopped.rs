@@ -103,7 +103,8 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
 fn set_aside(state: &SetAside) -> Value {
     let cause = match state.is_outvoted() {
         true => {
-            "A quorum had another state than this member. This may be the only copy of some writes."
+            "A quorum had another state than this member, or could not show that it has all \
+             committed writes. This may be the only copy of some writes."
         }
         false => "The member found its WAL or a snapshot damaged at a start.",
     };

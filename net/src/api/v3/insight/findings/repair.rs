@@ -14,7 +14,7 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
             "repair-blocked",
             Level::Bad,
             format!("{name} cannot repair itself: {obstacle}"),
-            "A quorum has another state, so it cannot follow. The repair continues when it \
+            "A quorum may have another state, so it cannot follow. The repair continues when it \
              can set its state aside: free disk space, or export and delete older states."
                 .into(),
         ),
@@ -57,7 +57,8 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
 fn describe(state: &SetAsideState) -> String {
     let cause = match state.is_outvoted {
         true => {
-            "A quorum had another state. It set its own, which may be the only copy of some writes,"
+            "A quorum had another state, or could not show that it has all committed writes. It set \
+             its own, which may be the only copy of some writes,"
         }
         false => "It found its WAL or a snapshot damaged at a start, and set its files",
     };
