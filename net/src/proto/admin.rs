@@ -157,5 +157,7 @@ messages! {
         21 source_stopped: bool,
         /// While the source is watched, the longest TTL of the imported leases that have keys: 0 if there are none, absent if unknown.
         22 longest_lease_ttl: Option<u64>,
+        /// The client URLs of the source's members, if "source" names none of them, as with a load balancer.
+        23 source_member_urls: Vec<String>,
     }
 }

@@ -81,7 +81,7 @@ pub struct Origin {
     pub endpoints: String,
     /// Its cluster ID. Zero until the first snapshot.
     pub cluster: u64,
-    /// What the preflight check has found that is not imported. May be empty.
+    /// What is not imported, and then further notes of the driver, one on each line. May be empty.
     pub warning: String,
 }
 

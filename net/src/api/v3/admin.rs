@@ -9,6 +9,7 @@ use super::method::{Method, changes, reads};
 use super::unary::{Context, Next, Unread, ask};
 use crate::api::View;
 use crate::grpc::{Code, Status};
+use crate::procedures::import::SourceNotes;
 use crate::proto::admin::{ImportRequest, ImportResponse};
 
 /// With more leases, a status does not look for the longest TTL.
@@ -126,7 +127,9 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     // What the source was last seen to do says nothing about the present.
     let is_current = import.phase == Phase::Finished && unverified.is_empty();
     let renewed = seen.renewed_leases.iter().filter(|_| is_current);
-    let mut warnings = vec![import.origin.warning, last_copy(view)];
+    let notes = SourceNotes::of(&import.origin);
+    let balancer = notes.balancer_warning().unwrap_or_default();
+    let mut warnings = vec![notes.left_behind, balancer, last_copy(view)];
     warnings.retain(|warning| !warning.is_empty());
     ImportResponse {
         id: watch.id,
@@ -146,6 +149,7 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
         member: replica.id().to_string(),
         phase: phase.into(),
         source: import.origin.endpoints,
+        source_member_urls: notes.member_urls,
         revision: state.revision(),
         source_revision: import.source_revision,
         warning: warnings.join(". Also, "),

@@ -7,9 +7,6 @@ use std::net::IpAddr;
 
 use super::{Environment, Source, Stop};
 
-/// The members' URLs follow these words. The warning is replicated, so every later leader has them too.
-const ADVICE: &str = "restart this cluster's members with --import-from=";
-
 /// See the module.
 pub(super) struct Endpoints {
     given: Vec<String>,
@@ -26,12 +23,6 @@ fn address(url: &str) -> (&str, &str) {
         if is_unspecified || ["127.0.0.1", "[::1]"].contains(&host) { "localhost" } else { host },
         port,
     )
-}
-
-/// The client URLs of the source's members, separated by commas, if an import's warning names them.
-#[must_use]
-pub fn advertised_urls(warning: &str) -> Option<&str> {
-    warning.split_once(ADVICE)?.1.split(". ").next()
 }
 
 /// Whether the import's password may be sent to an advertised URL: not without the TLS of the given
@@ -56,16 +47,9 @@ impl Endpoints {
         !self.members.is_empty() && self.members.iter().all(|urls| self.is_given(urls))
     }
 
-    /// None if some endpoint is a member's own address.
-    pub(super) fn warning(&self) -> Option<String> {
+    /// The members' URLs. Empty if some endpoint is one of them.
+    pub(super) fn behind_balancer(&self) -> Vec<String> {
         let urls = self.members.concat();
-        (!urls.is_empty() && !self.is_given(&urls)).then(|| {
-            format!(
-                "the import began with an --import-from that names no client URL of the source's \
-                 members. A load balancer that checks their health would make the switch fail, because \
-                 it drops a fenced etcd. Unless you have done so, {ADVICE}{}",
-                urls.join(",")
-            )
-        })
+        if self.is_given(&urls) { Vec::new() } else { urls }
     }
 }

@@ -8,6 +8,7 @@
 //! | `session` | loads, follows and finishes |
 //! | `comparison` | compares the copy with the source |
 //! | `endpoints` | compares `--import-from` with the members' client URLs |
+//! | `notes` | what later leaders need to know about the source |
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
 //! | `access` | makes users and roles follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
@@ -32,6 +33,7 @@ mod comparison;
 mod concurrency;
 mod endpoints;
 mod link;
+mod notes;
 mod old_copy;
 mod session;
 mod source;
@@ -46,8 +48,8 @@ use quorra_core::store::bolt::File;
 use quorra_core::store::live_import::{Phase, Users};
 use quorra_core::time::{Duration, Instant};
 
-pub use self::endpoints::advertised_urls;
 use self::link::Link;
+pub(crate) use self::notes::SourceNotes;
 pub use self::source::Source;
 use crate::grpc::Code;
 use crate::proto::{WatchCreateRequest, WatchResponse};

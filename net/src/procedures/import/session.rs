@@ -17,8 +17,9 @@ use super::access::Access;
 use super::changes::Changes;
 use super::comparison::{Comparisons, Fingerprint};
 use super::concurrency::{both, race};
-use super::endpoints::{Endpoints, advertised_urls};
+use super::endpoints::Endpoints;
 use super::link::Link;
+use super::notes::SourceNotes;
 use super::old_copy;
 use super::{Connection, Environment, Member, Source, Stop, TIMEOUT};
 
@@ -215,14 +216,17 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
-        let mut warnings = vec![connection.left_behind()];
-        warnings
-            .extend(Endpoints::of(source).await?.warning().inspect(|it| self.env.log(true, it)));
-        warnings.retain(|warning| !warning.is_empty());
+        let notes = SourceNotes {
+            left_behind: connection.left_behind(),
+            member_urls: Endpoints::of(source).await?.behind_balancer(),
+        };
+        if let Some(warning) = notes.balancer_warning() {
+            self.env.log(true, &warning);
+        }
         let origin = Origin {
             endpoints: self.env.endpoints().join(","),
             cluster: header.cluster_id,
-            warning: warnings.join(". Also, "),
+            warning: notes.encode(),
         };
         let changes = Changes::open(source, header.revision + 1).await?;
         let snapshot = connection.snapshot().await;
@@ -469,11 +473,12 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         if self.link.phase() != Phase::Finishing {
             return Err(Stop::Interrupted);
         }
-        let given = self.env.endpoints().join(",");
+        let members = SourceNotes::of(&self.link.report().progress.origin).member_urls;
+        let urls = if members.is_empty() { self.env.endpoints() } else { members };
         let way_back = format!(
             "the import fences the source. Should this cluster never finish it, make the source writable \
              with: etcdctl --endpoints {} alarm disarm",
-            advertised_urls(&self.link.report().progress.origin.warning).unwrap_or(&given)
+            urls.join(",")
         );
         self.env.log(true, &way_back);
         let (fenced, fences) = (self.env.now(), self.link.report().fences());

@@ -11,7 +11,8 @@ use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
 use super::concurrency::{all, next, within};
-use super::endpoints::{advertised_urls, may_stand_in};
+use super::endpoints::may_stand_in;
+use super::notes::SourceNotes;
 use super::{CallError, Connection, Environment, Events, Stop, TIMEOUT};
 use crate::grpc::Code;
 use crate::proto::admin::{ImportRequest, ImportResponse};
@@ -135,8 +136,8 @@ impl<'a, E: Environment> Source<'a, E> {
     /// URL may lead to another cluster from here, so the member must have the current fence.
     pub(super) async fn open_fenced_member(env: &'a E, report: &ImportReport) -> Option<Self> {
         let (origin, fences) = (&report.progress.origin, report.fences());
-        let urls = advertised_urls(&origin.warning)?.split(',');
-        for url in urls.filter(|url| may_stand_in(url, &env.endpoints())) {
+        let urls = SourceNotes::of(origin).member_urls;
+        for url in urls.iter().filter(|url| may_stand_in(url, &env.endpoints())) {
             let Some(connection) = env.connect_to(url).await else { continue };
             let source = Self { env, connection, cluster: origin.cluster, limit: TIMEOUT };
             if source.alarms(fences).await.is_ok_and(|it| it.own.contains(&fences.current())) {

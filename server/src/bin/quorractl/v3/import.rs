@@ -10,7 +10,6 @@ use clap::Command;
 use quorra::shell;
 use quorra_core::limits::{IMPORT_GRACE_SECONDS, IMPORT_LISTED_MAX};
 use quorra_net::grpc::Code;
-use quorra_net::procedures::import::advertised_urls;
 use quorra_net::proto::admin::{ImportRequest, ImportResponse};
 use serde_json::json;
 
@@ -119,7 +118,7 @@ fn report(status: &ImportResponse, is_dry: bool) -> serde_json::Value {
         "slipped_revisions": status.slipped_revisions, "slipped_keys": slipped_keys(status),
         "renewed_leases": status.renewed_leases, "source_watchers": u64::try_from(status.source_watchers).ok(),
         "leases_suspended": status.leases_suspended, "other_fence": status.other_fence,
-        "source_stopped": status.source_stopped,
+        "source_stopped": status.source_stopped, "source_member_urls": status.source_member_urls,
     })
 }
 
@@ -256,7 +255,8 @@ fn delay(status: &ImportResponse, retries: bool) -> Option<String> {
 
 /// Where a fenced source can be reached, as one word for a shell. A load balancer may have dropped it.
 fn source_members(status: &ImportResponse) -> String {
-    shell::quote(&go::visible(advertised_urls(&status.warning).unwrap_or(&status.source)))
+    let members = status.source_member_urls.join(",");
+    shell::quote(&go::visible(if members.is_empty() { &status.source } else { &members }))
 }
 
 fn way_back(status: &ImportResponse) -> String {

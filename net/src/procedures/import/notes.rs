@@ -1,0 +1,66 @@
+//! What the leader has learned about the source when it loaded a snapshot.
+//!
+//! The notes are replicated, so that every later leader has them. They are stored in
+//! [`Origin::warning`], because a new field would need a new format level. Versions up to 0.3.0 store
+//! only the data that is left behind there, and show the field as it is.
+
+use quorra_core::store::live_import::Origin;
+
+/// Precedes each URL in the stored form, so it must not change.
+const MEMBER_URL: &str = "\nmember-url=";
+
+/// See the module.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct SourceNotes {
+    /// One line about data that is not imported. Empty if there is none.
+    pub(crate) left_behind: String,
+    /// The client URLs of the source's members, if `--import-from` named none of them.
+    pub(crate) member_urls: Vec<String>,
+}
+
+impl SourceNotes {
+    pub(crate) fn of(origin: &Origin) -> Self {
+        let mut fields = origin.warning.split(MEMBER_URL).map(str::to_owned);
+        Self { left_behind: fields.next().unwrap_or_default(), member_urls: fields.collect() }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        self.member_urls.iter().fold(self.left_behind.clone(), |text, url| text + MEMBER_URL + url)
+    }
+
+    /// None if some endpoint is a member's own address.
+    pub(crate) fn balancer_warning(&self) -> Option<String> {
+        (!self.member_urls.is_empty()).then(|| {
+            format!(
+                "the import began with an --import-from that names no client URL of the source's \
+                 members. A load balancer that checks their health would make the switch fail, because \
+                 it drops a fenced etcd. Unless you have done so, restart this cluster's members with \
+                 --import-from={}",
+                self.member_urls.join(",")
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_is_fixed_and_includes_that_of_earlier_versions() {
+        let cases: [(&str, &str, &[&str]); 4] = [
+            ("", "", &[]),
+            ("v2 keys. Use --import-from=http://a", "v2 keys. Use --import-from=http://a", &[]),
+            ("\nmember-url=http://a", "", &["http://a"]),
+            ("v2\nmember-url=http://a\nmember-url=unix://b,c", "v2", &["http://a", "unix://b,c"]),
+        ];
+        for (stored, left_behind, urls) in cases {
+            let member_urls = urls.iter().map(|url| (*url).to_owned()).collect();
+            let notes = SourceNotes { left_behind: left_behind.into(), member_urls };
+            let origin = Origin { warning: stored.into(), ..Origin::default() };
+            assert_eq!(SourceNotes::of(&origin), notes);
+            assert_eq!(notes.encode(), stored);
+            assert_eq!(notes.balancer_warning().is_none(), urls.is_empty());
+        }
+    }
+}
