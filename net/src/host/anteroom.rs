@@ -53,7 +53,10 @@ impl Host {
                 self.give_place(now, id, remote);
                 self.options.connections_max + PEER_CONNECTIONS_RESERVED
             }
-            _ if self.is_ending() => 0,
+            _ if self.is_ending() => {
+                self.close_at_once(now, id);
+                return false;
+            }
             Listener::Metrics => self.options.connections_max,
             _ if self.clients.budget.is_short => {
                 self.options.connections_max.min(CONNECTIONS_WHEN_SHORT)

@@ -601,6 +601,7 @@ fn a_member_that_goes_answers_first() {
     assert!(text.starts_with("HTTP/1.1 201 ") && text.contains("\r\nConnection: close"), "{text}");
     assert_eq!(text.matches("HTTP/1.1").count(), 1, "what came behind it was not begun: {text}");
     assert_eq!((driver.closed[&idle], driver.closed[&late]), (false, true));
+    assert!(!driver.log.iter().any(|line| line.contains("too many connections")));
 }
 
 #[test]
