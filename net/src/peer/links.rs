@@ -248,6 +248,7 @@ impl Links {
         self.put(now, connection, |out| said = hello.put(version, &trailer, out));
         if let Some(found) = self.connections.get_mut(&connection) {
             found.hello = said;
+            found.newest_caller = self.peers.get(&id).and_then(|peer| peer.newest);
         }
         self.prove(now, connection);
         if let Some(outgoing) = self.outgoing(id, lane) {

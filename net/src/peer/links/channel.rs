@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::format::Level;
-use quorra_core::identity::MemberId;
+use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::peer_key::Proof;
 use quorra_core::time::{Duration, Instant};
 
@@ -40,6 +40,8 @@ pub(super) struct Connection {
     pub(super) version: Level,
     /// What its opener said first; proofs are about it.
     pub(super) hello: Bytes,
+    /// Outgoing: the newest start of the peer that had called when the hello was sent.
+    pub(super) newest_caller: Option<Incarnation>,
     /// What its opener has shown, whether or not there is a key to judge it by.
     pub(super) proof: Option<Proof>,
     /// The other side has shown that it belongs to the cluster, as far as can be judged here.
@@ -86,6 +88,7 @@ impl Connection {
             open: false,
             version: Level::One,
             hello: Bytes::new(),
+            newest_caller: None,
             proof: None,
             proven: false,
             is_certified: false,

@@ -19,6 +19,9 @@ use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 const MAY_BE_MISSED: &str = "the member runs a version before 0.3.0, which cannot show whether its \
     data is from before this cluster was bootstrapped, restored or forced. Start it with this \
     version";
+/// Only the caller knows whether it still runs. If it does, it reports the copy and exits.
+const EARLIER_START: &str = "the handshake is from an earlier start of that member. This is harmless \
+    if the member has just restarted. Otherwise a second process has its member ID";
 
 impl Links {
     pub(super) fn refuse(&mut self, now: Instant, connection: ConnectionId, refusal: Rejection) {
@@ -145,9 +148,10 @@ impl Links {
         let refusal = refusal.or_else(|| self.versions.refuse(version?));
         let demand = self.demand_standing(connection, id).filter(|_| refusal.is_none());
         if let Some(refusal) = refusal.or(demand) {
-            let reason = match demand {
-                Some(_) => MAY_BE_MISSED.into(),
-                None => self.keys.describe(refusal),
+            let reason = match refusal {
+                _ if demand.is_some() => MAY_BE_MISSED.into(),
+                Rejection::Incarnation(seen) if seen > hello.incarnation => EARLIER_START.into(),
+                _ => self.keys.describe(refusal),
             };
             let text = format!(
                 "refused a connection from member {} of cluster {}: {reason}",
@@ -232,13 +236,15 @@ impl Links {
         let is_proven = self.keys.examine(id, &found.hello, welcome)?;
         found.open = true;
         found.proven = welcome.has_proof();
+        let newest_caller = found.newest_caller;
         // The mark of a host that a restore missed is about another history.
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.foreign = None;
         if is_proven {
             peer.seen = peer.seen.max(Some(welcome.value.incarnation));
-            peer.copies = peer.newest;
+            // A start that has called since the hello may have replaced the one that responded.
+            peer.copies = peer.copies.max(newest_caller);
         }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());

@@ -382,7 +382,44 @@ fn of_two_processes_with_one_identity_the_earlier_is_told_to_go() {
     assert!(!world.take_seen().contains(&"2 superseded".to_owned()), "it is the later one");
     world.start(2, 4, &membership(&[1, 2]));
     world.run(Duration::from_secs(2));
-    assert!(world.take_seen().contains(&"2 superseded".to_owned()));
+    let seen = world.take_seen();
+    assert!(seen.contains(&"2 superseded".to_owned()));
+    let warns = |who, text| seen.iter().any(|line| line.starts_with(who) && line.contains(text));
+    assert!(warns("2 warns", "on a copy") && warns("1 warns", "an earlier start"), "{seen:?}");
+    assert!(!warns("1 warns", "on a copy"), "a late handshake looks the same to it");
+}
+
+#[test]
+fn a_welcome_from_an_earlier_start_shows_a_copy_only_if_that_had_called_before() {
+    for order in [[1, 2], [2, 1]] {
+        let (mut world, me, peer) = (World::new(&[1, 2]), MemberId(1), MemberId(2));
+        let (now, mut earlier) = (world.now, world.links.remove(&peer).expect("it runs"));
+        world.start(2, 2, &membership(&[1, 2]));
+        let mut calls = Vec::new();
+        for id in order.map(MemberId) {
+            world.member(id).tick(now);
+            if id == peer {
+                world.turn(peer);
+                continue;
+            }
+            while let Some(order) = world.member(me).next_order() {
+                let Order::Connect(call, _) = order else { continue };
+                world.member(me).connected(now, call, &mark);
+                earlier.accept(now, call);
+                earlier.receive(now, call, world.member(me).output(call), &mark);
+                calls.push(call);
+            }
+        }
+        for call in calls {
+            world.member(me).receive(now, call, earlier.output(call), &mark);
+        }
+        // The later start connects again.
+        world.wires.clear();
+        world.start(2, 2, &membership(&[1, 2]));
+        world.run(STEP);
+        let seen = world.take_seen();
+        assert_eq!(seen.iter().any(|line| line.contains("on a copy")), order == [2, 1], "{seen:?}");
+    }
 }
 
 #[test]
