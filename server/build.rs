@@ -27,9 +27,8 @@ fn main() {
 
 fn choose_os() {
     println!("cargo::rustc-check-cfg=cfg(portable)");
-    println!("cargo::rerun-if-env-changed=QUORRA_PORTABLE");
     let is = |name, value| env::var(name).is_ok_and(|it| it == value);
-    if is("QUORRA_PORTABLE", "1") || !is("CARGO_CFG_TARGET_OS", "linux") {
+    if is("CARGO_FEATURE_PORTABLE", "1") || !is("CARGO_CFG_TARGET_OS", "linux") {
         println!("cargo::rustc-cfg=portable");
     }
 }

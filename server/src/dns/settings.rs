@@ -52,8 +52,8 @@ impl Search {
 }
 
 pub(super) fn system() -> (Settings, Search) {
-    let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-    parse(&read("/etc/resolv.conf"), read("/proc/sys/kernel/hostname").trim())
+    let text = fs::read("/etc/resolv.conf").unwrap_or_default();
+    parse(&String::from_utf8_lossy(&text), &crate::os::host_name())
 }
 
 /// Without a `search` or `domain` line, the search domain is the domain of the host's own name.

@@ -1,17 +1,21 @@
 //! The system calls that only Linux has, and their substitutes on other Unix systems.
 //!
-//! Both sides have the same items. A build with `QUORRA_PORTABLE=1` uses the portable side on Linux,
+//! Both sides have the same items. A build with the feature `portable` uses the portable side on Linux,
 //! so that it can be tested there. The public items are for `quorractl`, and are not a stable API.
 //!
-//! Two things need no substitute. Every sync goes through [`std::fs::File`], which uses `F_FULLFSYNC`
-//! on macOS. And code that reads `/proc` handles its absence at run time, as it must in a chroot.
+//! Syncs need no substitute. They all go through [`std::fs::File`], which uses `F_FULLFSYNC` on macOS.
 
 #[cfg(not(portable))]
 mod linux;
 #[cfg(any(portable, test))]
 #[cfg_attr(
     not(portable),
-    allow(dead_code, unreachable_pub, reason = "unit test builds only check that it compiles")
+    allow(
+        dead_code,
+        unused_imports,
+        unreachable_pub,
+        reason = "unit test builds only check that it compiles"
+    )
 )]
 mod portable;
 
@@ -19,3 +23,22 @@ mod portable;
 pub use linux::*;
 #[cfg(portable)]
 pub use portable::*;
+use rustix::process::Pid;
+
+/// An entry of the process table.
+pub struct Process {
+    /// Its PID.
+    pub id: Pid,
+    /// The process that has started or adopted it.
+    pub parent: Pid,
+    /// Whether only its exit status is left.
+    pub has_exited: bool,
+}
+
+/// How much memory this process uses, and how much it can get.
+pub(crate) struct Room {
+    pub(crate) used_bytes: u64,
+    pub(crate) bytes_max: u64,
+    /// What sets that limit.
+    pub(crate) owner: &'static str,
+}

@@ -217,11 +217,11 @@ mod tests {
     /// tried again.
     #[test]
     fn a_burst_of_connections_may_wait() {
-        let allowed = fs::read_to_string("/proc/sys/net/core/somaxconn").expect("Linux tells");
+        let allowed = fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
         let listener =
             bind_tcp((Ipv4Addr::LOCALHOST, 0).into(), false).expect("loopback has a port");
         let address = listener.local_addr().expect("it is bound");
-        for _ in 0..allowed.trim().parse::<u32>().expect("a number").min(300) {
+        for _ in 0..allowed.trim().parse::<u32>().unwrap_or(128).min(300) {
             TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("there is room");
         }
     }

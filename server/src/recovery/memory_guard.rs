@@ -4,7 +4,6 @@
 //! The size of the files does not tell whether they fit, because the WAL also holds data that was
 //! deleted later. So the guard measures. To exit at any point of a start is as safe as a crash.
 
-use std::fs;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -13,7 +12,7 @@ use std::time::Duration;
 
 use super::progress::Progress;
 use crate::logging::FATAL;
-use crate::memory::{GroupLimits, field_bytes};
+use crate::os::{self, Room};
 
 /// Recovery allocates a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -28,12 +27,10 @@ pub(super) struct MemoryGuard {
 impl MemoryGuard {
     pub(super) fn start(progress: Arc<Progress>) -> io::Result<Self> {
         let (running, ended) = channel();
-        let group = GroupLimits::own();
+        let room = os::room_gauge();
         Builder::new().name("memory-guard".into()).spawn(move || {
             while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let read = |path| fs::read_to_string(path).unwrap_or_default();
-                let room = Room::of(&read("/proc/self/status"), &read("/proc/meminfo"), group);
-                if let Some(refusal) = room.and_then(|room| room.refusal(progress.bytes())) {
+                if let Some(refusal) = room().and_then(|room| refusal(room, progress.bytes())) {
                     log::error!(target: FATAL, "{refusal}");
                     std::process::exit(1);
                 }
@@ -43,48 +40,25 @@ impl MemoryGuard {
     }
 }
 
-/// How much memory the process uses, and how much it can get.
-struct Room {
-    used_bytes: u64,
-    bytes_max: u64,
-    /// What sets that limit.
-    owner: &'static str,
-}
-
-impl Room {
-    fn of(status: &str, meminfo: &str, group: GroupLimits) -> Option<Self> {
-        let used_bytes = field_bytes(status, "RssAnon:")?;
-        let machine = used_bytes + field_bytes(meminfo, "MemAvailable:")?;
-        let (bytes, owner) = match group.memory.filter(|group| *group < machine) {
-            Some(group) => (group, "its cgroup"),
-            None => (machine, "its host"),
-        };
-        let swapped = field_bytes(status, "VmSwap:").unwrap_or(0);
-        let swap = swapped + field_bytes(meminfo, "SwapFree:").unwrap_or(0);
-        let swap = swap.min(group.swap.unwrap_or(u64::MAX));
-        Some(Self { used_bytes: used_bytes + swapped, bytes_max: bytes + swap, owner })
+/// Why the start must end, if it must.
+fn refusal(room: Room, (read, total): (u64, u64)) -> Option<String> {
+    let Room { used_bytes, bytes_max, owner } = room;
+    let margin = (bytes_max / 16).min(MARGIN_BYTES_MAX);
+    if used_bytes + margin < bytes_max {
+        return None;
     }
-
-    /// Why the start must end, if it must.
-    fn refusal(&self, (read, total): (u64, u64)) -> Option<String> {
-        let Self { used_bytes, bytes_max, owner } = *self;
-        let margin = (bytes_max / 16).min(MARGIN_BYTES_MAX);
-        if used_bytes + margin < bytes_max {
-            return None;
-        }
-        let megabytes = |bytes: u64| bytes / 1_000_000;
-        let need = match megabytes(used_bytes).saturating_mul(total).checked_div(read) {
-            // With one margin, the estimate could be the size that was just refused.
-            Some(estimate) => format!("about {} MB", estimate + megabytes(2 * margin)),
-            None => format!("more than {} MB", megabytes(used_bytes + margin)),
-        };
-        Some(format!(
-            "the data does not fit in memory: this member needs {need}, but {owner} has only {} MB \
+    let megabytes = |bytes: u64| bytes / 1_000_000;
+    let need = match megabytes(used_bytes).saturating_mul(total).checked_div(read) {
+        // With one margin, the estimate could be the size that was just refused.
+        Some(estimate) => format!("about {} MB", estimate + megabytes(2 * margin)),
+        None => format!("more than {} MB", megabytes(used_bytes + margin)),
+    };
+    Some(format!(
+        "the data does not fit in memory: this member needs {need}, but {owner} has only {} MB \
              for it. No data was lost. Give the member more memory, and start it again. To skip \
              this check, set --memory-limit=-1",
-            megabytes(bytes_max)
-        ))
-    }
+        megabytes(bytes_max)
+    ))
 }
 
 #[cfg(test)]
@@ -93,31 +67,19 @@ mod tests {
 
     #[test]
     fn a_start_is_refused_only_when_the_cgroup_or_the_host_is_nearly_full() {
-        let none = GroupLimits::default();
-        let group = GroupLimits { memory: Some(1_024_000_000), swap: None };
-        let no_swap = GroupLimits { swap: Some(0), ..group };
+        let (group, host) = ("its cgroup", "its host");
         let rows = [
-            ((900, 8_000, 0), group, 25, None),
-            ((950, 8_000, 0), group, 25, Some("about 4016 MB, but its cgroup has only 1024 MB")),
-            ((950, 8_000, 0), group, 0, Some("more than 1036 MB, but its cgroup has only 1024 MB")),
-            ((950, 8_000, 0), group, 100, Some("about 1100 MB, but its cgroup has only 1024 MB")),
-            ((950, 8_000, 500), group, 25, None),
-            (
-                (950, 8_000, 500),
-                no_swap,
-                25,
-                Some("about 4016 MB, but its cgroup has only 1024 MB"),
-            ),
-            ((950, 8_000, 0), none, 25, None),
-            ((8_000, 200, 0), none, 50, None),
-            ((8_000, 100, 0), none, 50, Some("about 16652 MB, but its host has only 8294 MB")),
-            ((5, 20, 0), group, 50, None),
+            ((900, 1_000, group), 25, None),
+            ((950, 1_000, group), 25, Some("about 4016 MB, but its cgroup has only 1024 MB")),
+            ((950, 1_000, group), 0, Some("more than 1036 MB, but its cgroup has only 1024 MB")),
+            ((950, 1_000, group), 100, Some("about 1100 MB, but its cgroup has only 1024 MB")),
+            ((8_000, 8_200, host), 50, None),
+            ((8_000, 8_100, host), 50, Some("about 16652 MB, but its host has only 8294 MB")),
+            ((5, 25, host), 50, None),
         ];
-        for ((used, available, swap), group, percent, expected) in rows {
-            let status = format!("RssAnon:\t {used}000 kB\n");
-            let meminfo = format!("MemAvailable: {available}000 kB\nSwapFree: {swap}000 kB\n");
-            let room = Room::of(&status, &meminfo, group).expect("all fields are there");
-            let refusal = room.refusal((percent, 100));
+        for ((used, limit, owner), percent, expected) in rows {
+            let room = Room { used_bytes: used * 1_024_000, bytes_max: limit * 1_024_000, owner };
+            let refusal = refusal(room, (percent, 100));
             let sizes =
                 refusal.as_ref().and_then(|it| it.split_once("needs ")?.1.split_once(" for it"));
             assert_eq!(sizes.map(|(sizes, _)| sizes), expected, "{used} MB in use");

@@ -10,6 +10,7 @@ use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 use crate::config_apply::{check, start, write};
 use crate::config_render::wipe;
+use crate::locks::DETACH;
 
 const REGISTER: &str = "catalog register web 127.0.0.1:8080 --ttl 10m --check-interval 20ms";
 const KEY: &str = "/skydns/internal/svc/web/127-0-0-1-8080";
@@ -105,7 +106,7 @@ fn the_child_starts_without_a_cluster_and_is_deregistered_before_it_stops() {
 #[test]
 fn no_process_of_the_service_outlives_quorractl() {
     let cluster = &Cluster::start("catalog-descendants", 1);
-    let stubborn = format!("trap '' TERM; setsid sh -c 'echo $$ >pid; {LOOP}' & wait");
+    let stubborn = format!("trap '' TERM; {DETACH} sh -c 'echo $$ >pid; {LOOP}' & wait");
     let plain = format!("echo $$ >pid; {LOOP}");
     for (script, signal, code) in [(stubborn, Signal::TERM, Some(137)), (plain, Signal::KILL, None)]
     {

@@ -19,6 +19,9 @@ use crate::{relay, skipped};
 pub(crate) const JOB: &str =
     "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
 
+/// Takes a process out of its job's process group, where quorractl can still find it then.
+pub(crate) const DETACH: &str = if cfg!(portable) { "" } else { "setsid" };
+
 /// The response of `quorractl ui` to a request with this secret.
 pub(crate) fn post(address: &str, secret: &str, path: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -136,10 +139,12 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
     let mut other = Background::start(&cluster, "other", &line);
     other.wait_for_text("started");
     // One child is an orphan with its own session and no environment.
-    let script = "echo $PPID; echo $$; (env -i setsid sleep 600 & echo $!); sleep 600 & echo $!; \
+    let script = "echo $PPID; echo $$; (env -i $0 sleep 600 & echo $!); sleep 600 & echo $!; \
                   echo started; wait";
-    for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
-        let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script];
+    // Only Linux has a timer that kills a frozen watchdog.
+    let frozen = cfg!(not(portable)).then_some(("frozen", Signal::STOP));
+    for (name, signal) in [("killed", Signal::KILL)].into_iter().chain(frozen) {
+        let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script, DETACH];
         let holder = Background::start(&cluster, name, &line);
         holder.wait_for_text("started");
         let pids: Vec<u32> = holder.output().lines().filter_map(|it| it.parse().ok()).collect();
@@ -159,6 +164,7 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
 }
 
 #[test]
+#[cfg_attr(portable, ignore = "needs the thread count of Linux's process table")]
 fn a_job_whose_main_thread_has_exited_is_stopped() {
     if !skipped::has_tool("python3", Command::new("python3").arg("-V").output().is_ok()) {
         return;
@@ -175,6 +181,21 @@ fn a_job_whose_main_thread_has_exited_is_stopped() {
     said(&cluster.endpoints(), "del --prefix job/", 0);
     assert_eq!(holder.exit_code(), Some(1));
     assert!(fs::metadata(format!("/proc/{job}")).is_err(), "{}", holder.output());
+}
+
+#[test]
+#[cfg(portable)]
+fn interrupts_are_forwarded_to_the_process_group_of_the_job() {
+    let cluster = Cluster::start("locks-forwarded", 1);
+    let script = format!("trap 'exit 7' INT; trap 'exit 8' TERM; {JOB}");
+    for (signal, code) in [(Signal::INT, 7), (Signal::TERM, 8)] {
+        let line = ["lock", "--ttl=60", "job", "--", "sh", "-c", &script];
+        let mut holder = Background::start(&cluster, "holder", &line);
+        holder.wait_for_text("started");
+        kill_process(Pid::from_raw(holder.id().cast_signed()).expect("a PID"), signal)
+            .expect("it runs");
+        assert_eq!(holder.exit_code(), Some(code), "{}", holder.output());
+    }
 }
 
 #[test]

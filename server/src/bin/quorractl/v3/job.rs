@@ -1,28 +1,24 @@
 //! Stops the command of `lock` or `catalog register`, with all processes that it has started.
 //!
 //! `lock`'s command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it. Its
-//! processes are therefore found by their parents, in `/proc`.
+//! processes are therefore found by their parents. Where orphans cannot be adopted, it shares a new process
+//! group with its watchdog instead, and quorractl forwards SIGINT and SIGTERM.
 
 use std::convert::Infallible;
-use std::fs;
 use std::io::{self, Write};
 use std::time::Duration;
 
-pub(super) use quorra::os::adopt_orphans;
+use quorra::os::{Process, processes};
+pub(super) use quorra::os::{adopt_group, adopt_orphans};
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, waitid, waitpid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
+    waitid, waitpid,
 };
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(10);
-
-struct Process {
-    id: Pid,
-    parent: Pid,
-    has_exited: bool,
-}
 
 pub(super) fn pid_of(child: &Child) -> Option<Pid> {
     Pid::from_raw(child.id()?.cast_signed())
@@ -37,7 +33,7 @@ pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
 pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         while exits.recv().await.is_some() {
-            // Most exits are those of health checks. Let their owner collect them, and spare the scan of /proc.
+            // Most exits are those of health checks. Let their owner collect them, and spare the scan.
             sleep(POLL).await;
             let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
             if matches!(waitid(WaitId::All, peek), Ok(None) | Err(rustix::io::Errno::CHILD)) {
@@ -50,6 +46,21 @@ pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infalli
             }
         }
     }
+    std::future::pending().await
+}
+
+/// Passes SIGINT and SIGTERM on to a process group, if there is one.
+pub(super) async fn forward_interrupts(group: Option<Pid>) -> Infallible {
+    let forward = async |it: Signal| {
+        if let Some(group) = group
+            && let Ok(mut caught) = signal(SignalKind::from_raw(it.as_raw()))
+        {
+            while caught.recv().await.is_some() {
+                let _gone = kill_process_group(group, it);
+            }
+        }
+    };
+    tokio::join!(forward(Signal::INT), forward(Signal::TERM));
     std::future::pending().await
 }
 
@@ -109,23 +120,6 @@ fn send(processes: &[Pid], signal: Signal) {
                 writeln!(io::stderr(), "Cannot stop process {}: {error}", process.as_raw_nonzero());
         }
     }
-}
-
-/// None unless `/proc` shows the PID namespace of this process.
-fn processes() -> Option<Vec<Process>> {
-    let pid = |text: &str| Pid::from_raw(text.parse().ok()?);
-    pid(fs::read_link("/proc/self").ok()?.to_str()?).filter(|it| *it == getpid())?;
-    let read = |entry: fs::DirEntry| {
-        let id = pid(entry.file_name().to_str()?)?;
-        let stat = fs::read(entry.path().join("stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        // The state and the parent follow the name, which is in parentheses.
-        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        let (state, parent, threads) = (fields.next()?, pid(fields.next()?)?, fields.nth(15)?);
-        // The state is that of the main thread, which can exit before the others.
-        Some(Process { id, parent, has_exited: state == "Z" && matches!(threads, "0" | "1") })
-    };
-    Some(fs::read_dir("/proc").ok()?.flatten().filter_map(read).collect())
 }
 
 /// The running descendants of this process, parents first, without the `spared` ones and theirs.

@@ -117,11 +117,14 @@ async fn execute(
         failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))
     })?;
     drop(command);
+    let group = job::pid_of(&child).filter(|_| !quorra::os::ADOPTS_ORPHANS);
+    job::adopt_group(group);
     let cause = tokio::select! {
         biased;
         cause = place.lost() => Some(cause),
         _ = child.wait() => None,
         () = watchdog::feed(&mut socket, deadlines) => None,
+        never = job::forward_interrupts(group) => match never {},
     };
     // This closes the socket, so the watchdog stops a command that still runs.
     let pid = watchdog::reported_pid(socket);

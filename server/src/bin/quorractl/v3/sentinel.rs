@@ -7,14 +7,16 @@
 //! By then the job's processes have lost their common ancestor, so they are found by a mark: a unique value
 //! of `RLIMIT_LOCKS`. Linux ignores that limit, and children inherit it even if they clear their
 //! environment and close their files.
+//!
+//! Other systems have neither the mark nor the timer. There the shell kills the watchdog's process group.
 
 use std::cell::RefCell;
+use std::env;
 use std::io::ErrorKind::{NotFound, PermissionDenied, Unsupported};
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use std::{env, fs};
 
 use quorra::os::{self, KillTimer};
 use rustix::process::Pid;
@@ -27,6 +29,10 @@ pub(crate) const ROLE: &str = "--internal-lock-sentinel";
 /// Stdout is the open binary, which an upgrade cannot replace. The last line of stdin is the command's PID.
 const SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; while read -r line; do pid=$line; done
 exec /proc/self/fd/1 "$@" "$ROLE" "$MARK" "$pid""#;
+/// `$0` is the process group, and `$1` the report.
+const GROUP_SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; while read -r line; do :; done
+kill -s KILL -- "-$0" 2>/dev/null && echo "$1" >&2"#;
+const KILLED: &str = "The watchdog of quorractl lock has died, so its command was killed.";
 /// No configured limit is as high as a mark.
 const MARK_MIN: u64 = 1 << 62;
 /// A process that forks and exits at once can escape one search of `/proc`.
@@ -44,13 +50,7 @@ impl Sentinel {
     pub(super) fn start() -> Result<Self, String> {
         let timer = KillTimer::new()
             .map_err(|error| format!("cannot create a timer ({error}). Raise ulimit -i"))?;
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", SCRIPT, "sentinel"]).args(watchdog::loader_argument());
-        // Variables such as TMOUT would change what the shell does.
-        shell.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
-        shell.env("ROLE", ROLE).env("MARK", set_mark().to_string());
-        shell.process_group(0).stdin(Stdio::piped());
-        let shell = match os::open_own_binary().and_then(|own| shell.stdout(own).spawn()) {
+        let shell = match start_shell() {
             Ok(shell) => Some(shell),
             Err(error) if matches!(error.kind(), NotFound | PermissionDenied | Unsupported) => {
                 let text = "without /proc or /bin/sh, quorractl cannot always stop the command";
@@ -89,17 +89,25 @@ impl Drop for Sentinel {
     }
 }
 
+fn start_shell() -> io::Result<Child> {
+    let mut shell = Command::new("/bin/sh");
+    // Variables such as TMOUT would change what the shell does.
+    shell.env_clear().envs(env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
+    if os::ADOPTS_ORPHANS {
+        shell.args(["-c", SCRIPT, "sentinel"]).args(watchdog::loader_argument());
+        shell.env("ROLE", ROLE).env("MARK", set_mark().to_string()).stdout(os::open_own_binary()?);
+    } else {
+        shell.args(["-c", GROUP_SCRIPT, &std::process::id().to_string(), KILLED]);
+    }
+    shell.process_group(0).stdin(Stdio::piped()).spawn()
+}
+
 fn set_mark() -> u64 {
     let time = watchdog::clock();
     let mark = MARK_MIN | u64::from(std::process::id()) << 32 | u64::from(time.subsec_nanos());
     // Under a hard limit, only the command and its descendants are found.
     let _exceeds_hard_limit = os::set_lock_limit(mark);
     mark
-}
-
-fn mark_of(process: Pid) -> Option<u64> {
-    let limits = fs::read_to_string(format!("/proc/{}/limits", process.as_raw_nonzero())).ok()?;
-    limits.split_once("Max file locks")?.1.split_whitespace().next()?.parse().ok()
 }
 
 /// The sentinel's side, after the watchdog has died. The lock may be about to expire, so there is no SIGTERM.
@@ -109,10 +117,7 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
     let mark = mark.parse().ok().filter(|it| *it >= MARK_MIN).ok_or_else(misused)?;
     let mut command = command.parse().ok().filter(|it| *it > 0).and_then(Pid::from_raw);
     for _ in 0..SEARCHES {
-        job::kill_abandoned(command.take(), |process| mark_of(process) == Some(mark));
+        job::kill_abandoned(command.take(), |process| os::lock_limit(process) == Some(mark));
     }
-    Ok(writeln!(
-        io::stderr(),
-        "The watchdog of quorractl lock has died, so its command was killed."
-    )?)
+    Ok(writeln!(io::stderr(), "{KILLED}")?)
 }

@@ -12,7 +12,8 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, setsid};
+use quorra::os;
+use rustix::process::{Pid, getpid, setsid};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -37,11 +38,13 @@ const ORPHANS_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Starts a watchdog that waits `grace` between SIGTERM and SIGKILL. The caller adds the command.
 pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
-    // This path also works if the binary was replaced while quorractl waited for the lock.
-    let own = std::fs::exists("/proc/self/exe").unwrap_or(false).then(|| "/proc/self/exe".into());
+    let own = os::own_binary_path().map(OsString::from);
     let own: OsString = own.or_else(|| std::env::args_os().next()).unwrap_or_default();
     let mut command = Command::new(own);
     command.arg0(NAME).args(loader_argument()).args([ROLE, &grace.as_millis().to_string()]);
+    if !os::ADOPTS_ORPHANS {
+        command.process_group(0);
+    }
     let (ours, theirs) = UnixStream::pair()?;
     command.stdin(OwnedFd::from(theirs.into_std()?));
     Ok((command, ours))
@@ -91,8 +94,9 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
     let [grace, path, arguments @ ..] = arguments else { return Err(misused()) };
     let grace = Duration::from_millis(grace.to_string_lossy().parse().map_err(|_| misused())?);
     let program = &path.to_string_lossy();
-    let _only_a_name = std::fs::write("/proc/self/comm", NAME);
+    os::set_process_name(NAME);
     job::adopt_orphans();
+    job::adopt_group(Some(getpid()));
     wait(async {
         let socket =
             std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -115,7 +119,9 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
         // Only now, so that the command inherits what `nohup` ignores.
         let _caught = [SignalKind::hangup(), SignalKind::quit()].map(signal);
         // Ctrl-Z and signals to the process group reach the command, but no longer this process.
-        let _is_no_group_leader = setsid();
+        if os::ADOPTS_ORPHANS {
+            let _is_no_group_leader = setsid();
+        }
         let pid = job::pid_of(&child);
         sentinel.set_command(pid);
         let own_children = [&spared, pid.as_slice()].concat();

@@ -63,6 +63,7 @@ impl Child {
         let process = Command::new(program).args(arguments).stdin(stdin).process_group(0).spawn();
         let process = process
             .map_err(|error| failed(ERROR, go::start_error(&program.to_string_lossy(), &error)))?;
+        job::adopt_group(job::pid_of(&process));
         // Only now, so that the program inherits what `nohup` ignores.
         let forwarded = Signals::catch(&FORWARDED)?;
         let guard = process.id().and_then(|group| {

@@ -1,5 +1,9 @@
 //! The Linux side.
 
+mod memory;
+mod supervision;
+mod usage;
+
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
@@ -12,15 +16,16 @@ use std::time::Duration;
 use memmap2::MmapMut;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use nix::sys::signal::{SIGKILL, SigEvent, SigevNotify};
-use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
-use nix::time::ClockId;
 use rustix::fs::{self, Advice, FallocateFlags, MemfdFlags, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use rustix::net::{SendFlags, sockopt};
-use rustix::process::{self, Resource, Rlimit, Signal};
+use rustix::process::{self, Rlimit};
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use socket2::{SockRef, Socket};
+
+pub(crate) use self::memory::{ResidentMemory, memory_bytes, room_gauge};
+pub use self::supervision::*;
+pub(crate) use self::usage::usage;
 
 /// Hints that the file is read from front to back.
 pub(crate) fn advise_sequential(file: &File) {
@@ -136,39 +141,8 @@ pub(crate) fn lower_thread_priority(niceness: i32) {
     let _denied = process::setpriority_process(None, niceness);
 }
 
-/// This process gets the signal when its parent dies, even after it has executed another program.
-pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
-    Ok(process::set_parent_process_death_signal(Some(signal))?)
-}
-
-/// From now on, a descendant whose parent exits becomes a child of this process.
-pub fn adopt_orphans() {
-    let _unsupported = process::set_child_subreaper(Some(process::getpid()));
-}
-
-/// Opens the running binary, so that it can be executed after an upgrade has replaced it.
-pub fn open_own_binary() -> io::Result<OwnedFd> {
-    Ok(fs::open("/proc/self/exe", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
-}
-
-/// Sets the soft `RLIMIT_LOCKS`, which has no effect, but which children inherit.
-pub fn set_lock_limit(value: u64) -> io::Result<()> {
-    let limit = Rlimit { current: Some(value), ..process::getrlimit(Resource::Locks) };
-    Ok(process::setrlimit(Resource::Locks, limit)?)
-}
-
-/// Makes the kernel kill this process, even if it is stopped.
-pub struct KillTimer(Timer);
-
-impl KillTimer {
-    /// Creates a timer that is not set.
-    pub fn new() -> io::Result<Self> {
-        let kill = SigevNotify::SigevSignal { signal: SIGKILL, si_value: 0 };
-        Ok(Self(Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))?))
-    }
-
-    /// Replaces the time that is left.
-    pub fn set(&mut self, after: Duration) -> io::Result<()> {
-        Ok(self.0.set(Expiration::OneShot(after.into()), TimerSetTimeFlags::empty())?)
-    }
+/// Empty if it is unknown.
+pub(crate) fn host_name() -> String {
+    let name = std::fs::read("/proc/sys/kernel/hostname").unwrap_or_default();
+    String::from_utf8_lossy(&name).trim().into()
 }

@@ -1,30 +1,32 @@
-//! The side for other Unix systems. `linux.rs` describes each item.
+//! The side for other Unix systems. The Linux side describes each item.
 //!
 //! Hints do nothing. A call fails as unsupported only where its caller has a fallback or reports it.
+
+mod memory;
+mod supervision;
+mod usage;
 
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::num::NonZeroU64;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
-use std::os::unix::process::{CommandExt, parent_id};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use memmap2::MmapMut;
 use mio::{Events, Poll, Token};
-use rustix::process::{Rlimit, Signal};
+use rustix::process::Rlimit;
 use socket2::{SockRef, Socket};
 use tempfile::NamedTempFile;
 
+pub(crate) use self::memory::{ResidentMemory, memory_bytes, room_gauge};
+pub use self::supervision::*;
+pub(crate) use self::usage::usage;
+
 /// macOS reports no hard limit of open files, but may refuse a soft limit above this.
 const OPEN_MAX: u64 = 10_240;
-/// Sends signal `$3` to process `$2` once process `$1` is gone.
-const PARENT_WATCH: &str = r#"while kill -0 "$2"; do
-  kill -0 "$1" || { kill "-$3" "$2"; exit; }; sleep 1
-done &"#;
 
 pub(crate) fn advise_sequential(_: &File) {}
 
@@ -118,40 +120,6 @@ pub(crate) fn open_files_max(limit: Rlimit) -> Option<u64> {
 /// `setpriority` would affect the whole process.
 pub(crate) fn lower_thread_priority(_niceness: i32) {}
 
-/// A background shell polls for the parent, because no thread survives `exec`.
-pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
-    let numbers = [parent_id(), std::process::id(), signal.as_raw().cast_unsigned()];
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", PARENT_WATCH, "parent-watch"]).args(numbers.map(|it| it.to_string()));
-    shell.env_clear().current_dir("/").process_group(0);
-    shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().map(drop)
-}
-
-/// Does nothing: orphans become children of the init process.
-pub fn adopt_orphans() {}
-
-/// Fails as unsupported.
-pub fn open_own_binary() -> io::Result<OwnedFd> {
-    Err(ErrorKind::Unsupported.into())
-}
-
-/// Fails as unsupported.
-pub fn set_lock_limit(_value: u64) -> io::Result<()> {
-    Err(ErrorKind::Unsupported.into())
-}
-
-/// A timer that cannot be set, because macOS has no POSIX timers.
-pub struct KillTimer(());
-
-impl KillTimer {
-    /// Creates a timer that is not set.
-    pub fn new() -> io::Result<Self> {
-        Ok(Self(()))
-    }
-
-    /// Fails as unsupported.
-    #[allow(clippy::needless_pass_by_ref_mut, reason = "the Linux side has this signature")]
-    pub fn set(&mut self, _after: Duration) -> io::Result<()> {
-        Err(ErrorKind::Unsupported.into())
-    }
+pub(crate) fn host_name() -> String {
+    sysinfo::System::host_name().unwrap_or_default()
 }
