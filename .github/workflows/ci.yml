@@ -49,11 +49,17 @@ jobs:
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
       - if: matrix.command != '.ci/run'
         run: apt-get update && apt-get install -y age etcd-client etcd-server iproute2 musl-tools python3-yaml
-      - if: matrix.command == '.ci/full etcd'
+      - if: matrix.command == '.ci/full embedding'
+        run: apt-get install -y libprotobuf-dev protobuf-compiler
+      - if: matrix.command == '.ci/full counts'
+        run: apt-get install -y valgrind
+      - if: matrix.command == '.ci/full guest'
+        run: apt-get install -y e2fsprogs mmdebstrap qemu-system-x86
+      - if: matrix.command == '.ci/full etcd' || matrix.command == '.ci/full failover'
         uses: actions/setup-go@v5
         with:
           go-version: stable
           cache: false
-      - if: matrix.command == '.ci/full chart'
+      - if: matrix.command == '.ci/full chart' || matrix.command == '.ci/full macos' || matrix.command == '.ci/full guest'
         uses: mamba-org/setup-micromamba@v2
       - run: ${{ matrix.command }}
