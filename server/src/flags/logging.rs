@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use log::LevelFilter;
 use quorra_net::host::{AuditLevel, SlowThresholds};
-use rustix::fs::{FileType, fstat, stat};
+use rustix::fs::{Dev, FileType, fstat, stat};
 
 use super::values::Values;
 use crate::logging::{self, AuditSettings, Format, Output, Rotation};
@@ -45,7 +45,7 @@ pub(super) fn read(
 }
 
 /// The device and inode of an output that is a pipe.
-fn pipe_of(output: &Output) -> Option<(u64, u64)> {
+fn pipe_of(output: &Output) -> Option<(Dev, u64)> {
     let status = match output {
         Output::Stdout => fstat(std::io::stdout()),
         Output::Stderr => fstat(std::io::stderr()),
