@@ -97,11 +97,30 @@ def plot(layout: Layout, section: Section) -> str:
     return subprocess.check_output(["gnuplot"], input="\n".join([*script, "unset multiplot\n"]), encoding="utf-8")
 
 
+def published_lines(name: str, source: Path) -> list[str]:
+    page = (source / "docs/performance.md").read_text()
+    return page.partition(f"<!-- bench: {name} -->")[2].partition("<!-- /bench -->")[0].strip().splitlines()
+
+
+def published_setups(source: Path) -> dict[str, list[str]]:
+    """The servers, the machine and the number of runs behind each table of the performance page."""
+    rows = [line.split(" | ") for line in published_lines("setup", source)[2:]]
+    return {name: setup for names, *setup in rows for name in names.split(", ")}
+
+
+def setup_table(setups: dict[str, list[str]]) -> str:
+    tables: dict[tuple[str, ...], list[str]] = {}
+    for name, setup in setups.items():
+        tables.setdefault(tuple(setup), []).append(name)
+    rows = [[", ".join(names), *setup] for setup, names in tables.items()]
+    return markdown(["Tables", "Servers", "Machine", "Runs of each load"], rows)
+
+
 def published(name: str, source: Path) -> Section:
     """The medians in a table of the performance page, if it compares both servers in today's columns."""
-    columns, page = LAYOUTS[name].columns, (source / "docs/performance.md").read_text()
+    columns = LAYOUTS[name].columns
     section: Section = {}
-    for line in page.partition(f"<!-- bench: {name} -->")[2].partition("<!-- /bench -->")[0].splitlines():
+    for line in published_lines(name, source):
         label, *cells = line.split(" | ")
         pairs = [cell.replace(",", "").split(" / ") for cell in cells if " / " in cell]
         if len(pairs) == len(columns):
