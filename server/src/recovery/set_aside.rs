@@ -41,6 +41,14 @@ pub(crate) fn watch(
 }
 
 pub(super) fn log(state: &SetAside) {
+    if state.is_outvoted() {
+        log::warn!(
+            "a quorum had another state than this member, or could not show that it has all \
+             committed writes. If members were started from older copies of their data \
+             directories, {} may be the only copy of some writes",
+            state.directory.display()
+        );
+    }
     log::warn!(
         "a repair has set aside this member's previous state in {}. To export it, run: {} ; when \
          you no longer need it, run: {}",

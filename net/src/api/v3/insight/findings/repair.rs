@@ -48,6 +48,13 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
         ),
     };
     let mut evidence: Vec<String> = states.iter().map(describe).collect();
+    if states.iter().any(|state| state.is_outvoted) {
+        evidence.push(
+            "Before an upgrade is finalized, this is also a precaution after a voter has restarted. \
+             Such a state is needed only if a member was started from an older copy of its data."
+                .into(),
+        );
+    }
     evidence.push("Its log has the details.".into());
     let mend = states.last().map(|newest| newest.export_command.clone()).unwrap_or_default();
     let (about, evidence) = (Some(name), evidence.join(" "));
