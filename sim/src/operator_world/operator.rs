@@ -116,6 +116,13 @@ impl OperatorWorld {
             return self.grow_from(0).await;
         }
         let count = self.wanted.len();
+        if count > 2
+            && !self.deployment.requires_all_members
+            && self.fleet.swarm.knobs.append_bytes_target == 1
+            && self.fleet.chance.per_mille(500)
+        {
+            return self.deploy_with_late_joiner().await;
+        }
         let may_wait = !self.deployment.requires_all_members && self.fleet.chance.per_mille(400);
         let unstarted = if may_wait { self.fleet.chance.index(count / 2 + 1) } else { 0 };
         (0..count - unstarted).for_each(|at| self.enable(at, SECOND));
@@ -123,6 +130,28 @@ impl OperatorWorld {
             self.wait_until(15 * SECOND, |world| world.ledger.writes_held(0) > 2).await?;
         }
         self.pause(2 * SECOND).await
+    }
+
+    /// The initial member that the first log entry adds starts late, with the state `existing`. It is
+    /// cut off as soon as it has that entry, by which it is the only voter.
+    async fn deploy_with_late_joiner(&mut self) -> Verdict {
+        let mut others = self.wanted.clone();
+        others.sort_by_key(|at| procedures::initial_member(&self.flags(*at)).member);
+        let late = others.remove(0);
+        others.iter().for_each(|at| self.enable(*at, SECOND));
+        self.wait_until(15 * SECOND, |world| world.ledger.writes_held(others[0]) > 2).await?;
+        self.fleet.is_disturbed = true;
+        self.services[late].listing = Listing::Members;
+        self.enable(late, 0);
+        self.wait_until(5 * SECOND, |world| {
+            world.fleet.machines[late].replica().is_some_and(|it| it.raft().last().index.0 > 0)
+        })
+        .await?;
+        self.fleet.wires.network.isolate(late, None, MACHINES);
+        self.wait(3 * SECOND).await?;
+        self.fleet.wires.network.heal();
+        self.services[late].listing = Listing::Wanted;
+        Ok(())
     }
 
     /// The machines that are neither wanted nor known as members.
