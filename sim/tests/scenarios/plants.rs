@@ -1,5 +1,7 @@
 //! Shows that scenarios fail without their fix.
 
+use std::process::Command;
+
 use quorra_core::plant::{self, Bug};
 
 use crate::{histories, membership, raft, store, upgrades};
@@ -19,9 +21,18 @@ const CAUGHT: &[(Bug, fn())] = &[
     (Bug::SilenceMeansNew, histories::a_wiped_quorum_waits_for_the_member_with_the_data),
 ];
 
+/// A planted bug affects the whole process, so this test starts one in which it runs alone.
 #[test]
-#[ignore = "a planted bug affects the whole process, so this must run alone"]
+#[ignore = "it runs the scenarios a second time"]
 fn each_scenario_fails_with_its_bug() {
+    const ALONE: [&str; 3] = ["--ignored", "--exact", "plants::each_scenario_fails_with_its_bug"];
+    if !std::env::args().skip(1).eq(ALONE) {
+        let binary = std::env::current_exe().expect("the test has a binary");
+        let output = Command::new(binary).args(ALONE).output().expect("the binary starts");
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+        return;
+    }
     let passes = |(bug, scenario): &&(Bug, fn())| {
         plant::choose(Some(*bug));
         std::thread::spawn(*scenario).join().is_ok()
