@@ -181,7 +181,7 @@ impl Rule {
             Self::StableLeader => {
                 "A single follower that does not hear the leader cannot depose it."
             }
-            Self::Quiet => "Without faults, no election follows the first one, and nobody warns.",
+            Self::Quiet => "Each warning, and each election after the first, has a cause.",
             Self::Fair => "Every call advances while other clients flood the member.",
             Self::Audited => "Every response has an audit record, or is counted in a gap.",
             Self::Prompt => "An idle cluster answers within a few round trips.",

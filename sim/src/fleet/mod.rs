@@ -9,7 +9,7 @@
 //! | `machine`, `lifecycle` | flags, disks and clocks; deploy, start, crash and wipe |
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
 //! | `faults` | the faults; [`crate::exclusions`] lists what each workload leaves out |
-//! | `histories`, `preconditions`, `backups`, `restores`, `doctor` | the common checks |
+//! | `histories`, `preconditions`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
 //! | `calls`, `waiting` | single requests, and workloads that have madsim tasks |
 
 mod backups;
@@ -27,6 +27,7 @@ pub(crate) mod step;
 mod turn;
 #[cfg(madsim)]
 pub(crate) mod waiting;
+pub(crate) mod warnings;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -53,6 +54,7 @@ use backups::Backups;
 use calls::Calls;
 use histories::Histories;
 use machine::Machine;
+use warnings::Cause;
 
 /// The time that an event-loop iteration takes. All times are in nanoseconds.
 pub(crate) const TURN: u64 = 50_000;
@@ -147,10 +149,12 @@ pub(crate) struct Fleet {
     pub(crate) refused_per_mille: u64,
     /// An operator is ready to replace a member that loses its disk.
     pub(crate) is_tended: bool,
-    /// A fault, or something that the workload does, explains warnings from now on.
+    /// A fault, or something that the workload does, explains delays and lost connections from now on.
     pub(crate) is_disturbed: bool,
     /// Parts of the warnings that the workload causes on purpose.
     pub(crate) expected_warnings: Vec<&'static str>,
+    /// What the actors of this run do that explains warnings.
+    pub(crate) causes: BTreeSet<Cause>,
     activities: BTreeSet<Activity>,
     backups: Option<Backups>,
     calls: Calls,
@@ -184,6 +188,7 @@ impl Fleet {
             is_tended: false,
             is_disturbed: !at_first.is_fast(),
             expected_warnings: Vec::new(),
+            causes: BTreeSet::new(),
             activities: BTreeSet::new(),
             backups: None,
             calls: Calls::default(),

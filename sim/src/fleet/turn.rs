@@ -215,15 +215,9 @@ impl Fleet {
         self.tell(seat, incarnation, Input::Job(id, result));
     }
 
-    /// A member may warn only if there is something to warn of.
     fn on_log_line(&mut self, seat: usize, level: Level, line: String) -> Verdict {
         self.trace.record(self.now, &Traffic::Logged { seat, line: &line });
-        let history = self.machines[seat].history;
-        let is_led = history.is_some_and(|it| self.now >= self.histories[it].led_from());
-        let is_expected = self.expected_warnings.iter().any(|it| line.contains(it));
-        let is_excused = self.is_disturbed || !is_led || is_expected;
-        Rule::Quiet
-            .require_unless(is_excused, level > Level::Warn, || format!("m{seat} logs: {line}"))?;
+        self.check_log_line(seat, level, &line)?;
         self.news.push_back(News::Logged(seat, line));
         Ok(())
     }

@@ -38,6 +38,7 @@ use crate::check::services::Observation;
 use crate::check::watches::Watch;
 use crate::exclusions;
 use crate::faults::{Fault, Part, Swarm};
+use crate::fleet::warnings::Cause;
 use crate::fleet::{self, Fleet, News, Workload as _};
 use crate::history::History;
 use crate::options::{self, Plant};
@@ -186,10 +187,19 @@ impl HostWorld {
     }
 
     fn deploy(&mut self) {
+        let is_hostile = self.guests.iter().any(|guest| matches!(guest, Guest::Hostile(_)));
+        let causes = [
+            (Cause::HostileClient, is_hostile),
+            (Cause::OldVersions, self.fleet.swarm.draws(Fault::Upgrade)),
+            (Cause::Alarms, self.raised_alarm().is_some()),
+            (Cause::V3Auth, matches!(self.tenants, Some(Tenants::Users(_)))),
+            (Cause::Removals, self.guests.iter().any(|guest| matches!(guest, Guest::Operator(_)))),
+        ];
+        self.fleet.causes.extend(causes.into_iter().filter_map(|(it, holds)| holds.then_some(it)));
         let causes_warnings = self.fleet.swarm.knobs.quota_bytes.is_some()
             || self.raised_alarm().is_some()
             || self.tenants.is_some()
-            || self.guests.iter().any(|guest| matches!(guest, Guest::Hostile(_)));
+            || is_hostile;
         let signs_tokens = self.tenants.as_ref().is_some_and(Tenants::have_signed_tokens);
         let fleet = &mut self.fleet;
         fleet.deploy_voters();

@@ -39,6 +39,7 @@ use crate::coverage::Activity;
 use crate::exclusions;
 use crate::faults::{Fault, Swarm};
 use crate::fleet::waiting::Waiting;
+use crate::fleet::warnings::Cause;
 use crate::fleet::{Fleet, MILLISECOND, News, SECOND, Workload};
 use crate::member::Standing;
 use crate::options::World;
@@ -155,10 +156,12 @@ impl OperatorWorld {
         swarm.spares = MACHINES - swarm.voters;
         let mut fleet = Fleet::new(swarm, vec![65_536], trace, chance);
         fleet.client_places = 1;
+        fleet.causes.insert(Cause::Removals);
         // The operator chooses the versions, so `upgrades` checks when they are finalized.
         fleet.versions.request_finalization();
         fleet.tick_every(TICK);
         let version = if deployment.begins_with_previous_version {
+            fleet.causes.insert(Cause::OldVersions);
             upgrades::PREVIOUS
         } else {
             Level::CURRENT

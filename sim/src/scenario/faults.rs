@@ -33,6 +33,7 @@ impl Scenario {
     /// SIGSTOP. Its connections stay open.
     pub fn pause(&mut self, at: usize) {
         self.step(&format!("m{at} is paused")).pause_until(at, u64::MAX);
+        self.world.fleet.trace.strike(Fault::Pause);
     }
 
     /// SIGCONT
@@ -80,11 +81,13 @@ impl Scenario {
     /// No write of a running member completes.
     pub fn hang_disk(&mut self, at: usize) {
         self.step(&format!("the disk of m{at} hangs")).set_disk_hung(at, &[Lane::Log, Lane::Bulk]);
+        self.world.fleet.trace.strike(Fault::SlowDisk);
     }
 
     /// The same for its WAL only.
     pub fn hang_wal(&mut self, at: usize) {
         self.step(&format!("the WAL of m{at} hangs")).set_disk_hung(at, &[Lane::Log]);
+        self.world.fleet.trace.strike(Fault::SlowDisk);
     }
 
     /// Each fsync takes this long.
@@ -93,6 +96,7 @@ impl Scenario {
             .disk
             .condition
             .latency = (sync, sync);
+        self.world.fleet.trace.strike(Fault::SlowDisk);
     }
 
     /// No file can be created or grow.
@@ -113,6 +117,7 @@ impl Scenario {
     fn harm_disk(&mut self, at: usize, fault: Fault) {
         let fleet = self.step(&format!("{fault:?} on m{at}"));
         fleet.machines[at].disk.harm(fault, &mut fleet.chance);
+        fleet.trace.strike(fault);
     }
 
     /// Ends all faults of a disk.

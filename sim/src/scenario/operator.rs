@@ -7,6 +7,7 @@ use quorra_core::format::Level;
 
 use super::Scenario;
 use crate::fleet::waiting::Waiting;
+use crate::fleet::warnings::Cause;
 use crate::operator_world::intent::{Command, Naming};
 use crate::operator_world::settings::Listing;
 
@@ -40,7 +41,10 @@ impl Scenario {
             Flag::Alone => service.listing = Listing::Alone,
             Flag::Existing => service.listing = Listing::Members,
             Flag::LeaderPriority(priority) => flags.leader_priority = priority,
-            Flag::Version(level) => flags.version = Some(level),
+            Flag::Version(level) => {
+                flags.version = Some(level);
+                self.world.fleet.causes.insert(Cause::OldVersions);
+            }
         }
     }
 

@@ -59,6 +59,7 @@ impl Scene {
         let (term, last) = (raft.term(), raft.last().index);
         stage.trace.record(stage.now, &Step::Phase("all disks are slow"));
         stage.shared.keeps_disks_slow = true;
+        stage.trace.strike(Fault::AllDisksSlow);
         let now = stage.now;
         let deadline = now + PATIENCE_SYNCS * nanos(slow_down(world));
         let running = world.running();
