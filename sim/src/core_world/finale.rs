@@ -22,7 +22,7 @@ use crate::disk::Crash;
 use crate::faults::{Fault, Part};
 use crate::history::{Operation, Outcome};
 use crate::workload::LARGE_BYTES;
-use crate::world::{Step, World, idle, nemesis, processes, slow_disks};
+use crate::world::{Step, World, disks, idle, nemesis, processes, slow_disks};
 
 /// What clients may have to wait for what is still open, and the cluster for its last election.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -49,6 +49,9 @@ impl CoreWorld {
         self.settle("a majority is healed").under(Rule::Recovers)?;
         self.members.iter_mut().for_each(|member| member.held_down = false);
         self.settle("everyone is healed").under(Rule::Recovers)?;
+        if let Some(leader) = self.leader() {
+            disks::check_truncated_copy(self, leader)?;
+        }
         self.write_to_slow_disks()?;
         self.check_backups()?;
         // Backups are not idle, and keep the WAL longer than the scenes allow.

@@ -106,7 +106,7 @@ impl Disk {
 
     /// Cuts off the newest records while nobody runs. False, and nothing happens, if the member has not
     /// noted yet that there is a log.
-    fn truncate_log(&mut self) -> bool {
+    pub(crate) fn truncate_log(&mut self) -> bool {
         let mut records = self.records();
         records.truncate(records.len().saturating_sub(self.chance.index(3)));
         let Some((file, record)) = records.pop().filter(|_| self.is_noted()) else { return false };

@@ -109,19 +109,38 @@ pub(super) fn on_lane_done(
     Ok(())
 }
 
-/// Recovers a replica from a copy of an intact disk, as the worst power cut would leave it.
-pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Replica>, Violation> {
+fn start_from(
+    world: &mut impl World,
+    seat: usize,
+    mut copy: Disk,
+) -> Result<Box<Replica>, StartError> {
     let (stage, member) = world.at(seat);
     let options = member::options(&stage.swarm.knobs, member.id, member.incarnation + 1, 0);
     let founders = if member.founder { stage.founders.to_vec() } else { Vec::new() };
     let bootstrap = Some(member::bootstrap(stage.cluster, member.id, founders));
     let now = member.clock.read(stage.now);
-    let problem =
-        match member::recover(&mut member.disk.platter(), options, (bootstrap, false), now) {
-            Ok(replica) if !replica.is_repairing() => return Ok(replica),
-            Ok(_) => "it would take its files for damaged".into(),
-            Err(error) => error.to_string(),
-        };
+    member::recover(&mut copy, options, (bootstrap, false), now)
+}
+
+/// Cuts the newest WAL records off a copy of an intact disk. A start from it must not silently lose them.
+pub(crate) fn check_truncated_copy(world: &mut impl World, seat: usize) -> Verdict {
+    let disk = world.at(seat).1.disk;
+    let mut copy = disk.platter();
+    if disk.is_damaged() || disk.may_have_lost() || !copy.truncate_log() {
+        return Ok(());
+    }
+    let Ok(replica) = start_from(world, seat, copy) else { return Ok(()) };
+    world.at(seat).0.shared.durability.check_recovered(&replica)
+}
+
+/// Recovers a replica from a copy of an intact disk, as the worst power cut would leave it.
+pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Replica>, Violation> {
+    let copy = world.at(seat).1.disk.platter();
+    let problem = match start_from(world, seat, copy) {
+        Ok(replica) if !replica.is_repairing() => return Ok(replica),
+        Ok(_) => "it would take its files for damaged".into(),
+        Err(error) => error.to_string(),
+    };
     Err(Rule::Starts.broken(&format!("m{seat} would not survive a power cut now: {problem}")))
 }
 
