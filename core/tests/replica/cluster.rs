@@ -26,6 +26,8 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// There is no room on the disk but for what the replica keeps for itself.
     pub(crate) is_full: bool,
+    /// While a state is set aside, no snapshot fits.
+    pub(crate) is_tight: bool,
     /// How long its disk takes, and the writes in progress with the time of their completion.
     pub(crate) disk_latency: Duration,
     syncing: VecDeque<(Instant, Lane, Ticket)>,
@@ -89,6 +91,7 @@ impl Cluster {
             stopped: None,
             spoils: false,
             is_full: false,
+            is_tight: false,
             disk_latency: Duration::ZERO,
             syncing: VecDeque::new(),
             unreadable: None,
@@ -217,6 +220,7 @@ impl Cluster {
                 }
                 RecoveryStep::Write(ops) => self.node(id).write(ops),
                 RecoveryStep::Ready(mut replica) => {
+                    replica.note_set_aside(self.nodes[&id].set_aside_numbers());
                     replica.limit_level(self.nodes[&id].level);
                     replica.finalize_upgrade_after(self.nodes[&id].finalize_after);
                     return Ok(*replica);
@@ -365,6 +369,9 @@ impl Cluster {
             {
                 inputs.push_back(Input::Failed(lane, ticket, DiskFailure::Full));
             }
+            Effect::Disk(lane, ticket, ops) if node.lacks_room_for(&ops) => {
+                inputs.push_back(Input::Failed(lane, ticket, DiskFailure::Full));
+            }
             Effect::Disk(lane, ticket, ops) => {
                 node.write(ops);
                 match node.disk_latency {
@@ -403,6 +410,16 @@ fn answer(lane: Lane, ticket: Ticket, inputs: &mut VecDeque<Input>) {
 }
 
 impl Node {
+    pub(crate) fn set_aside_numbers(&self) -> Vec<u64> {
+        let number = |file: &File| if let File::Outvoted(it) = file { Some(*it) } else { None };
+        self.files.keys().filter_map(number).collect()
+    }
+
+    fn lacks_room_for(&self, ops: &[DiskOp]) -> bool {
+        let writes_snapshot = |op| matches!(op, &DiskOp::Write { file: File::Checkpoint(_), .. });
+        self.is_tight && !self.set_aside_numbers().is_empty() && ops.iter().any(writes_snapshot)
+    }
+
     pub(crate) fn write(&mut self, ops: Vec<DiskOp>) {
         for op in ops {
             match op {

@@ -1,10 +1,14 @@
 //! A quorum returns from older copies of its directories, and one member has writes that it lacks.
 
+use std::collections::BTreeMap;
+
 use quorra_core::disk::File;
 use quorra_core::format::Level;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Request, StopReason};
 use quorra_core::store::State;
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::{DeleteRange, Interval, Write};
 use quorra_core::time::{Duration, WallTime};
 
 use crate::cluster::Cluster;
@@ -44,15 +48,20 @@ fn lose(level: Level, lost: Request, last: Option<Request>) -> (Cluster, Option<
     pass(&mut cluster, Duration::from_secs(2));
     assert!(last.is_none_or(|last| cluster.call(KEEPER, last).outcome.is_ok()));
     let hash = state(&cluster).hash();
+    revert(&mut cluster, copies);
+    OLDER.into_iter().for_each(|id| publish(&mut cluster, id));
+    cluster.call(OLDER[0], set("/other", "v", None));
+    (cluster, hash)
+}
+
+/// Kills all members, and starts two of them from these files.
+fn revert(cluster: &mut Cluster, copies: [(MemberId, BTreeMap<File, Vec<u8>>); 2]) {
     (1..=3).for_each(|id| cluster.kill(MemberId(id)));
     for (id, files) in copies {
         cluster.nodes.get_mut(&id).expect("it is there").files = files;
         cluster.start(id);
     }
     cluster.wait(|it| it.leader().is_some());
-    OLDER.into_iter().for_each(|id| publish(&mut cluster, id));
-    cluster.call(OLDER[0], set("/other", "v", None));
-    (cluster, hash)
 }
 
 /// Afterwards the leader can only send a snapshot.
@@ -156,6 +165,72 @@ fn a_restart_before_the_snapshot_is_installed_makes_no_second_copy() {
     assert_eq!(state(&cluster).hash(), hash);
     cluster.kill(KEEPER);
     assert_eq!(catch_up(&mut cluster), [hash]);
+}
+
+/// The keeper has set its state aside, and has no room for the snapshot.
+fn block_by_copy(cluster: &mut Cluster) {
+    outgrow_log(cluster);
+    cluster.nodes.get_mut(&KEEPER).expect("it is there").is_tight = true;
+    cluster.start(KEEPER);
+    cluster.wait(|it| obstacle(it).is_some_and(|it| it.contains("no space for a snapshot")));
+}
+
+fn obstacle(cluster: &Cluster) -> Option<&'static str> {
+    cluster.nodes[&KEEPER].replica.as_ref()?.repair_obstacle()
+}
+
+fn delete_copies(cluster: &mut Cluster) {
+    let node = cluster.nodes.get_mut(&KEEPER).expect("it is there");
+    node.files.retain(|file, _| !matches!(file, File::Outvoted(_)));
+    node.replica.iter_mut().for_each(|it| it.note_set_aside([]));
+}
+
+#[test]
+fn deleting_a_precautionary_copy_makes_room_for_the_snapshot() {
+    let mut cluster = started(Level::Three);
+    cluster.kill(KEEPER);
+    cluster.kill(OLDER[1]);
+    cluster.start(OLDER[1]);
+    cluster.wait(|it| it.leader().is_some());
+    publish(&mut cluster, OLDER[1]);
+    block_by_copy(&mut cluster);
+    delete_copies(&mut cluster);
+    let before = state(&cluster).revision();
+    cluster.wait(|it| state(it).revision() > before);
+    assert_eq!((obstacle(&cluster), cluster.nodes[&KEEPER].set_aside_numbers()), (None, vec![]));
+}
+
+#[test]
+fn a_deleted_copy_does_not_count_after_a_restart() {
+    for level in [Level::Three, Level::Four] {
+        let (mut cluster, hash) = lose(level, Request::LeaseGrant { lease: None, ttl: 600 }, None);
+        block_by_copy(&mut cluster);
+        pass(&mut cluster, Duration::from_secs(2));
+        cluster.kill(KEEPER);
+        delete_copies(&mut cluster);
+        cluster.nodes.get_mut(&KEEPER).expect("it is there").is_tight = false;
+        assert_eq!(catch_up(&mut cluster), [hash]);
+    }
+}
+
+#[test]
+fn a_snapshot_from_before_the_voters_have_published_their_restart_proves_nothing() {
+    let mut cluster = started(Level::Three);
+    let copies = OLDER.map(|id| (id, cluster.nodes[&id].files.clone()));
+    assert!(cluster.call(KEEPER, Request::LeaseGrant { lease: None, ttl: 600 }).outcome.is_ok());
+    pass(&mut cluster, Duration::from_secs(2));
+    let hash = state(&cluster).hash();
+    revert(&mut cluster, copies);
+    cluster.is_checked = false;
+    // These entries change no key.
+    for _ in 0..60 {
+        let interval = Interval::Key("x".repeat(10_000).into());
+        let delete = Write::DeleteRange(DeleteRange { interval, previous: false });
+        assert!(cluster.call(OLDER[0], Request::Write(Body::V3(delete))).outcome.is_ok());
+    }
+    cluster.start(KEEPER);
+    cluster.wait(|it| state(it).hash() != hash);
+    assert_eq!(cluster.nodes[&KEEPER].salvage(|file| file == File::Outvoted(1)).state.hash(), hash);
 }
 
 #[test]

@@ -215,7 +215,7 @@ impl Files {
 
     pub(super) fn publish(&mut self, file: File) -> io::Result<()> {
         let handle = self.sync_with(file, fs::File::sync_all)?;
-        if matches!(file, File::Checkpoint(_)) {
+        if matches!(file, File::Checkpoint(_) | File::Outvoted(_)) {
             // It is read back: from the disk then, not from memory. It is only advice. The log is
             // about to write to a segment, and its pages would have to be read for that.
             let _ignored = os::drop_cached(handle, 0, None);
@@ -223,6 +223,10 @@ impl Files {
         self.dirty.remove(&file);
         fs::rename(self.temporary(file), self.published(file))?;
         self.sync_directory(file)?;
+        if matches!(file, File::Outvoted(_)) {
+            // The operator deletes this file, which frees no space while it is open.
+            self.open.remove(&file);
+        }
         if matches!(file, File::Segment(_)) {
             // The segment keeps etcd out from now on. A guard that stays does no harm.
             let _absent = fs::remove_file(self.paths.wal.join(ETCD_GUARD));
@@ -299,6 +303,18 @@ fn has_room(system: &rustix::fs::StatVfs, bytes: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_state_that_is_set_aside_does_not_stay_open() {
+        let scratch = crate::data_dir::tests::Scratch::new("files-set-aside");
+        let (paths, file) = (Paths::new(&scratch.0, None), File::Outvoted(1));
+        fs::create_dir_all(&paths.wal).expect("a directory for the test");
+        let mut files = Files::open(&paths, 4).expect("the directory is there");
+        files.create(file).and_then(|()| files.write(file, 0, b"state")).expect("it is written");
+        files.publish(file).expect("it is published");
+        assert_eq!(fs::read(paths.of(file)).expect("it has its name"), b"state");
+        assert!(files.open.is_empty());
+    }
 
     #[test]
     fn a_file_system_without_a_size_is_not_full() {

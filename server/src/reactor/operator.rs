@@ -99,8 +99,8 @@ pub(super) fn notice(notice: Notice) {
              snapshot. Do not delete any data directory"
         ),
         Notice::RepairBlocked { reason } => log::error!(
-            "this member cannot repair itself: {reason}. It keeps its state and serves nothing \
-             until it can set that aside. Check the disk, and export and delete older states in \
+            "this member cannot repair itself: {reason}. It keeps its state and does not catch up. \
+             Check the disk and its free space, and export and delete the states in \
              member/set-aside: \"quorractl doctor\" prints the commands"
         ),
         Notice::TimeForgotten => {

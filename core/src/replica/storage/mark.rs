@@ -12,7 +12,7 @@
 //! slot     magic (8)  number of the note (8)  record (8)  segment (8)  index (8)  member (8)  CRC (4)
 //!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
 //!          zeros, and at byte 400 perhaps a commit index (8) and its CRC (4): see `only_copy`
-//!          at byte 412 perhaps the index (8) of the state that is set aside, and its CRC (4)
+//!          at byte 412 perhaps the index (8) and the number (8) of a set-aside state, and their CRC (4)
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -64,8 +64,17 @@ pub(crate) struct Remembered {
     pub(crate) tenure: Option<Tenure>,
     /// The commit index at which the member found that the leader lacks some of its committed writes.
     pub(crate) only_copy: Option<Index>,
-    /// The state at this commit index is set aside and not replaced yet. A restart need not copy it again.
-    pub(crate) set_aside: Option<Index>,
+    /// This state is set aside and not replaced yet. While the copy exists, a restart need not make another.
+    pub(crate) set_aside: Option<SavedState>,
+}
+
+/// A state that is set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SavedState {
+    /// The last entry that it has applied.
+    pub(crate) index: Index,
+    /// The number of its file.
+    pub(crate) number: u64,
 }
 
 /// See the module.
@@ -147,13 +156,11 @@ impl Remembered {
             }
             out.put_u32(crc32c(&out));
         }
-        for (offset, index) in
-            [(ONLY_COPY_OFFSET, self.only_copy), (SET_ASIDE_OFFSET, self.set_aside)]
-        {
-            let Some(index) = index else { continue };
-            out.resize(offset, 0);
-            out.put_u64(index.0);
-            out.put_u32(crc32c(&out[offset..]));
+        if let Some(index) = self.only_copy {
+            encode_fields(&mut out, ONLY_COPY_OFFSET, &[index.0]);
+        }
+        if let Some(SavedState { index, number }) = self.set_aside {
+            encode_fields(&mut out, SET_ASIDE_OFFSET, &[index.0, number]);
         }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
@@ -166,8 +173,10 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
-    let set_aside = decode_index(&slot.split_off(SET_ASIDE_OFFSET.min(slot.len()))).ok();
-    let only_copy = decode_index(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len()))).ok();
+    let set_aside = decode_fields(&slot.split_off(SET_ASIDE_OFFSET.min(slot.len())))
+        .map(|[index, number]| SavedState { index: Index(index), number });
+    let only_copy = decode_fields(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len())))
+        .map(|[index]| Index(index));
     let mut reader = Reader::new(slot.clone());
     if reader.bytes(MAGIC.len())? != MAGIC[..] {
         return Err(reader.error("the record has an invalid magic number"));
@@ -182,10 +191,19 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     Ok(Remembered { number, mark, member, details, tenure, only_copy, set_aside })
 }
 
-fn decode_index(bytes: &Bytes) -> Result<Index, DecodeError> {
-    let mut reader = Reader::new(bytes.clone());
-    let index = Index(reader.u64()?);
-    check_sum(bytes, &mut reader).map(|()| index)
+/// Writes optional fields at their offset, with a checksum of their own.
+fn encode_fields(out: &mut Vec<u8>, offset: usize, fields: &[u64]) {
+    out.resize(offset, 0);
+    fields.iter().for_each(|field| out.put_u64(*field));
+    out.put_u32(crc32c(&out[offset..]));
+}
+
+fn decode_fields<const COUNT: usize>(bytes: &Bytes) -> Option<[u64; COUNT]> {
+    let (mut reader, mut fields) = (Reader::new(bytes.clone()), [0; COUNT]);
+    for field in &mut fields {
+        *field = reader.u64().ok()?;
+    }
+    check_sum(bytes, &mut reader).ok().map(|()| fields)
 }
 
 fn decode_details(slot: &[u8], reader: &mut Reader) -> Result<Details, DecodeError> {
@@ -215,7 +233,7 @@ pub(crate) struct Notes {
     details: Details,
     pub(super) tenure: Option<Tenure>,
     only_copy: Option<Index>,
-    set_aside: Option<Index>,
+    set_aside: Option<SavedState>,
     is_there: bool,
     is_under_way: bool,
     /// The WAL waits until the newest prepared length is durable.
@@ -250,8 +268,8 @@ impl Notes {
     }
 
     /// Sets [`Remembered::set_aside`], and makes the next note due at once if that is a change.
-    pub(crate) fn record_set_aside(&mut self, index: Option<Index>) {
-        if core::mem::replace(&mut self.set_aside, index) != index {
+    pub(crate) fn record_set_aside(&mut self, state: Option<SavedState>) {
+        if core::mem::replace(&mut self.set_aside, state) != state {
             self.next_at = Instant(0);
         }
     }
@@ -382,7 +400,8 @@ mod tests {
     #[test]
     fn only_earlier_versions_read_an_unreachable_record_number_beside_an_only_copy() {
         for (only_copy, stored) in [(None, 40), (Some(Index(4)), 40 + ROLLBACK_GUARD)] {
-            let written = Remembered { only_copy, set_aside: Some(Index(3)), ..note(4) };
+            let set_aside = Some(SavedState { index: Index(3), number: 2 });
+            let written = Remembered { only_copy, set_aside, ..note(4) };
             let bytes = written.encode();
             assert_eq!(Reader::new(bytes.slice(16..)).u64().ok(), Some(stored));
             assert_eq!(Remembered::decode(&bytes), Some(written));

@@ -417,6 +417,7 @@ impl Storage {
             }
             Some(Purpose::Received(..) | Purpose::ReceivedPublished(_)) => {
                 self.transfers.drop_inbound(&mut self.bulk, effects);
+                self.outvoted.on_snapshot_full();
             }
             Some(Purpose::Outvoted) => self.outvoted.on_full(now, state, &mut self.bulk, effects),
             Some(Purpose::Removal) => {}

@@ -11,7 +11,7 @@
 //! The record is the member's commit index, and counts until that index advances. Until then, earlier
 //! versions refuse the data directory (`mark`). Below format level 4 a snapshot does not say
 //! which entries led to it. A voter can only lose entries across a restart, so [`compare`] then
-//! distrusts every snapshot that shows one.
+//! distrusts every snapshot that shows one, or that may have been taken too soon to show it.
 
 use super::Storage;
 use crate::identity::MemberId;
@@ -19,6 +19,10 @@ use crate::raft::{self, Index, Position, Raft};
 use crate::replica::Effects;
 use crate::store::State;
 use crate::store::checkpoint::Remains;
+
+/// A restart shows once the voter has published itself, which it proposes as soon as it knows a leader.
+/// This many other entries may come first.
+const PUBLISH_DELAY_ENTRIES: u64 = 1_000;
 
 /// What a snapshot shows about the writes that this member has applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +38,7 @@ fn compare(
     member: MemberId,
     (own, applied): (&State, Position),
     (snapshot, at): (&Remains, Position),
+    entries_kept: u64,
 ) -> Option<Loss> {
     let theirs = snapshot.outline();
     if at.index <= applied.index {
@@ -44,7 +49,12 @@ fn compare(
         None => return Some(Loss::Possible),
         Some(true) => {}
     }
-    let is_unproven = own.term_marks().is_empty() && has_voter_restarted(member, own, theirs);
+    // For a lag within the kept entries, a leader seldom needs a snapshot.
+    let is_too_soon = at.index.0 - applied.index.0 <= PUBLISH_DELAY_ENTRIES.min(entries_kept)
+        || (theirs.revision(), theirs.v2().index()) == (own.revision(), own.v2().index());
+    let is_unproven = own.term_marks().is_empty()
+        && has_run(own)
+        && (is_too_soon || has_voter_restarted(member, own, theirs));
     // A live import may replace the store with an older one.
     if own.is_importing() || theirs.is_importing() {
         return is_unproven.then_some(Loss::Possible);
@@ -65,19 +75,23 @@ fn compare(
     (lacks_start || is_unproven).then_some(Loss::Possible)
 }
 
-/// Whether another voter of `own` has restarted or left in `later`. A state in which no voter has
-/// published itself was just bootstrapped or restored, and has no writes of its own.
+/// A state in which no voter has published itself was just bootstrapped or restored, and has no writes
+/// of its own.
+fn has_run(state: &State) -> bool {
+    state.configuration().voters.iter().any(|&it| state.published_in(it).is_some())
+}
+
+/// Whether another voter of `own` has restarted or left in `later`.
 fn has_voter_restarted(member: MemberId, own: &State, later: &State) -> bool {
     let voters = own.configuration().voters;
-    voters.iter().any(|&it| own.published_in(it).is_some())
-        && voters.iter().any(|&it| it != member && later.published_in(it) != own.published_in(it))
+    voters.iter().any(|&it| it != member && later.published_in(it) != own.published_in(it))
 }
 
 impl Storage {
     /// The leader has committed another entry at this index than this member.
     pub(in crate::replica) fn on_overruled(&mut self, index: Index, raft: &Raft) {
         self.notes.record_only_copy(raft.commit_index());
-        self.outvoted.keep(raft.commit_index());
+        self.outvoted.keep_lost_writes(raft.commit_index());
         self.overruled_at.get_or_insert(index);
     }
 
@@ -99,9 +113,14 @@ impl Storage {
             return;
         }
         let (member, committed) = (self.log.wal.identity().member, raft.commit_index());
-        let (is_saved, mut loss) = (self.outvoted.is_saved(raft), None);
+        let is_covered = |loss: &Loss| match loss {
+            Loss::Certain => self.outvoted.covers_lost_writes(raft),
+            Loss::Possible => self.outvoted.is_saved(raft),
+        };
+        let mut loss = None;
         let accepts = |snapshot: &Remains, at| {
-            loss = compare(member, own, (snapshot, at)).filter(|_| !is_saved);
+            loss = compare(member, own, (snapshot, at), self.entries_kept)
+                .filter(|it| !is_covered(it));
             loss.is_none()
         };
         match (self.transfers.complete_inbound(accepts, &mut self.bulk, effects), raft.leader()) {
@@ -109,11 +128,13 @@ impl Storage {
             (Some(Err(snapshot)), Some(leader)) => raft.chunk_received(leader, snapshot, None, out),
             _ => {}
         }
-        if loss.is_some() {
-            self.outvoted.keep(committed);
-        }
-        if loss == Some(Loss::Certain) {
-            self.notes.record_only_copy(committed);
+        match loss {
+            Some(Loss::Certain) => {
+                self.outvoted.keep_lost_writes(committed);
+                self.notes.record_only_copy(committed);
+            }
+            Some(Loss::Possible) => self.outvoted.keep(committed),
+            None => {}
         }
     }
 }

@@ -8,6 +8,8 @@
 //!
 //! # Invariants
 //! - No snapshot is installed while [`Outvoted::holds_back`] is true.
+//! - A copy that the operator has deleted counts only until the term changes, the member restarts, or a
+//!   loss becomes certain. So deleting it makes room for the snapshot, but waives no later loss.
 //! - At most one disk operation of this module is in flight.
 
 use alloc::boxed::Box;
@@ -19,11 +21,11 @@ use bytes::Bytes;
 use crc32c::crc32c_append;
 
 use super::bulk_lane::{BulkLane, Purpose};
-use super::mark::Remembered;
+use super::mark::{Remembered, SavedState};
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File};
 use crate::limits::SET_ASIDE_STATES_MAX;
 use crate::plant::Bug;
-use crate::raft::{Index, Notice, Position, Raft};
+use crate::raft::{Index, Notice, Position, Raft, Term};
 use crate::replica::{Effect, Effects, ReadId};
 use crate::store::State;
 use crate::store::checkpoint::Writer;
@@ -34,6 +36,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 const AT_LIMIT: &str = "the limit of set-aside states is reached";
 const NO_SPACE: &str = "the disk has no space for a copy of the state";
+const NO_SPACE_FOR_BOTH: &str = "the disk has no space for a snapshot beside the copy of the state";
 const UNREADABLE: &str = "the copy of the state failed verification";
 
 /// The copy of an outvoted state, and the numbers of all states that are set aside.
@@ -45,10 +48,16 @@ pub(crate) struct Outvoted {
     copy: Option<Box<Copying>>,
     /// Until the commit index passes this one, the state may have writes that the leader lacks.
     kept_until: Option<Index>,
-    /// The applied index of the state that was last set aside.
-    saved: Option<Index>,
+    /// The commit index at which it was last certain that the leader lacks writes.
+    lost_at: Option<Index>,
+    /// The state that was last set aside.
+    saved: Option<SavedState>,
     /// The same from an earlier start. It does not count for an outvoted state, which may have changed in memory.
-    saved_earlier: Option<Index>,
+    saved_earlier: Option<SavedState>,
+    /// The term in which the newest copy counts even if it is deleted.
+    waivable_in: Option<Term>,
+    /// A snapshot has not fitted on the disk since the newest copy began.
+    has_snapshot_failed: bool,
     /// Why the last attempt has failed.
     obstacle: Option<&'static str>,
     /// The obstacle that the operator knows of.
@@ -82,7 +91,8 @@ impl Sum {
 impl Outvoted {
     /// Begins with what an earlier start has recorded.
     pub(crate) fn new(note: Remembered) -> Self {
-        Self { kept_until: note.only_copy, saved_earlier: note.set_aside, ..Self::default() }
+        let (kept_until, saved_earlier) = (note.only_copy, note.set_aside);
+        Self { kept_until, lost_at: kept_until, saved_earlier, ..Self::default() }
     }
 
     /// The state at this commit index must be set aside before a snapshot replaces it.
@@ -90,15 +100,42 @@ impl Outvoted {
         self.kept_until = Some(committed);
     }
 
-    /// Whether the state that a snapshot would replace is set aside.
-    pub(crate) fn is_saved(&self, raft: &Raft) -> bool {
+    /// The same for a state with writes that the leader certainly lacks. An earlier copy must still exist.
+    pub(crate) fn keep_lost_writes(&mut self, committed: Index) {
+        (self.kept_until, self.lost_at) = (Some(committed), Some(committed));
+        self.waivable_in = None;
+    }
+
+    /// The copy that was made of the state that a snapshot would replace.
+    fn current_copy(&self, raft: &Raft) -> Option<SavedState> {
         let earlier = self.saved_earlier.filter(|_| raft.fenced_at().is_none());
-        self.saved.or(earlier) == Some(raft.snapshot_floor())
+        self.saved.or(earlier).filter(|it| it.index == raft.snapshot_floor())
+    }
+
+    /// Whether that copy still exists.
+    fn is_on_disk(&self, raft: &Raft) -> bool {
+        self.current_copy(raft).is_some_and(|it| self.numbers.contains(&it.number))
+    }
+
+    /// Whether that copy exists, or the operator has given it up.
+    pub(crate) fn is_saved(&self, raft: &Raft) -> bool {
+        self.is_on_disk(raft)
+            || self.current_copy(raft).is_some() && self.waivable_in == Some(raft.term())
+    }
+
+    /// The same, but it must have been given up after the loss was certain.
+    pub(crate) fn covers_lost_writes(&self, raft: &Raft) -> bool {
+        self.is_on_disk(raft) || self.is_saved(raft) && self.lost_at == Some(raft.commit_index())
     }
 
     /// See [`Remembered::set_aside`].
-    pub(crate) fn note_for_restart(&self, raft: &Raft) -> Option<Index> {
-        (raft.fenced_at().is_none() && self.is_saved(raft)).then(|| raft.commit_index())
+    pub(crate) fn note_for_restart(&self, raft: &Raft) -> Option<SavedState> {
+        self.current_copy(raft).filter(|_| raft.fenced_at().is_none() && self.is_on_disk(raft))
+    }
+
+    /// The leader's snapshot does not fit on the disk.
+    pub(crate) fn on_snapshot_full(&mut self) {
+        self.has_snapshot_failed = true;
     }
 
     /// Takes the numbers of the set-aside states that are on disk now.
@@ -123,10 +160,12 @@ impl Outvoted {
         self.copy.is_none() && self.is_needed(raft) && self.numbers.len() >= SET_ASIDE_STATES_MAX
     }
 
-    /// Why the state cannot be set aside at present.
+    /// Why the state cannot be set aside at present, or why its copy keeps it from being replaced.
     pub(crate) fn obstacle(&self, raft: &Raft) -> Option<&'static str> {
         let failed = self.obstacle.filter(|_| self.is_needed(raft));
-        self.is_at_limit(raft).then_some(AT_LIMIT).or(failed)
+        let is_in_the_way = self.has_snapshot_failed && self.is_on_disk(raft);
+        let in_the_way = is_in_the_way.then_some(NO_SPACE_FOR_BOTH);
+        self.is_at_limit(raft).then_some(AT_LIMIT).or(failed).or(in_the_way)
     }
 
     /// Begins a copy if one is needed. No other checkpoint may be in progress.
@@ -156,6 +195,8 @@ impl Outvoted {
         let (index, writer) = (applied.index, Some(writer));
         let copy = Copying { number, index, writer, written: sum, verified: sum, read: None };
         self.copy = Some(Box::new(copy));
+        (self.saved, self.saved_earlier) = (None, None);
+        (self.waivable_in, self.has_snapshot_failed) = (Some(raft.term()), false);
     }
 
     /// Whether [`Self::advance`] has something to do now.
@@ -226,8 +267,8 @@ impl Outvoted {
         if copy.verified == copy.written {
             self.numbers.insert(copy.number);
             self.highest = self.highest.max(copy.number);
-            (self.saved, self.obstacle) = (Some(copy.index), None);
-            self.copy = None;
+            self.saved = Some(SavedState { index: copy.index, number: copy.number });
+            (self.copy, self.obstacle) = (None, None);
         } else if bytes.is_empty() || copy.verified.bytes >= copy.written.bytes {
             self.give_up(now, UNREADABLE, bulk, effects);
         }

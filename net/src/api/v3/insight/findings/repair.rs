@@ -14,9 +14,15 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
             "repair-blocked",
             Level::Bad,
             format!("{name} cannot repair itself: {obstacle}"),
-            "A quorum may have another state, so it cannot follow. The repair continues when it \
-             can set its state aside: free disk space, or export and delete older states."
-                .into(),
+            format!(
+                "A quorum may have another state, so it cannot follow. The repair continues when \
+                 it has room for a copy of its state and the leader's snapshot. Free disk space{}",
+                match states.is_empty() {
+                    true => ".".into(),
+                    false =>
+                        format!(", or export the set-aside states and run on its host: {deletion}"),
+                }
+            ),
         ),
         None if view.replica.is_repairing() && view.replica.raft().leader().is_none() => (
             "self-repair",
