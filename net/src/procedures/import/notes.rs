@@ -6,8 +6,8 @@
 
 use quorra_core::store::live_import::Origin;
 
-/// Precedes each URL in the stored form, so it must not change.
-const MEMBER_URL: &str = "\nmember-url=";
+/// Precedes each URL in the stored form, so it must not change. Earlier versions show it to the operator.
+const MEMBER_URL: &str = "\n--import-from does not name the source's member at ";
 
 /// See the module.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,8 +51,13 @@ mod tests {
         let cases: [(&str, &str, &[&str]); 4] = [
             ("", "", &[]),
             ("v2 keys. Use --import-from=http://a", "v2 keys. Use --import-from=http://a", &[]),
-            ("\nmember-url=http://a", "", &["http://a"]),
-            ("v2\nmember-url=http://a\nmember-url=unix://b,c", "v2", &["http://a", "unix://b,c"]),
+            ("\n--import-from does not name the source's member at http://a", "", &["http://a"]),
+            (
+                "v2\n--import-from does not name the source's member at http://a\
+                 \n--import-from does not name the source's member at unix://b,c",
+                "v2",
+                &["http://a", "unix://b,c"],
+            ),
         ];
         for (stored, left_behind, urls) in cases {
             let member_urls = urls.iter().map(|url| (*url).to_owned()).collect();
