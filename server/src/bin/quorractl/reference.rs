@@ -85,7 +85,8 @@ impl Entries {
         };
         let mut shared = BTreeMap::<_, Vec<_>>::new();
         for (long, text) in flags.iter().filter_map(|it| it.get_long().zip(flag(it, "  "))) {
-            match self.earlier_use(&text, name) {
+            // A reference to `defrag` would not tell a reader of `endpoint health` what the flag does.
+            match self.earlier_use(&text, name).filter(|_| long != "cluster") {
                 Some(earlier) => shared.entry(earlier).or_default().push(format!("`--{long}`")),
                 None => item += &text,
             }
