@@ -83,6 +83,8 @@ fn refused(error: &CallError) -> WatchResponse {
     WatchResponse { canceled: true, watch_id: -1, cancel_reason, ..WatchResponse::default() }
 }
 
+const END_WITH_PREFIX: &str = "`range_end` and `--prefix` are mutually exclusive";
+
 /// What flags and arguments ask for; `dangling` if they end with a separator.
 fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
     let command: Vec<_> = flags.texts("command").into_iter().map(str::to_string).collect();
@@ -101,7 +103,7 @@ fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
     let prefix = flags.is_set("prefix");
     let (key, end) = match arguments.as_slice() {
         [_, _] if prefix => {
-            return Err("`range_end` and `--prefix` are mutually exclusive".into());
+            return Err(END_WITH_PREFIX.into());
         }
         [_, end] => (key, end.to_vec()),
         _ if prefix && key.is_empty() => (&b"\0"[..], b"\0".to_vec()),
@@ -174,7 +176,7 @@ fn heard(line: &str, flags: &Flags<'_>, watches: &mut Watches) -> Result<Option<
             match wanted(&flags.with(&matches), dangling) {
                 Ok(wanted) => return Ok(Some(wanted)),
                 // etcdctl goes on behind this one alone.
-                Err(reason) if reason.contains("are mutually exclusive") => invalid(&reason),
+                Err(reason) if reason == END_WITH_PREFIX => invalid(&reason),
                 Err(reason) => return Err(failed(BAD_ARGUMENTS, reason)),
             }
         }
