@@ -51,6 +51,8 @@ jobs:
         run: apt-get update && apt-get install -y age etcd-client etcd-server iproute2 musl-tools python3-yaml
       - if: matrix.command == '.ci/full embedding'
         run: apt-get install -y libprotobuf-dev protobuf-compiler
+      - if: matrix.command == '.ci/full portable'
+        run: apt-get install -y --no-install-recommends dnsmasq-base prometheus
       - if: matrix.command == '.ci/full counts'
         run: apt-get install -y valgrind
       - if: matrix.command == '.ci/full guest'
