@@ -11,7 +11,7 @@ use super::machine::{host_options, peer_secret};
 use super::process::Process;
 use super::{Fleet, MILLISECOND, News};
 use crate::check::Verdict;
-use crate::disk::Crash;
+use crate::disk::{Crash, Disk};
 use crate::member::{Standing, identity};
 use crate::options::Plant;
 use crate::wires::Owner;
@@ -136,6 +136,17 @@ impl Fleet {
         stage.shared.forget(member.id);
         member.disk.excuse_losses();
         (self.machines[seat].history, self.machines[seat].as_copy) = (None, None);
+    }
+
+    /// Gives a stopped machine an older copy of its own disk, without regard to what is safe for Raft.
+    pub(crate) fn revert_disk(&mut self, seat: usize, copy: Disk) {
+        self.ignore_histories();
+        self.histories.has_forked = true;
+        let machine = &mut self.machines[seat];
+        machine.disk = copy;
+        machine.disk.excuse_losses();
+        self.shared.forget(machine.identity.id);
+        self.shared.durability.excuse_acknowledgements(machine.identity.id);
     }
 
     /// Gives an empty machine a copy of what another one has synced.

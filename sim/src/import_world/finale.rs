@@ -80,7 +80,7 @@ impl ImportWorld {
     }
 
     /// Repeats `import finish` until the import is over, and returns its last phase.
-    async fn finish(&mut self) -> Result<Phase, Violation> {
+    pub(super) async fn finish(&mut self) -> Result<Phase, Violation> {
         let end = self.fleet.now + PATIENCE;
         loop {
             let view = self.copy_view();

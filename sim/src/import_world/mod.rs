@@ -21,6 +21,8 @@ mod importer;
 mod operator;
 mod response;
 mod rpc;
+#[cfg(test)]
+mod scenarios;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

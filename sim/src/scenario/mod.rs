@@ -14,6 +14,7 @@
 //! the fleet's common checks run. A broken rule or a failed expectation prints the run, and panics.
 
 mod clients;
+mod directories;
 mod failover;
 mod faults;
 mod operator;
@@ -34,6 +35,7 @@ use crate::story::{Kind, Story};
 use crate::trace::Trace;
 use crate::world::World;
 pub use clients::Sent;
+pub use directories::DirectoryCopy;
 pub use operator::Flag;
 
 /// How long an expectation may take to come true.

@@ -81,3 +81,17 @@ pub(crate) fn a_wiped_quorum_waits_for_the_member_with_the_data() {
     s.wait(seconds(30));
     (0..2).for_each(|at| s.expect_unavailable(at));
 }
+
+#[test]
+fn a_wiped_quorum_that_has_bootstrapped_yields_to_the_member_with_the_data() {
+    let mut s = Scenario::start(3);
+    s.put(2, "key", "value");
+    s.kill(2);
+    (0..2).for_each(|at| s.wipe(at));
+    (0..2).for_each(|at| s.restart(at));
+    s.put(0, "other", "young");
+    s.restart(2);
+    s.until("m2 runs", |s| s.replica(2).is_some());
+    s.wait(seconds(5));
+    (0..2).for_each(|at| s.expect_unavailable(at));
+}

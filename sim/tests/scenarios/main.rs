@@ -7,6 +7,7 @@ mod failover;
 mod faults;
 mod histories;
 mod membership;
+mod only_copy;
 #[cfg(feature = "plants")]
 mod plants;
 mod raft;

@@ -1,0 +1,38 @@
+//! Copies of data directories, and the states that members have set aside.
+
+use quorra_core::store::State;
+
+use super::Scenario;
+use crate::disk::Disk;
+
+/// What a machine had synced, as a snapshot of its volume holds it.
+#[derive(Debug)]
+pub struct DirectoryCopy {
+    at: usize,
+    disk: Disk,
+}
+
+impl Scenario {
+    /// Copies the data directory of a machine, which may be running.
+    #[must_use]
+    pub fn copy_directory(&mut self, at: usize) -> DirectoryCopy {
+        let disk = self.step(&format!("the disk of m{at} is copied")).machines[at].disk.platter();
+        DirectoryCopy { at, disk }
+    }
+
+    /// Kills the process, and replaces its data directory with the copy. The machine stays stopped.
+    /// A quorum of copies can lose committed entries, so this ends the consensus checks.
+    pub fn revert(&mut self, DirectoryCopy { at, disk }: DirectoryCopy) {
+        self.kill(at);
+        self.step(&format!("the disk of m{at} is reverted to its copy")).revert_disk(at, disk);
+    }
+
+    /// What `snapshot save --salvage` exports from the newest state that the running member has set aside.
+    #[must_use]
+    pub fn set_aside_state(&self, at: usize) -> Option<State> {
+        let salvaged = self.world.fleet.machines[at].disk.salvage_outvoted()?;
+        let mut salvaged = salvaged.expect("a state that was set aside can be read");
+        salvaged.apply_unconfirmed().expect("its entries can be applied");
+        Some(salvaged.state)
+    }
+}

@@ -1,0 +1,43 @@
+//! A quorum starts from older copies of its data directories, and the third member has the newer writes.
+
+use quorra_core::format::Level;
+use quorra_core::store::State;
+use quorra_net::proto::LeaseGrantRequest;
+use quorra_sim::scenario::{Flag, Scenario};
+
+use crate::seconds;
+
+/// Loses what `write` commits on m0 and m1. Returns what m2 sets aside before it installs their snapshot.
+fn kept_after_losing(version: Level, write: impl FnOnce(&mut Scenario)) -> State {
+    let mut s = Scenario::new(3);
+    (s.knobs().checkpoint_log_bytes, s.knobs().entries_kept) = (4_000, [0; 2]);
+    (0..3).for_each(|at| s.set(at, Flag::Version(version)));
+    s.start_all();
+    let copies = [s.copy_directory(0), s.copy_directory(1)];
+    write(&mut s);
+    s.wait(seconds(1));
+    s.kill(2);
+    copies.into_iter().for_each(|copy| s.revert(copy));
+    (0..2).for_each(|at| s.restart(at));
+    (0..5).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
+    s.wait(seconds(10));
+    s.restart(2);
+    s.expect(2, "large", &"x".repeat(10_000));
+    s.set_aside_state(2).expect("m2 has set its state aside")
+}
+
+#[test]
+fn a_snapshot_does_not_replace_the_only_copy_of_a_key() {
+    let mut revision = 0;
+    let kept = kept_after_losing(Level::CURRENT, |s| revision = s.put(2, "key", "value"));
+    assert_eq!(kept.revision(), revision);
+}
+
+#[test]
+fn a_snapshot_of_format_level_3_does_not_replace_the_only_copy_of_a_lease() {
+    let kept = kept_after_losing(Level::Three, |s| {
+        let grant = LeaseGrantRequest { id: 7, ttl: 600 };
+        s.call::<()>(2, "etcdserverpb.Lease/LeaseGrant", &grant).expect("it is granted");
+    });
+    assert_eq!(kept.v3().leases_len(), 1);
+}
