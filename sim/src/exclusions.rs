@@ -19,6 +19,10 @@ enum Excluded {
     Histories,
     /// Continuous backup.
     Backups,
+    /// The checks of `doctor`'s verdict.
+    Doctor,
+    /// The members' checks of their own invariants.
+    Invariants,
 }
 
 const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
@@ -67,6 +71,11 @@ const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
         Excluded::FaultsOtherThan(Fault::PowerCut),
         "It checks exactly when timers fire. The requests workload runs its model under faults.",
     ),
+    (
+        &[Host, Import, Api, Memory],
+        Excluded::Doctor,
+        "They write keys of their own, and the rules of these workloads must explain every write.",
+    ),
     (&[Api], Excluded::Backups, "Its model must explain every log entry."),
     (
         &[Import, Api],
@@ -94,6 +103,7 @@ const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
         "The allocator counts for the whole thread, so there is only one member.",
     ),
     (&[Memory], Excluded::Backups, "The target would count as the member's memory."),
+    (&[Memory], Excluded::Invariants, "Each check reads the whole store, which is large here."),
     (&[Memory], Excluded::Histories, "The checker's log would count as the member's memory."),
 ];
 
@@ -105,7 +115,7 @@ pub(crate) fn allows(workload: World, fault: Fault) -> bool {
     of(workload).all(|excluded| match excluded {
         Excluded::Faults(faults) => !faults.contains(&fault),
         Excluded::FaultsOtherThan(only) => fault == *only,
-        Excluded::Warnings(_) | Excluded::Histories | Excluded::Backups => true,
+        _ => true,
     })
 }
 
@@ -115,6 +125,10 @@ pub(crate) fn allows_backups(workload: World) -> bool {
 
 pub(crate) fn ignores_histories(workload: World) -> bool {
     of(workload).any(|it| matches!(it, Excluded::Histories))
+}
+
+pub(crate) fn skips_invariants(workload: World) -> bool {
+    of(workload).any(|it| matches!(it, Excluded::Invariants))
 }
 
 pub(crate) fn expected_warnings(workload: World) -> Vec<&'static str> {

@@ -97,7 +97,6 @@ impl MemoryWorkload {
         let mut fleet = Fleet::new(swarm, vec![65_536], trace, chance);
         fleet.deploy_voters();
         fleet.versions.request_finalization();
-        fleet.machines[0].flags.checks_per_mille = 0;
         fleet.tick_every(10 * MILLISECOND);
         Self { fleet, plan, used_bytes: 0, peak_bytes: 0, has_run: false }
     }

@@ -59,6 +59,9 @@ impl Preset {
         if exclusions::ignores_histories(main) {
             fleet.ignore_histories();
         }
+        if exclusions::skips_invariants(main) {
+            fleet.machines.iter_mut().for_each(|it| it.flags.checks_per_mille = 0);
+        }
         let share = if main == World::Host { 250 } else { 600 };
         if combines && exclusions::allows_backups(main) && chance.per_mille(share) {
             fleet.enable_backups();

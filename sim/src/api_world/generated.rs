@@ -109,6 +109,8 @@ pub(crate) struct Generated {
     generator: Generator,
     /// Another workload's rules need the first write of each cluster, and all of its revisions.
     is_guest: bool,
+    /// Until then, requests are also sent without faults.
+    sends_until: u64,
     open: Vec<Call>,
     calls: usize,
     requested: Vec<Requested>,
@@ -122,12 +124,22 @@ impl Generated {
         let keys = fleet.chance.pick(&[3, 12, 40]);
         let generator =
             Generator { aim, chance: fleet.chance.fork(), keys, large_values: 0, passwords };
-        Self { generator, is_guest: false, open, calls: 0, requested, models }
+        Self { generator, is_guest: false, sends_until: 0, open, calls: 0, requested, models }
     }
 
     /// Clients beside another workload. They send fewer requests, and never compact.
     pub(crate) fn guest(fleet: &mut Fleet) -> Self {
         Self { is_guest: true, ..Self::new(fleet) }
+    }
+
+    /// Sends requests until this time, even if the faults have ended.
+    pub(crate) fn send_until(&mut self, time: u64) {
+        self.sends_until = time;
+    }
+
+    /// Whether every call has been checked.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.open.is_empty()
     }
 
     /// Checks the calls that have ended, and may send another one while faults strike.
@@ -141,7 +153,8 @@ impl Generated {
             self.judge(&call, fleet)?;
         }
         let rate = if self.is_guest { 200 } else { 700 };
-        if fleet.troubled && self.open.len() < OPEN_MAX && fleet.chance.per_mille(rate) {
+        let is_sending = fleet.troubled || fleet.now < self.sends_until;
+        if is_sending && self.open.len() < OPEN_MAX && fleet.chance.per_mille(rate) {
             self.send(fleet);
         }
         Ok(())

@@ -222,9 +222,7 @@ impl OperatorWorld {
         }
         self.wanted.iter().try_for_each(|at| self.ledger.check_complete(*at, kept_from..time))?;
         let at = self.wanted[0];
-        if !self.ledger.has_split {
-            doctor::await_health(self, at).await?;
-        }
+        doctor::await_health(self, at).await?;
         self.await_backup(at).await?;
         processes::check_states(&mut self.fleet)?;
         (0..MACHINES).try_for_each(|at| self.check_directory(at))

@@ -198,7 +198,11 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
             })?;
         }
         Notice::Misbehaved { peer, reason } => {
-            let is_excused = !stage.swarm.is_calm() || member.history.is_none();
+            // Only a member that has lost what it had promised can contradict itself.
+            use Fault::{BitRot, EmptiedDirectory, RepairCrash, RolledBackDirectory};
+            let losses = [BitRot, RepairCrash, RolledBackDirectory, EmptiedDirectory];
+            let is_excused =
+                losses.into_iter().any(|it| stage.swarm.draws(it)) || member.history.is_none();
             Rule::Protocol.require_unless(is_excused, false, || {
                 format!("m{seat} reports that {peer} has broken the peer protocol: {reason}")
             })?;
