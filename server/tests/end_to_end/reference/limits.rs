@@ -323,9 +323,11 @@ fn watches() -> Vec<Row> {
         row(
             "Revisions that v3 watches still receive after a compaction or a snapshot installation",
             format!(
-                "{} after {}. Keys outside the watched range count too",
+                "{} after {}; at the memory limit, {} after {}. Keys outside the watched range count too",
                 size(integer("net/src/api/kept_revisions.rs", "BYTES_MAX")),
-                duration("net/src/api/kept_revisions.rs", "GRACE")
+                duration("net/src/api/kept_revisions.rs", "GRACE"),
+                size(integer("net/src/api/kept_revisions.rs", "SHORT_BYTES_MAX")),
+                duration("net/src/api/kept_revisions.rs", "SHORT_GRACE")
             ),
             "The streams that receive the largest one fail, with all their watches.",
         ),

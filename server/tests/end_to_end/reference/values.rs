@@ -25,11 +25,14 @@ pub(super) fn count(number: impl TryInto<u64>) -> String {
     format!("{number}{groups}")
 }
 
-/// The value of a private integer constant, which is written as `N` or `N << M`.
+/// The value of a private integer constant, which is written as `N`, `N << M` or `CONSTANT / N`.
 pub(super) fn integer(file: &str, name: &str) -> u64 {
     let expression = expression(file, name);
-    let (base, shift) = expression.split_once(" << ").unwrap_or((&expression, "0"));
     let number = |text: &str| text.replace('_', "").parse::<u64>().expect(name);
+    if let Some((constant, divisor)) = expression.split_once(" / ") {
+        return integer(file, constant) / number(divisor);
+    }
+    let (base, shift) = expression.split_once(" << ").unwrap_or((&expression, "0"));
     number(base) << number(shift)
 }
 
