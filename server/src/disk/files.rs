@@ -221,12 +221,17 @@ impl Files {
             let _ignored = os::drop_cached(handle, 0, None);
         }
         self.dirty.remove(&file);
-        fs::rename(self.temporary(file), self.published(file))?;
-        self.sync_directory(file)?;
+        let named = fs::rename(self.temporary(file), self.published(file))
+            .and_then(|()| self.sync_directory(file));
         if matches!(file, File::Outvoted(_)) {
             // The operator deletes this file, which frees no space while it is open.
             self.open.remove(&file);
+            // If that has happened already, the read-back fails and the copy begins again.
+            if named.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+                return Ok(());
+            }
         }
+        named?;
         if matches!(file, File::Segment(_)) {
             // The segment keeps etcd out from now on. A guard that stays does no harm.
             let _absent = fs::remove_file(self.paths.wal.join(ETCD_GUARD));
@@ -305,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_that_is_set_aside_does_not_stay_open() {
+    fn a_set_aside_state_can_be_deleted_at_any_time() {
         let scratch = crate::data_dir::tests::Scratch::new("files-set-aside");
         let (paths, file) = (Paths::new(&scratch.0, None), File::Outvoted(1));
         fs::create_dir_all(&paths.wal).expect("a directory for the test");
@@ -314,6 +319,12 @@ mod tests {
         files.publish(file).expect("it is published");
         assert_eq!(fs::read(paths.of(file)).expect("it has its name"), b"state");
         assert!(files.open.is_empty());
+
+        let deleted = File::Outvoted(2);
+        files.create(deleted).expect("it is created");
+        fs::remove_dir_all(files.directory(deleted)).expect("the operator deletes it");
+        files.publish(deleted).expect("that is no disk failure");
+        files.remove(deleted).expect("nor is giving it up");
     }
 
     #[test]

@@ -12,7 +12,8 @@ use crate::threads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sends the listing whenever it changes, and calls `wake`.
+/// Sends every listing, and calls `wake` if it has changed. An unchanged one is news to the member if a
+/// state was set aside and deleted between two listings.
 pub(crate) fn watch(
     paths: &Paths,
     wake: impl Fn() + Send + 'static,
@@ -22,12 +23,12 @@ pub(crate) fn watch(
         let mut known: Vec<SetAside> = Vec::new();
         loop {
             let states = SetAside::list(&paths);
+            let is_new = |state: &&SetAside| known.iter().all(|it| it.number != state.number);
+            states.iter().filter(is_new).for_each(log);
+            if sender.send(states.iter().map(describe).collect()).is_err() {
+                return;
+            }
             if states != known {
-                let is_new = |state: &&SetAside| known.iter().all(|it| it.number != state.number);
-                states.iter().filter(is_new).for_each(log);
-                if sender.send(states.iter().map(describe).collect()).is_err() {
-                    return;
-                }
                 wake();
                 known = states;
             }
@@ -67,4 +68,19 @@ fn describe(state: &SetAside) -> SetAsideState {
     described.export_command = state.export_command();
     described.deletion_command = state.deletion_command();
     described
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::tests::Scratch;
+
+    #[test]
+    fn an_unchanged_listing_is_sent_again() {
+        let scratch = Scratch::new("set-aside-watch");
+        let listings = watch(&Paths::new(&scratch.0, None), || {}).expect("the thread starts");
+        for _ in 0..2 {
+            assert_eq!(listings.recv_timeout(60 * INTERVAL).map(|it| it.len()), Ok(0));
+        }
+    }
 }

@@ -14,15 +14,7 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
             "repair-blocked",
             Level::Bad,
             format!("{name} cannot repair itself: {obstacle}"),
-            format!(
-                "A quorum may have another state, so it cannot follow. The repair continues when \
-                 it has room for a copy of its state and the leader's snapshot. Free disk space{}",
-                match states.is_empty() {
-                    true => ".".into(),
-                    false =>
-                        format!(", or export the set-aside states and run on its host: {deletion}"),
-                }
-            ),
+            way_out(states),
         ),
         None if view.replica.is_repairing() && view.replica.raft().leader().is_none() => (
             "self-repair",
@@ -56,7 +48,7 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
     let mut evidence: Vec<String> = states.iter().map(describe).collect();
     if states.iter().any(|state| state.is_outvoted) {
         evidence.push(
-            "Before an upgrade is finalized, this is also a precaution after a voter has restarted. \
+            "Before an upgrade is finalized, this is also a precaution if a voter may have restarted. \
              Such a state is needed only if a member was started from an older copy of its data."
                 .into(),
         );
@@ -65,6 +57,20 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
     let mend = states.last().map(|newest| newest.export_command.clone()).unwrap_or_default();
     let (about, evidence) = (Some(name), evidence.join(" "));
     Some(Finding { id, level, about, what, evidence, follows, mend })
+}
+
+/// How the operator lets a blocked repair continue.
+fn way_out(states: &[SetAsideState]) -> String {
+    let need = format!(
+        "A quorum may have another state, so it cannot follow. It needs disk space for a copy of \
+         its state and the leader's snapshot, and fewer than {SET_ASIDE_STATES_MAX} older copies."
+    );
+    let Some(newest) = states.last() else { return format!("{need} Free disk space.") };
+    format!(
+        "{need} Export the newest copy with the command below. Then run on its host: {} ; after a \
+         restart or an election, it makes one more copy.",
+        newest.deletion_command
+    )
 }
 
 fn describe(state: &SetAsideState) -> String {
