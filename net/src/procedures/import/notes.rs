@@ -7,7 +7,7 @@
 use quorra_core::store::live_import::Origin;
 
 /// Precedes each URL in the stored form, so it must not change. Earlier versions show it to the operator.
-const MEMBER_URL: &str = "\n--import-from does not name the source's member at ";
+const MEMBER_URL: &str = " --import-from does not name the source's member at ";
 
 /// See the module.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,10 +51,10 @@ mod tests {
         let cases: [(&str, &str, &[&str]); 4] = [
             ("", "", &[]),
             ("v2 keys. Use --import-from=http://a", "v2 keys. Use --import-from=http://a", &[]),
-            ("\n--import-from does not name the source's member at http://a", "", &["http://a"]),
+            (" --import-from does not name the source's member at http://a", "", &["http://a"]),
             (
-                "v2\n--import-from does not name the source's member at http://a\
-                 \n--import-from does not name the source's member at unix://b,c",
+                "v2 --import-from does not name the source's member at http://a \
+                 --import-from does not name the source's member at unix://b,c",
                 "v2",
                 &["http://a", "unix://b,c"],
             ),
