@@ -29,6 +29,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Writes that make every log longer than it may stay.
 const WRITES_TO_GROW: usize = 14;
+/// A leader that is cut off may have sent its removal only to a member that never wins an election.
+/// After so many attempts in a row, the next one is not disturbed.
+const LOST_REMOVALS_MAX: usize = 20;
 
 impl CoreWorld {
     /// Heals, demands progress, and judges.
@@ -135,7 +138,8 @@ impl CoreWorld {
         if self.swarm.is_fast() && self.swarm.knobs.pre_vote {
             self.keep_leader()?;
         }
-        self.place_leader()
+        self.place_leader()?;
+        self.restart_after_replacement()
     }
 
     /// The membership as the member knows it that is furthest ahead.
@@ -262,9 +266,10 @@ impl CoreWorld {
             return Ok(());
         }
         self.trace.record(self.now, &Step::Phase("one after another is removed"));
+        let mut lost = 0;
         while let Some(leader) = self.leader().filter(|_| self.settled_seats().len() > 1) {
-            let deadline = self.now + nanos(PATIENCE);
-            self.jinx = true;
+            let (deadline, members) = (self.now + nanos(PATIENCE), self.settled_seats().len());
+            self.jinx = lost < LOST_REMOVALS_MAX;
             let removal = Change::Remove(self.members[leader].id());
             self.ask(leader, by_operator(removal), Waiting::Nemesis);
             self.run_until(|world| !world.jinx || world.now >= deadline)?;
@@ -273,6 +278,8 @@ impl CoreWorld {
             let write = self.workload.probe();
             self.operate(leader, write, |operation| Waiting::Witness { operation });
             self.come_to_rest("a leader was removed")?;
+            lost = if self.settled_seats().len() < members { 0 } else { lost + 1 };
+            require(lost <= LOST_REMOVALS_MAX, || format!("m{leader} is not removed"))?;
         }
         for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
             self.consensus.left(member.id())?;

@@ -31,6 +31,7 @@ mod moments;
 mod nemesis;
 mod process;
 mod promotion;
+mod replacement;
 mod scenes;
 mod slow_apply;
 mod step;
