@@ -21,7 +21,8 @@ impl Replica {
             self.raft.read_index(context);
         }
         let own = (self.machine.state(), self.machine.applied());
-        self.storage.complete_inbound(own, (&mut self.raft, &mut self.out), effects);
+        let raft = (&mut self.raft, &mut self.out);
+        self.storage.complete_inbound(self.now.monotonic, own, raft, effects);
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);

@@ -33,6 +33,8 @@ pub(crate) struct Node {
     syncing: VecDeque<(Instant, Lane, Ticket)>,
     /// The disk does not read this file at a start.
     pub(crate) unreadable: Option<File>,
+    /// A start ends with `RecoveryError::Empty` before it creates a file.
+    pub(crate) fails_creation: bool,
     /// The format level that its binary supports, from its next start on.
     pub(crate) level: Level,
     /// `--upgrade-finalize-after`
@@ -95,6 +97,7 @@ impl Cluster {
             disk_latency: Duration::ZERO,
             syncing: VecDeque::new(),
             unreadable: None,
+            fails_creation: false,
             level: Level::CURRENT,
             finalize_after: None,
             starts: 0,
@@ -218,6 +221,12 @@ impl Cluster {
                     let node = &self.nodes[&id];
                     bytes = (node.unreadable != Some(read.file)).then(|| node.read(read));
                 }
+                RecoveryStep::Write(ops)
+                    if self.nodes[&id].fails_creation
+                        && ops.iter().any(|it| matches!(it, DiskOp::Create(_))) =>
+                {
+                    return Err(RecoveryError::Empty);
+                }
                 RecoveryStep::Write(ops) => self.node(id).write(ops),
                 RecoveryStep::Ready(mut replica) => {
                     replica.note_set_aside(self.nodes[&id].set_aside_numbers());
@@ -243,6 +252,10 @@ impl Cluster {
                 let there_says =
                     self.nodes[&there].replica.as_ref().map(|r| r.acknowledged_by(here));
                 let acknowledged = there_says.unwrap_or_default();
+                let incarnation = Incarnation(self.nodes[&there].starts);
+                if let Some(replica) = &mut self.node(here).replica {
+                    replica.note_incarnation(there, incarnation);
+                }
                 self.input(here, Input::Connected { peer: there, acknowledged });
                 self.input(here, Input::Level(there, self.nodes[&there].level));
             }

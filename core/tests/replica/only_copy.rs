@@ -7,8 +7,6 @@ use quorra_core::format::Level;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Request, StopReason};
 use quorra_core::store::State;
-use quorra_core::store::command::Body;
-use quorra_core::store::v3::{DeleteRange, Interval, Write};
 use quorra_core::time::{Duration, WallTime};
 
 use crate::cluster::Cluster;
@@ -221,16 +219,8 @@ fn a_snapshot_from_before_the_voters_have_published_their_restart_proves_nothing
     pass(&mut cluster, Duration::from_secs(2));
     let hash = state(&cluster).hash();
     revert(&mut cluster, copies);
-    cluster.is_checked = false;
-    // These entries change no key.
-    for _ in 0..60 {
-        let interval = Interval::Key("x".repeat(10_000).into());
-        let delete = Write::DeleteRange(DeleteRange { interval, previous: false });
-        assert!(cluster.call(OLDER[0], Request::Write(Body::V3(delete))).outcome.is_ok());
-    }
-    cluster.start(KEEPER);
-    cluster.wait(|it| state(it).hash() != hash);
-    assert_eq!(cluster.nodes[&KEEPER].salvage(|file| file == File::Outvoted(1)).state.hash(), hash);
+    outgrow_log(&mut cluster);
+    assert_eq!(catch_up(&mut cluster), [hash]);
 }
 
 #[test]

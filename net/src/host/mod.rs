@@ -636,6 +636,9 @@ impl Host {
                 known.heard.lost = None;
                 self.statistics.split.remove(peer);
                 self.statistics.story.returned(now.wall, peer);
+                if let Some(incarnation) = self.links.incarnation_of(peer) {
+                    self.replica.note_incarnation(peer, incarnation);
+                }
                 self.step(now, replica::Input::Connected { peer, acknowledged });
                 self.send_vitals(now.monotonic, peer);
             }

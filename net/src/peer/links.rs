@@ -321,6 +321,11 @@ impl Links {
         }
     }
 
+    /// The incarnation that a peer has named in its last handshake.
+    pub(crate) fn incarnation_of(&self, id: MemberId) -> Option<Incarnation> {
+        self.peers.get(&id)?.heard
+    }
+
     /// Tells whether a peer came up or went down.
     fn review(&mut self, id: MemberId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };

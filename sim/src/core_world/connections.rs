@@ -1,6 +1,7 @@
 //! Connections between members, and the messages on them.
 
 use quorra_core::format::Level;
+use quorra_core::identity::Incarnation;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, EntryKind};
 use quorra_core::replica::{Input, Message, Replica};
@@ -154,6 +155,10 @@ impl CoreWorld {
             if let Some(replica) = self.members[other].replica().filter(|_| up) {
                 let level = Input::Level(peer, replica.levels().supported());
                 self.tell(seat, incarnation, |inbox| &mut inbox.peers, level);
+                let theirs = Incarnation(self.members[other].incarnation);
+                if let Some(process) = &mut self.members[seat].process {
+                    process.replica.note_incarnation(peer, theirs);
+                }
             }
         }
     }

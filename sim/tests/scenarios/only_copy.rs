@@ -7,20 +7,30 @@ use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
 
-/// Loses what `write` commits on m0 and m1. Returns what m2 sets aside before it installs their snapshot.
-fn kept_after_losing(version: Level, write: impl FnOnce(&mut Scenario)) -> State {
+fn started(version: Level) -> Scenario {
     let mut s = Scenario::new(3);
     (s.knobs().checkpoint_log_bytes, s.knobs().entries_kept) = (4_000, [0; 2]);
     (0..3).for_each(|at| s.set(at, Flag::Version(version)));
     s.start_all();
+    s
+}
+
+/// Afterwards the leader can only send a snapshot.
+fn outgrow_log(s: &mut Scenario) {
+    (0..5).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
+    s.wait(seconds(10));
+}
+
+/// Loses what `write` commits on m0 and m1. Returns what m2 sets aside before it installs their snapshot.
+fn kept_after_losing(version: Level, write: impl FnOnce(&mut Scenario)) -> State {
+    let mut s = started(version);
     let copies = [s.copy_directory(0), s.copy_directory(1)];
     write(&mut s);
     s.wait(seconds(1));
     s.kill(2);
     copies.into_iter().for_each(|copy| s.revert(copy));
     (0..2).for_each(|at| s.restart(at));
-    (0..5).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
-    s.wait(seconds(10));
+    outgrow_log(&mut s);
     s.restart(2);
     s.expect(2, "large", &"x".repeat(10_000));
     s.set_aside_state(2).expect("m2 has set its state aside")
@@ -40,4 +50,26 @@ fn a_snapshot_of_format_level_3_does_not_replace_the_only_copy_of_a_lease() {
         s.call::<()>(2, "etcdserverpb.Lease/LeaseGrant", &grant).expect("it is granted");
     });
     assert_eq!(kept.v3().leases_len(), 1);
+}
+
+/// Whether m2 sets its state aside when it needs a snapshot at format level 3, and no voter has restarted.
+fn lagging_member_keeps_a_copy(before_return: impl FnOnce(&mut Scenario)) -> bool {
+    let mut s = started(Level::Three);
+    s.wait(seconds(2));
+    s.pause(2);
+    s.wait(seconds(10));
+    outgrow_log(&mut s);
+    before_return(&mut s);
+    s.resume(2);
+    s.expect(2, "large", &"x".repeat(10_000));
+    s.set_aside_state(2).is_some()
+}
+
+#[test]
+fn a_lagging_member_of_format_level_3_keeps_a_copy_only_if_a_voter_may_have_restarted() {
+    assert!(!lagging_member_keeps_a_copy(|_| {}));
+    assert!(lagging_member_keeps_a_copy(|s| {
+        let follower = s.follower();
+        s.cut(follower, 2);
+    }));
 }

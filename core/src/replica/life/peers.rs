@@ -111,7 +111,14 @@ impl Replica {
         self.raft.reachable(now, peer, true, &mut self.out);
     }
 
+    /// Takes the incarnation from the handshake of a peer that has connected. Without it, a member below
+    /// format level 4 sets its state aside before every snapshot.
+    pub fn note_incarnation(&mut self, peer: MemberId, incarnation: Incarnation) {
+        self.storage.peer_starts.connected(peer, incarnation);
+    }
+
     pub(crate) fn on_disconnected(&mut self, peer: MemberId) {
+        self.storage.peer_starts.disconnected(peer);
         self.backup_reports.forget(peer);
         self.peers.disconnected(peer);
         self.levels.forget(peer);

@@ -11,6 +11,7 @@ mod log_lane;
 pub(super) mod mark;
 mod only_copy;
 mod outvoted;
+mod peer_starts;
 mod read_back;
 mod restart_cost;
 mod space;
@@ -38,6 +39,7 @@ use checkpoints::{Checkpoints, Load};
 use log_lane::LogLane;
 use mark::Notes;
 use outvoted::Outvoted;
+use peer_starts::PeerStarts;
 use read_back::{ReadBack, Subject, Verdict};
 use space::Space;
 
@@ -50,6 +52,7 @@ pub(super) struct Storage {
     read_back: ReadBack,
     loading: Option<Loading>,
     pub(super) outvoted: Outvoted,
+    pub(super) peer_starts: PeerStarts,
     /// The member is about to exit, because the leader's log conflicts with its own at this index.
     overruled_at: Option<Index>,
     notes: Notes,
@@ -84,6 +87,7 @@ impl Storage {
             loading: None,
             notes: Notes::new(parts.identity, parts.remembered, parts.tenure),
             outvoted: Outvoted::new(parts.remembered.unwrap_or_default()),
+            peer_starts: PeerStarts::default(),
             overruled_at: None,
             space: Space::default(),
             leaving: None,
@@ -124,7 +128,10 @@ impl Storage {
     }
 
     fn is_held_back(&self, raft: &Raft) -> bool {
-        self.outvoted.holds_back(raft) || self.loading.is_some() || self.overruled_at.is_some()
+        self.outvoted.holds_back(raft)
+            || self.loading.is_some()
+            || self.overruled_at.is_some()
+            || self.peer_starts.waits_until().is_some()
     }
 
     /// Continues to load the installed snapshot. Returns its state when that is complete.
@@ -563,6 +570,7 @@ impl Storage {
             self.read_back.deadline(),
             self.loading.as_ref().and_then(Loading::deadline),
             self.transfers.deadline(),
+            self.peer_starts.waits_until(),
             note,
         ])
     }

@@ -11,18 +11,16 @@
 //! The record is the member's commit index, and counts until that index advances. Until then, earlier
 //! versions refuse the data directory (`mark`). Below format level 4 a snapshot does not say
 //! which entries led to it. A voter can only lose entries across a restart, so [`compare`] then
-//! distrusts every snapshot that shows one, or that may have been taken too soon to show it.
+//! distrusts every snapshot that arrives while a restart cannot be ruled out (`peer_starts`).
 
 use super::Storage;
+use super::peer_starts::PeerStarts;
 use crate::identity::MemberId;
 use crate::raft::{self, Index, Position, Raft};
 use crate::replica::Effects;
 use crate::store::State;
 use crate::store::checkpoint::Remains;
-
-/// A restart shows once the voter has published itself, which it proposes as soon as it knows a leader.
-/// This many other entries may come first.
-const PUBLISH_DELAY_ENTRIES: u64 = 1_000;
+use crate::time::Instant;
 
 /// What a snapshot shows about the writes that this member has applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +36,7 @@ fn compare(
     member: MemberId,
     (own, applied): (&State, Position),
     (snapshot, at): (&Remains, Position),
-    entries_kept: u64,
+    peers: &PeerStarts,
 ) -> Option<Loss> {
     let theirs = snapshot.outline();
     if at.index <= applied.index {
@@ -49,12 +47,7 @@ fn compare(
         None => return Some(Loss::Possible),
         Some(true) => {}
     }
-    // For a lag within the kept entries, a leader seldom needs a snapshot.
-    let is_too_soon = at.index.0 - applied.index.0 <= PUBLISH_DELAY_ENTRIES.min(entries_kept)
-        || (theirs.revision(), theirs.v2().index()) == (own.revision(), own.v2().index());
-    let is_unproven = own.term_marks().is_empty()
-        && has_run(own)
-        && (is_too_soon || has_voter_restarted(member, own, theirs));
+    let is_unproven = has_unmarked_writes(own) && !peers.rules_out_restart(member, own, theirs);
     // A live import may replace the store with an older one.
     if own.is_importing() || theirs.is_importing() {
         return is_unproven.then_some(Loss::Possible);
@@ -75,16 +68,11 @@ fn compare(
     (lacks_start || is_unproven).then_some(Loss::Possible)
 }
 
-/// A state in which no voter has published itself was just bootstrapped or restored, and has no writes
-/// of its own.
-fn has_run(state: &State) -> bool {
-    state.configuration().voters.iter().any(|&it| state.published_in(it).is_some())
-}
-
-/// Whether another voter of `own` has restarted or left in `later`.
-fn has_voter_restarted(member: MemberId, own: &State, later: &State) -> bool {
-    let voters = own.configuration().voters;
-    voters.iter().any(|&it| it != member && later.published_in(it) != own.published_in(it))
+/// Whether the state has writes that no term mark identifies. A state in which no voter has published
+/// itself was just bootstrapped or restored, and has no writes of its own.
+fn has_unmarked_writes(state: &State) -> bool {
+    state.term_marks().is_empty()
+        && state.configuration().voters.iter().any(|&it| state.published_in(it).is_some())
 }
 
 impl Storage {
@@ -105,21 +93,25 @@ impl Storage {
     /// restart would load it.
     pub(in crate::replica) fn complete_inbound(
         &mut self,
+        now: Instant,
         own: (&State, Position),
         (raft, out): (&mut Raft, &mut raft::Output),
         effects: &mut Effects,
     ) {
-        if self.transfers.inbound().is_none() || self.is_held_back(raft) {
+        let (member, committed) = (self.log.wal.identity().member, raft.commit_index());
+        let is_arriving = self.transfers.inbound().is_some();
+        let is_at_risk = is_arriving && has_unmarked_writes(own.0) && !self.outvoted.is_saved(raft);
+        self.peer_starts.advance(now, member, is_at_risk.then_some(own.0));
+        if !is_arriving || self.is_held_back(raft) {
             return;
         }
-        let (member, committed) = (self.log.wal.identity().member, raft.commit_index());
         let is_covered = |loss: &Loss| match loss {
             Loss::Certain => self.outvoted.covers_lost_writes(raft),
             Loss::Possible => self.outvoted.is_saved(raft),
         };
         let mut loss = None;
         let accepts = |snapshot: &Remains, at| {
-            loss = compare(member, own, (snapshot, at), self.entries_kept)
+            loss = compare(member, own, (snapshot, at), &self.peer_starts)
                 .filter(|it| !is_covered(it));
             loss.is_none()
         };
