@@ -233,7 +233,7 @@ fn run(
         "recovered"
     );
     warn_of_ignored_correction(config, &replica);
-    if histories.is_forced {
+    if histories.is_forced || histories.record.predates_forced_start(&replica) {
         data_dir.set_removed(false)?;
     }
     histories.was_removed = data_dir.is_removed();

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use quorra_core::history::HistoryId;
+use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
 
 use super::decision::Verdict;
@@ -85,6 +86,16 @@ impl Record {
     #[must_use]
     pub fn history(&self) -> Option<HistoryId> {
         self.history
+    }
+
+    /// Whether the replica is alone in a forced history that this record does not describe yet. That is so
+    /// after a forced start that was interrupted once its entries were durable.
+    #[must_use]
+    pub fn predates_forced_start(&self, replica: &Replica) -> bool {
+        let history = replica.state().history().map(|it| it.id);
+        history != replica.state().cluster_key().map(HistoryId::of_key)
+            && history != self.history
+            && replica.membership().members.keys().eq([&replica.id()])
     }
 
     /// Whether the member's history has yielded to another one.

@@ -226,3 +226,24 @@ fn a_copy_of_a_member_at_another_address_is_refused_and_the_member_goes_on() {
     put(original, "still here");
     assert_eq!(local_value(original), "still here");
 }
+
+#[test]
+fn a_removed_member_serves_after_an_interrupted_forced_start() {
+    let mut cluster = started("forced-interrupted");
+    let [removed, history] =
+        ["member/removed", "member/history"].map(|it| cluster.members[0].data_dir.join(it));
+    let record = wait_for("the history file", || fs::read(&history).ok());
+    cluster.members.iter_mut().for_each(Member::kill);
+    let member = &mut cluster.members[0];
+    member.start_with(&["--force-new-cluster".into()]);
+    member.wait_until_healthy();
+    member.kill();
+    // A forced start changes these two files after its WAL.
+    fs::write(&removed, "").expect("the directory is writable");
+    fs::write(history, record).expect("the directory is writable");
+
+    member.start();
+    assert_eq!(local_value(member), "precious");
+    put(member, "alone");
+    assert!(!removed.exists());
+}
