@@ -486,6 +486,11 @@ impl Disk {
         self.most_found
     }
 
+    /// False if the disk is full, and one of the operations needs space.
+    pub(crate) fn has_room_for(&mut self, ops: &[DiskOp]) -> bool {
+        !(self.condition.full && ops.iter().any(|op| self.grows(op)))
+    }
+
     /// What a starting process writes, and syncs. False if that fails, or is interrupted.
     pub fn write_at_start(&mut self, ops: Vec<DiskOp>) -> bool {
         if std::mem::take(&mut self.condition.failing) {

@@ -153,7 +153,8 @@ pub(crate) fn recover(
     loop {
         match recovery.next(bytes.take()) {
             RecoveryStep::Read(read) => bytes = disk.read(read).ok(),
-            RecoveryStep::Write(ops) if disk.write_at_start(ops.clone()) => {}
+            RecoveryStep::Write(ops)
+                if disk.has_room_for(&ops) && disk.write_at_start(ops.clone()) => {}
             RecoveryStep::Write(_) => return Err(StartError::Disk),
             RecoveryStep::Ready(mut replica) => {
                 replica.note_set_aside(disk.set_aside_numbers());

@@ -166,6 +166,14 @@ impl Segments {
     }
 
     fn creation(&self, length: u64) -> Vec<DiskOp> {
+        let (file, mut operations) = (File::Segment(self.next_sequence), self.header_operations());
+        let zeros = DiskOp::Zero { file, offset: HEADER, length: length - HEADER };
+        operations.extend([zeros, DiskOp::Publish(file)]);
+        operations
+    }
+
+    /// Creates the next segment under its temporary name, and writes its header.
+    fn header_operations(&self) -> Vec<DiskOp> {
         let file = File::Segment(self.next_sequence);
         let header = SegmentHeader { identity: self.identity, sequence: self.next_sequence };
         let abandoned = self.abandoned.iter().rev();
@@ -174,10 +182,22 @@ impl Segments {
         operations.extend([
             DiskOp::Create(file),
             DiskOp::Write { file, offset: 0, bytes: header.encode() },
-            DiskOp::Zero { file, offset: HEADER, length: length - HEADER },
-            DiskOp::Publish(file),
         ]);
         operations
+    }
+
+    /// Begins a segment with room for exactly `space` bytes. The caller fills and publishes it.
+    pub(super) fn begin_exact(&mut self, space: u64) -> Vec<DiskOp> {
+        assert!(self.room() == 0 && self.under_way.is_none(), "no space is prepared yet");
+        let operations = self.header_operations();
+        self.next = Some(HEADER + space);
+        self.abandoned.clear();
+        operations
+    }
+
+    /// The current segment takes no more records.
+    pub(super) fn close(&mut self) {
+        self.open = false;
     }
 
     /// The segment that is being prepared, and the length that it gets.

@@ -174,6 +174,18 @@ impl Wal {
         vec![DiskOp::Write { file: File::Segment(segment), offset, bytes: bytes.freeze() }]
     }
 
+    /// Operations that atomically add a segment with this batch, for a writer that is unused so far. They
+    /// must be durable before it is used again: it then continues as if recovery had found the batch.
+    pub(crate) fn append_as_segment(&mut self, batch: &LogBatch) -> Vec<DiskOp> {
+        let mut operations = self.segments.begin_exact(self.space_of(batch));
+        operations.extend(self.append(batch));
+        operations.push(DiskOp::Publish(File::Segment(self.segments.newest())));
+        self.segments.close();
+        self.durable(self.appends);
+        self.appends = 0;
+        operations
+    }
+
     /// Takes over what a batch says beside its entries.
     fn begin(&mut self, batch: &LogBatch) {
         let newest = &mut self.newest;

@@ -86,6 +86,25 @@ fn a_log_that_has_lost_its_end_is_not_served() {
     }
 }
 
+#[test]
+fn a_truncated_log_is_still_refused_after_a_forced_start_has_failed() {
+    let mut cluster = Cluster::started(3);
+    let older = cluster.nodes[&ONE].files[&File::Segment(1)].clone();
+    write(&mut cluster, 0, 2);
+    pass(&mut cluster, Duration::from_secs(2));
+    cluster.kill(ONE);
+    let node = cluster.nodes.get_mut(&ONE).expect("it is a member");
+    node.files.insert(File::Segment(1), older);
+    node.fails_creation = true;
+    let refusal = cluster.try_start(ONE).expect_err("it has lost entries").to_string();
+    assert!(refusal.contains("is truncated"), "{refusal}");
+
+    cluster.alone = true;
+    cluster.try_start(ONE).expect_err("it cannot create a segment");
+    cluster.alone = false;
+    assert_eq!(cluster.try_start(ONE).expect_err("they are still lost").to_string(), refusal);
+}
+
 /// Nothing could free a full disk: removals were refused, and the log that they would have made
 /// superfluous stayed.
 #[test]

@@ -87,10 +87,6 @@ pub(crate) fn recover_as(
     stage.shared.joined_at.entry(id).or_insert(newest);
     disk.is_repairing = repairs;
     disk.started();
-    if is_forced {
-        // The entries of a forced start count as committed before they are synced.
-        disk.excuse_losses();
-    }
     let has_loaded = disk.checkpoints() > 0;
     if has_loaded {
         stage.trace.sometimes(Rare::StartFromSnapshot);

@@ -54,6 +54,38 @@ fn members_that_a_forced_start_has_removed_serve_nothing() {
     s.expect(0, "key", "forced");
 }
 
+/// The first member is forced while its disk has this fault. Its former peers return, and it loses power.
+fn forced_and_interrupted(fault: fn(&mut Scenario, usize)) -> Scenario {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "old");
+    (0..3).for_each(|at| s.kill(at));
+    fault(&mut s, 0);
+    s.set(0, Flag::ForceNewCluster(true));
+    s.restart(0);
+    s.wait(seconds(5));
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    s.power_off(0);
+    s.heal_disk(0);
+    s.set(0, Flag::ForceNewCluster(false));
+    s.restart(0);
+    s.wait(seconds(10));
+    s
+}
+
+#[test]
+fn a_forced_start_on_a_full_disk_leaves_the_cluster_as_it_was() {
+    let mut s = forced_and_interrupted(Scenario::fill_disk);
+    (0..3).for_each(|at| s.expect(at, "key", "old"));
+}
+
+#[test]
+fn a_forced_history_that_the_peers_have_seen_survives_a_power_cut() {
+    let mut s = forced_and_interrupted(|s, at| s.slow_disk(at, seconds(60)));
+    s.expect(0, "key", "old");
+    (1..3).for_each(|at| s.expect_unavailable(at));
+}
+
 #[test]
 fn a_restored_host_that_starts_late_joins() {
     let mut s = Scenario::start(3);

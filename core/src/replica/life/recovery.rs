@@ -48,7 +48,8 @@ pub enum RecoveryStep {
     /// That these writes are performed, in order, and synced; whoever cannot do that gives up the
     /// start. A first start records how the member begins. Later ones write the log's end
     /// again as it was read, because a sync that failed may have left it in the page cache only, and
-    /// then update the mark. A self-repair sets the damaged files aside.
+    /// then update the mark. A self-repair sets the damaged files aside. A forced start writes the
+    /// entries that begin its history.
     Write(Vec<DiskOp>),
     /// Nothing more. The driver counts this start, durably, before the replica takes its first
     /// step, and no sooner: so a directory that has a count has had files.
@@ -61,7 +62,7 @@ pub enum RecoveryStep {
 ///
 /// First how the member began, as long as there is a record of it; then the newest checkpoint that
 /// is whole, and the log behind it; committed entries are applied as they are read. No data is changed
-/// unless the member repairs itself, so a crash in the middle of it is followed by the same recovery again.
+/// unless the member repairs itself or is forced, so a crash in the middle of it is followed by the same recovery again.
 pub struct Recovery {
     options: Options,
     found: Vec<Found>,
@@ -114,6 +115,8 @@ enum Stage {
     Proving(Box<Replayed>, Box<wal::Recovered>),
     /// The mark is being updated.
     Marking(Box<Replayed>, Box<wal::Recovered>),
+    /// The entries of a forced start are being written.
+    Forcing(Box<Replica>),
     /// The files are damaged, and the term and the vote are being looked for.
     Assessing(Box<Assessment>),
     /// The `repair` file of an interrupted self-repair is being read.
@@ -269,6 +272,7 @@ impl Recovery {
             Stage::Replaying(replaying) => self.replay(replaying, bytes, announce),
             Stage::Proving(replayed, recovered) => self.update_mark(replayed, recovered),
             Stage::Marking(replayed, recovered) => self.finish(*replayed, *recovered),
+            Stage::Forcing(replica) => Ok(RecoveryStep::Ready(replica)),
             Stage::Assessing(assessment) => self.assess(assessment, bytes),
             Stage::Resuming => self.resume_repair(bytes),
             Stage::Over => unreachable!("a recovery that has ended is not asked again"),
@@ -396,7 +400,10 @@ impl Recovery {
         let Some(note) = self.remembered.filter(|note| note.prepared().next().is_some()) else {
             return self.finish(*replayed, *recovered);
         };
-        let note = note.restarted(recovered.wal.mark());
+        let end = recovered.wal.mark();
+        // Only a forced start accepts a loss. The note must show it until the new history is durable.
+        let has_loss = note.is_ahead_of(end.record, &self.found);
+        let note = if has_loss { note.without_repair() } else { note.restarted(end) };
         (self.remembered, self.stage) = (Some(note), Stage::Marking(replayed, recovered));
         Ok(RecoveryStep::Write(Vec::from([note.operation()])))
     }

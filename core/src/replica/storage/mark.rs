@@ -132,6 +132,29 @@ impl Remembered {
         Self { number: self.number + 1, mark, details, ..self }
     }
 
+    /// The next note, which forbids a self-repair. That would take the term of a forced start for the
+    /// newest one that the member has voted in.
+    pub(crate) fn without_repair(self) -> Self {
+        let details = self.details.map(|it| Details { is_dispensable: false, ..it });
+        Self { number: self.number + 1, details, ..self }
+    }
+
+    /// The note that a forced start writes once its entries are durable. No other member could repair it.
+    pub(crate) fn forced(self, identity: Identity, mark: Mark, tenure: Tenure) -> Self {
+        let details = Some(Details { cluster: identity.cluster, ..Details::default() });
+        Self {
+            member: Some(identity.member),
+            details,
+            tenure: Some(tenure),
+            ..self.restarted(mark)
+        }
+    }
+
+    /// The content of a new file, with this note in both slots.
+    pub(crate) fn file(self) -> Bytes {
+        self.encode().repeat(2).into()
+    }
+
     /// Writes it to its slot.
     pub(crate) fn operation(self) -> DiskOp {
         let offset = self.number % 2 * SLOT_BYTES as u64;
@@ -242,8 +265,7 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
-    /// Goes on behind what a start found. The file may be there and tell too much, if the member was
-    /// forced to start: then the first note corrects it.
+    /// Goes on behind what a start found.
     pub(crate) fn new(identity: Identity, found: Option<Remembered>, tenure: Tenure) -> Self {
         Self {
             tenure: Some(tenure),

@@ -5,20 +5,28 @@
 //! the member alone decides. Those that come back are told that they were removed, and end, however many they are:
 //! what they have written in the meantime goes with them. The last entries begin a
 //! new [history](crate::history).
+//!
+//! Recovery writes those entries itself. The peers yield as soon as they hear of the new history, so no
+//! crash after that may lead back to the old one.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::RecoveryError;
+use crate::disk::{DiskOp, File};
 use crate::format::Level;
 use crate::history::{HistoryId, marker};
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Term};
+use crate::replica::life::origin::publish;
+use crate::replica::life::tenure::Tenure;
+use crate::replica::storage::mark::Remembered;
 use crate::store::State;
 use crate::store::command::{self, Body, Command, Identity};
 use crate::store::membership::Change;
 use crate::store::v3::auth::Caller;
+use crate::wal::Wal;
 
 /// Whether an entry after the commit index is kept. The log ends before the member's own removal.
 pub(super) fn keeps(entry: &Entry, member: MemberId) -> bool {
@@ -55,6 +63,25 @@ pub(crate) fn batch(
     let commit_index = Index(applied.0 + entries.len() as u64);
     let hard_state = Some(HardState { term, vote: None });
     Ok(LogBatch { hard_state, reset: None, entries, commit_index })
+}
+
+/// The writes that make `batch` durable, and the note that the `mark` file has afterwards. `found` is its
+/// note so far, unless the file is missing or damaged.
+pub(super) fn persist(
+    batch: &LogBatch,
+    wal: &mut Wal,
+    found: Option<Remembered>,
+    tenure: Tenure,
+) -> (Vec<DiskOp>, Remembered) {
+    let mut operations = wal.append_as_segment(batch);
+    let note = found.unwrap_or_default().forced(wal.identity(), wal.mark(), tenure);
+    if found.is_some() {
+        operations.push(note.operation());
+    } else {
+        operations.push(DiskOp::Remove(File::Mark));
+        operations.extend(publish(File::Mark, note.file()));
+    }
+    (operations, note)
 }
 
 /// The commands that begin a new history after the entry `last`. Without a cluster key, the one that

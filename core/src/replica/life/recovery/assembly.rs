@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::replayed::{Replayed, apply_fully};
-use super::{Former, Recovery, RecoveryError, RecoveryStep, alone};
+use super::{Former, Recovery, RecoveryError, RecoveryStep, Stage, alone};
 use crate::disk::File;
 use crate::history::Foundation;
 use crate::plant::Bug;
@@ -59,7 +59,7 @@ impl Recovery {
     ) -> Result<RecoveryStep, RecoveryError> {
         let Replayed { mut state, mut applied, published, mut superseded, mut recent, life } =
             replayed;
-        let wal::Recovered { wal, mut hard_state, mut last, mut commit_index, .. } = recovered;
+        let wal::Recovered { mut wal, mut hard_state, mut last, mut commit_index, .. } = recovered;
         let mut uncommitted = recovered.uncommitted;
         let life = life.filter(|life| !uncommitted.iter().any(|entry| life.made(entry)));
         let is_repairing =
@@ -92,7 +92,8 @@ impl Recovery {
         }
         let mut first = founding.and_then(Origin::first_batch);
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
-        if first.is_none() && self.alone {
+        let is_forced = first.is_none() && self.alone;
+        if is_forced {
             let term = hard_state.term.next();
             for entry in uncommitted.drain(..).take_while(|it| alone::keeps(it, identity.member)) {
                 apply_fully(&mut state, &entry)?;
@@ -118,6 +119,11 @@ impl Recovery {
             commit_index = batch.commit_index;
             hard_state = batch.hard_state.unwrap_or_default();
         }
+        let writes = first.take_if(|_| is_forced).map(|batch| {
+            let (writes, note) = alone::persist(&batch, &mut wal, self.remembered, tenure);
+            self.remembered = Some(note);
+            writes
+        });
         if self.remembered.is_none() && self.found.iter().any(|found| found.file == File::Mark) {
             superseded.push(File::Mark);
         }
@@ -149,7 +155,9 @@ impl Recovery {
             is_repairing,
             tenure,
         };
-        let replica = Replica::assemble(self.options.clone(), parts, first, self.now);
-        Ok(RecoveryStep::Ready(Box::new(replica)))
+        let replica = Box::new(Replica::assemble(self.options.clone(), parts, first, self.now));
+        let Some(writes) = writes else { return Ok(RecoveryStep::Ready(replica)) };
+        self.stage = Stage::Forcing(replica);
+        Ok(RecoveryStep::Write(writes))
     }
 }
