@@ -15,6 +15,7 @@ Observation = dict[str, Any]
 
 ALL_KEYS = {"key": encode("\0"), "range_end": encode("\0")}
 LAST_KEY = encode("the last write")
+FIRST_WRITE = 2
 
 
 def observe(server: Server, etcd: Etcd, with_v2: bool) -> Observation:
@@ -70,8 +71,9 @@ def observe_keys(server: Server, etcd: Etcd, found: Observation) -> None:
             if len(events) > 1 and not any("prev_kv" in it for it in events[:-1]):
                 # etcd notes the prev_kv option only after it has started the watch, and can send events before that.
                 events, compact_revision = read_watch(stack.enter_context(open_watch(server, start)))
-            if etcd.minor == 4:
+            if etcd.minor == 4 or oldest + 1 == FIRST_WRITE:
                 # Older releases of 3.4 lose these events in a compaction. Quorra keeps them if it replays one.
+                # It imports none for the first write, whose deleted keys were never readable (docs/compatibility.md).
                 events = [
                     it
                     for it in events
