@@ -55,13 +55,15 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
             Ok(Inspection { member: read(&directory)?, directory })
         }
         Contents::Etcd => Err(DataDirError::Etcd(root.to_path_buf()).into()),
-        Contents::Empty if let Some(state) = set_aside_at(root, wal_dir) => Err(format!(
-            "{name} holds a state that a repair has set aside. To export it, run: {}",
-            state.export_command()
-        )),
-        Contents::Empty => Err(format!(
-            "{name} is not a Quorra data directory. Specify the directory that contains member/"
-        )),
+        Contents::Empty => Err(match set_aside_at(root, wal_dir) {
+            Some(state) => format!(
+                "{name} holds a state that a repair has set aside. To export it, run: {}",
+                state.export_command()
+            ),
+            None => format!(
+                "{name} is not a Quorra data directory. Specify the directory that contains member/"
+            ),
+        }),
         Contents::Unfinished => Err(format!(
             "the conversion of {name} was interrupted. Start quorra on it once to complete it"
         )),
