@@ -62,5 +62,5 @@ fn is_granted(state: &Common, from: MemberId, request: Request, leader: Option<M
     };
     // A member that may have lost what it acknowledged cannot judge how new a log must be.
     let is_complete = state.mark.is_none() || Bug::IncompleteVoter.is_planted();
-    is_free && is_complete && request.last >= state.least_of_candidates()
+    is_free && is_complete && state.accepts_candidate(request.last)
 }

@@ -202,7 +202,7 @@ impl Common {
         known.min(self.writes.durable_index()).max(self.applied_index)
     }
 
-    /// The entry that a candidate must have at least.
+    /// Whether a candidate whose log ends with this entry is up to date.
     ///
     /// A removed member's log counts as far as it is committed: no majority ever needed it for what
     /// lies behind its removal. So whoever has not heard yet that the removal is committed can have
@@ -211,10 +211,16 @@ impl Common {
     /// The term is that of the last entry all the same. What is committed may be older than the entry by
     /// which it became so, which lies behind it; and a candidate may have something else in its place,
     /// of a term between the two.
-    pub(super) fn least_of_candidates(&self) -> Position {
+    ///
+    /// An older term suffices if this log has the candidate's last entry, because the two logs are then equal
+    /// up to it. A leader can crash after it has sent an entry, and before it has synced it.
+    pub(super) fn accepts_candidate(&self, theirs: Position) -> bool {
         let last = self.log.last();
-        let index = if self.is_removed { self.commit_index } else { last.index };
-        Position { term: last.term, index }
+        if !self.is_removed {
+            return theirs >= last;
+        }
+        theirs >= Position { term: last.term, index: self.commit_index }
+            || theirs.index >= self.commit_index && self.log.term(theirs.index) == Some(theirs.term)
     }
 
     /// A snapshot brings something new only if it reaches further than this.
