@@ -43,12 +43,15 @@ pub(crate) struct ClusterClock {
     is_known: bool,
     /// The time by somebody whose log was behind, and when it was told.
     rumour: Option<(WallTime, Instant)>,
+    /// The last entry of the member that has reported it.
+    rumour_from: Position,
 }
 
 impl ClusterClock {
     /// Of a member that starts now, from a state whose last stamp is `time`.
     pub(crate) fn new(now: Instant, time: WallTime) -> Self {
-        Self { time, at: now, newest: Position::default(), is_known: false, rumour: None }
+        let (newest, rumour_from) = Default::default();
+        Self { time, at: now, newest, is_known: false, rumour: None, rumour_from }
     }
 
     /// The cluster's time, as well as this member can tell.
@@ -99,8 +102,11 @@ impl ClusterClock {
     }
 
     /// Somebody whose log is behind this member's tells what it has counted.
-    pub(crate) fn on_rumour(&mut self, now: Instant, time: WallTime) {
-        self.rumour = Some((time, now));
+    /// `last` is its last entry. The newest log counts, because an older one may predate a correction.
+    pub(crate) fn on_rumour(&mut self, now: Instant, time: WallTime, last: Position) {
+        if last >= self.rumour_from {
+            (self.rumour, self.rumour_from) = (Some((time, now)), last);
+        }
     }
 
     /// This member leads from now on. False if nobody could tell it the time but its wall clock.
@@ -235,6 +241,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn of_two_lagging_members_the_one_with_the_newer_log_gives_the_time() {
+        let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall);
+        clock.on_rumour(at(300, 0).monotonic, at(300, 0).wall, entry(2));
+        clock.on_rumour(at(301, 0).monotonic, at(301, SECOND).wall, entry(1));
+        assert_eq!(clock.read(at(302, YEAR)), at(302, 0).wall);
+    }
+
     /// Two of three members started anew, and one of them led because it had an entry more than the
     /// third. That one had counted on, but was not heard: with a wall clock ahead of the cluster
     /// every lock ended at once. Now the earlier of the two counts.
@@ -246,7 +260,7 @@ mod tests {
             (at(50, 0).wall, 0, at(101, 0).wall),
         ] {
             let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall);
-            clock.on_rumour(at(300, 0).monotonic, counted);
+            clock.on_rumour(at(300, 0).monotonic, counted, entry(1));
             assert!(clock.lead(at(301, wall)), "somebody told it the time");
             assert_eq!(clock.time, expected);
         }

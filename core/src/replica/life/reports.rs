@@ -216,7 +216,7 @@ impl Replica {
         let is_behind = !is_leader && report.last() < self.raft.last();
         match report.time.filter(|_| self.raft.role() != RoleName::Leader) {
             // It may not know yet that the time was corrected.
-            Some(time) if is_behind => self.clock.on_rumour(now, time),
+            Some(time) if is_behind => self.clock.on_rumour(now, time, report.last()),
             Some(time) => self.clock.on_told(now, time, is_leader),
             None => {}
         }
