@@ -55,7 +55,7 @@ pub(crate) struct Audited {
     pub(crate) damaged: Vec<(Piece, String)>,
     /// Whether the leader's last entry can be restored.
     pub(crate) reaches: bool,
-    /// A copy of the cluster has written to the series.
+    /// A copy of the cluster has written to the series, or to another one of its branch.
     pub(crate) is_contested: bool,
     /// Of the leader's branch.
     pub(crate) extent: Extent,
@@ -73,6 +73,14 @@ pub(crate) struct Audited {
     pub(crate) rivals: Vec<Series>,
     /// The series of this history's ancestors, and those without a label.
     pub(crate) leftovers: Vec<Series>,
+}
+
+/// Whether these pieces, sorted by their last index, can come from one log. Its terms never decrease.
+fn are_of_one_log(pieces: &[Piece]) -> bool {
+    pieces.is_sorted_by(|one, next| {
+        one.end.term == next.end.term
+            || one.end.term < next.end.term && one.end.index < next.end.index
+    })
 }
 
 impl Audit {
@@ -119,7 +127,8 @@ impl Audit {
                 && catalog.floor(self.series) != Some(EXPIRED),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
 
-            is_contested: catalog.contested_after(self.series).is_some(),
+            is_contested: catalog.contested_after(self.series).is_some()
+                || !are_of_one_log(&pieces),
             ..Audited::default()
         };
         let notes = own.iter().flat_map(|series| catalog.notes_of(*series));

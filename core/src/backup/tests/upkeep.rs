@@ -73,3 +73,15 @@ fn heartbeats_that_are_copied_from_a_former_target_do_not_contest_a_takeover() {
     target.note(Fact::Heartbeat(first));
     assert_eq!(target.request(Goal::Latest), Ok(2));
 }
+
+#[test]
+fn a_copy_of_the_cluster_deletes_nothing_that_the_original_has_stored_in_its_branch() {
+    let (mut original, mut copy) = (Target::labelled(1, 1), Target::labelled(1, 1));
+    original.log(4);
+    copy.term = Term(2);
+    copy.begin_series(1);
+    copy.log(9);
+    copy.files.extend(original.files.clone());
+    assert!(copy.live(Retention::default()).is_contested);
+    assert!(original.files.keys().all(|name| copy.files.contains_key(name)));
+}
