@@ -136,9 +136,10 @@ fn recover(
     let has_header = start.index > Index(0) && (gaps.is_none() || start.term.0 > 0);
 
     let mut applied = Ok(start);
-    let scan = Scan::run(found, start, read, &mut |entry| {
+    let mut scan = Scan::run(found, start, read, &mut |entry| {
         applied = applied.and_then(|_| apply(&mut state, gaps.as_mut(), entry));
     })?;
+    scan.ignore_torn_tail(note.map_or(0, |note| note.mark.record));
     let mut at = applied?;
     let cluster = scan.identity.map(|it| it.cluster).or_else(|| Some(note?.details?.cluster));
     match cluster {

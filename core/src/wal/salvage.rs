@@ -43,6 +43,16 @@ pub(crate) struct Scan {
     pub(crate) has_remains: bool,
     /// The first damaged place of each segment.
     pub(crate) damage: Vec<Tail>,
+    tear: Option<Tear>,
+}
+
+/// The log before a lost record that no later one shows to have been synced. A start ends the log there.
+#[derive(Debug)]
+struct Tear {
+    /// The number of the last record before it.
+    record: u64,
+    released: Position,
+    held: VecDeque<Entry>,
 }
 
 impl Scan {
@@ -65,6 +75,7 @@ impl Scan {
             last: Index(0),
             has_remains: false,
             damage: Vec::new(),
+            tear: None,
         };
         // A start that drops an unsynced tail uses its record numbers again in the next segment.
         let (mut usable, mut limit) = (Vec::new(), u64::MAX);
@@ -95,6 +106,16 @@ impl Scan {
             scan.segment(cursor, limit, read, apply);
         }
         Ok(scan)
+    }
+
+    /// Takes back the entries that only a torn tail has put in doubt. The member may have acknowledged them.
+    /// Records up to `synced` are known to have been durable.
+    pub(crate) fn ignore_torn_tail(&mut self, synced: u64) {
+        let Some(Tear { record, released, held }) = self.tear.take() else { return };
+        if synced <= record && released == self.released && self.held.is_empty() {
+            self.last = held.back().map_or(self.last, |entry| entry.index.max(self.last));
+            self.held = held;
+        }
     }
 
     fn note(&mut self, segment: u64, offset: u64, reason: &'static str) {
@@ -146,6 +167,11 @@ impl Scan {
     /// `entries` are those of the record that come before its first damaged one.
     fn accept(&mut self, header: &RecordHeader, entries: Vec<Entry>) {
         let follows = (header.sequence.saturating_sub(1), header.previous_checksum) == self.newest;
+        self.tear.take_if(|tear| tear.record < header.durable_before);
+        if !follows && self.tear.is_none() && header.durable_before <= self.newest.0 {
+            let (record, released) = (self.newest.0, self.released);
+            self.tear = Some(Tear { record, released, held: self.held.clone() });
+        }
         // A lost record may have overwritten entries, but none of the member's current term, and
         // none before such an entry.
         let is_current = self.held.back().is_some_and(|last| last.term == header.hard_state.term);

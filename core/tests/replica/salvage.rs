@@ -1,9 +1,11 @@
 //! What is recovered from damaged files.
 
+use bytes::Bytes;
 use quorra_core::disk::File;
-use quorra_core::identity::MemberId;
-use quorra_core::raft::Index;
+use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::raft::{Entry, EntryKind, HardState, Index, LogBatch, Term};
 use quorra_core::salvage::Salvaged;
+use quorra_core::wal::{Identity, Wal};
 
 use crate::cluster::Cluster;
 use crate::{put, put_revision};
@@ -61,6 +63,29 @@ fn a_torn_last_record_does_not_cost_the_uncommitted_entries_before_it() {
     cluster.ask(leader, put("key", b"torn"));
     let salvaged = salvage_without(&mut cluster, leader, "torn");
     assert_eq!((salvaged.state.revision(), salvaged.last), (3, salvaged.at.index.next()));
+}
+
+#[test]
+fn a_lost_record_of_a_later_term_costs_uncommitted_entries_only_if_it_was_synced() {
+    for (is_synced, expected) in [(false, 1), (true, 0)] {
+        let mut cluster = Cluster::new(1);
+        let node = cluster.nodes.get_mut(&MEMBER).expect("it is a member");
+        let identity =
+            Identity { cluster: ClusterId(1), member: MEMBER, incarnation: Incarnation(1) };
+        let mut wal = Wal::create(identity, 1 << 16);
+        node.write(wal.prepare(0));
+        wal.prepared();
+        let in_term = |term| LogBatch {
+            hard_state: Some(HardState { term: Term(term), vote: None }),
+            ..LogBatch::default()
+        };
+        let entries = vec![Entry::new(Term(1), Index(1), EntryKind::Empty, Bytes::new())];
+        node.write(wal.append(&LogBatch { entries, ..in_term(1) }));
+        let _lost = wal.append(&in_term(2));
+        wal.durable(1 + u64::from(is_synced));
+        node.write(wal.append(&in_term(3)));
+        assert_eq!(node.salvage(|_| true).apply_unconfirmed().ok(), Some(expected));
+    }
 }
 
 #[test]
