@@ -26,7 +26,7 @@ mod set_aside;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -150,6 +150,8 @@ pub struct Disk {
     lacks_log: bool,
     /// See [`Self::suffer`].
     has_suffered: bool,
+    /// The checkpoints of which a write was lost or misdirected.
+    miswritten: BTreeSet<File>,
     /// See [`Self::has_failed`].
     has_failed: bool,
     /// See [`Self::may_have_lost`].
@@ -181,6 +183,7 @@ impl Disk {
             bulk,
             lacks_log,
             has_suffered,
+            miswritten: BTreeSet::new(),
             has_failed: false,
             may_have_lost: false,
             is_repairing: false,
@@ -452,7 +455,7 @@ impl Disk {
     #[must_use]
     pub fn longest_chunk(&self) -> u64 {
         let mut longest = 0;
-        for (file, slot) in &self.files {
+        for (file, slot) in self.files.iter().filter(|(file, _)| !self.miswritten.contains(file)) {
             let (File::Checkpoint(_), Some(image)) = (file, &slot.published) else { continue };
             let mut at = 0;
             while let Some(length) = image.read(at, 4).first_chunk() {

@@ -188,6 +188,7 @@ impl Disk {
             DiskOp::Write { file: file @ File::Checkpoint(_), offset, bytes }
                 if mem::take(&mut self.condition.forgetful) =>
             {
+                self.miswritten.insert(file);
                 if offset > 0 && self.chance.per_mille(500) {
                     self.struck.push(Fault::MisdirectedWrite);
                     return DiskOp::Write {
