@@ -187,7 +187,10 @@ impl Standing {
             (Member { .. }, Initial { .. }) => other.conflict(self),
             (Initial { proposed, .. }, Member { root, .. }) if proposed == Some(root) => None,
             (Initial { foundation, proposed, confirmed }, Member { root, .. }) => {
-                let began_otherwise = root.beginning.is_some_and(|(it, _)| it != foundation);
+                // A key that names no foundation may be that of the cluster which a restore replaces.
+                // Its log must never be applied to the restored state.
+                let began_otherwise =
+                    root.beginning.map_or(Foundation::EMPTY, |(it, _)| it) != foundation;
                 if began_otherwise || proposed.is_some_and(|proposed| proposed.excludes(root)) {
                     return Some(Conflict::Separate);
                 }
@@ -303,7 +306,9 @@ mod tests {
             (initial(SAVED, None, None), initial(SAVED, Some(again), None), None),
             (initial(SAVED, None, Some(first)), member(first), Some(Separate)),
             (initial(SAVED, None, None), member(restored), Some(Unconfirmed)),
-            (initial(SAVED, None, None), member(upgraded), Some(Unconfirmed)),
+            (initial(SAVED, None, Some(upgraded)), member(upgraded), Some(Separate)),
+            (initial(SAVED, Some(upgraded), None), member(upgraded), None),
+            (initial(empty, None, None), member(upgraded), None),
             (initial(SAVED, None, Some(again)), member(restored), Some(Unconfirmed)),
             (initial(SAVED, None, Some(restored)), member(restored), None),
             (initial(SAVED, Some(restored), None), member(restored), None),
