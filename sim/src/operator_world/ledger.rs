@@ -10,7 +10,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::raft::Term;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::v3::Interval;
@@ -66,8 +65,6 @@ struct Directory {
     branched: Option<u64>,
     /// Since when it belongs to its history: that time, or when it applied its first write.
     since: Option<u64>,
-    /// After a forced start: the term of the entries that it writes, and the two times before it.
-    forced: Option<(Term, [Option<u64>; 2])>,
     /// With `--bootstrap-requires-all-members`: the listed machines that held data when its first
     /// start began, and their `since`.
     listed_with_data: Vec<(usize, u64)>,
@@ -169,20 +166,6 @@ impl Ledger {
         self.has_split = true;
     }
 
-    /// A member has started, with a log that ends in this term. A forced start that has crashed before
-    /// its entries were durable has not happened.
-    pub(super) fn started(&mut self, at: usize, time: u64, last_term: Term, is_forced: bool) {
-        let directory = &mut self.directories[at];
-        let lost = directory.forced.take().filter(|(term, _)| last_term < *term);
-        if let Some((_, before)) = lost {
-            [directory.branched, directory.since] = before;
-        }
-        if is_forced {
-            directory.forced = Some((last_term, [directory.branched, directory.since]));
-            self.branched(at, time);
-        }
-    }
-
     /// The directory is the result of a restore or a forced start that began at this time.
     pub(super) fn branched(&mut self, at: usize, time: u64) {
         let directory = &mut self.directories[at];
@@ -196,7 +179,6 @@ impl Ledger {
     pub(super) fn restored(&mut self, at: usize, time: u64, state: &State) {
         let last = writes_at(state.revision()).checked_sub(1).and_then(|it| write_in(state, it));
         let began = *self.restores.entry(last).or_insert(time);
-        self.directories[at].forced = None;
         self.branched(at, began);
     }
 

@@ -239,9 +239,13 @@ impl OperatorWorld {
         settings.overrule = given.overrule;
         settings.may_be_wiped =
             first.is_some() && (flags.rejoins_wiped || flags.requires_all_members);
+        let record = self.fleet.machines[at].record.read();
         self.fleet.boot(at, settings)?;
         let Some(replica) = self.fleet.machines[at].replica() else { return Ok(()) };
-        self.ledger.started(at, self.fleet.now, replica.raft().last().term, is_forced);
+        // An earlier forced start may have failed after its entries were durable.
+        if is_forced || record.predates_forced_start(replica) {
+            self.ledger.branched(at, self.fleet.now);
+        }
         let (cluster, id) = (replica.status().cluster, replica.id());
         let may_be_learner = !replica.membership().removed.contains(&replica.id())
             && replica.member().is_none_or(|own| own.is_learner);
