@@ -21,6 +21,8 @@ const SILENCE: Duration = Duration::from_secs(4);
 const DECISION_TIME: Duration = Duration::from_secs(3);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+/// A connected peer announces itself within this time.
+const LEARN_TIME: Duration = Duration::from_millis(2_500);
 /// More than a cluster has members.
 const EARLY_MAX: usize = 32;
 
@@ -49,6 +51,9 @@ pub(crate) struct Arbiter {
     sightings: BTreeMap<HistoryId, Sighting>,
     /// What its peers announced before this member knew its history.
     early: BTreeMap<MemberId, Announcement>,
+    /// A snapshot does not show the age of its history, which would then count as established. So a new
+    /// member announces and decides nothing until this time, or until a peer has reported the age.
+    learns_until: Option<Instant>,
     started: WallTime,
     last_suspended: Instant,
     listens_until: Option<Instant>,
@@ -149,7 +154,9 @@ impl Arbiter {
             match &ours {
                 None => self.meet_without_history(now.monotonic, encounter, replica, links),
                 Some(own) if own.id != encounter.announcement.profile.id => {
-                    self.meet(now, own, encounter, replica);
+                    if self.learns_until.is_none() {
+                        self.meet(now, own, encounter, replica);
+                    }
                 }
                 Some(own) if is_from_peer => self.learn(now.wall, own, &encounter.announcement),
                 Some(_) => {}
@@ -158,7 +165,7 @@ impl Arbiter {
         }
         self.apply_overrule();
         let has_news = self.save();
-        let Some(ours) = ours else { return };
+        let Some(ours) = ours.filter(|_| self.learns_until.is_none()) else { return };
         let profile = Profile { service: self.service(), ..ours };
         let disputes = self.record.disputes.clone();
         links.set_announcement(
@@ -174,6 +181,7 @@ impl Arbiter {
     fn pass_time(&mut self, now: Instant) {
         self.next_review = now + REVIEW_INTERVAL;
         self.listens_until.take_if(|until| *until <= now);
+        self.learns_until.take_if(|until| *until <= now);
         self.sightings.retain(|_, it| now < it.last + RECENT);
         self.sightings.values_mut().for_each(|it| it.suspends &= now < it.last + SILENCE);
         self.record.was_suspended &= now < self.last_suspended + RECENT;
@@ -195,6 +203,8 @@ impl Arbiter {
         if self.record.history != Some(profile.id) {
             // A key without a foundation was drawn by an upgraded cluster, which is older than it.
             let age = profile.standing.foundation().and_then(|_| replica.since_cluster_key(now));
+            let is_from_snapshot = age.is_none() && profile.standing.foundation().is_some();
+            self.learns_until = is_from_snapshot.then(|| now.monotonic + LEARN_TIME);
             let root_began = age.map(|age| now.wall - age);
             let began = root_began.filter(|_| profile.id == profile.root());
             self.record.begin(profile.id, Past { began, root_began, ..Past::default() });
@@ -247,6 +257,7 @@ impl Arbiter {
         if announcement.profile.id != ours.id {
             return;
         }
+        self.learns_until = None;
         self.record.past.merge(announcement.profile.past);
         self.continuity.merge(announcement.profile.quorum);
         for dispute in &announcement.disputes {
