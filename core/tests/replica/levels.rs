@@ -217,3 +217,21 @@ fn a_late_initial_member_of_an_older_cluster_does_not_claim_a_new_history() {
         assert_eq!(keyed.conflict(&keyless), is_new.then_some(Conflict::Separate));
     }
 }
+
+#[test]
+fn a_key_that_follows_the_first_write_of_an_older_cluster_claims_no_new_history() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.get_mut(&OLD).expect("there are three").level = Level::Two;
+    (1..=2).for_each(|id| cluster.start(MemberId(id)));
+    pass_seconds(&mut cluster, 3);
+    cluster.start(OLD);
+    pass_seconds(&mut cluster, 3);
+    let leader = cluster.leader().expect("there is a quorum");
+    cluster.ask(leader, put("key", b"value"));
+    let replica = cluster.nodes[&leader].replica.as_ref().expect("it runs");
+    assert!(leader != OLD && replica.state().is_unused(), "the write is not applied yet");
+    let root = Root::of(&replica.first_key(PeerKey::of_text(b"drawn")));
+    let [keyed, keyless] = [Stage::Member { root, id: None }, Stage::Upgraded { proposed: None }]
+        .map(|stage| Standing::new(stage, 1, 1));
+    assert_eq!(keyed.conflict(&keyless), None);
+}

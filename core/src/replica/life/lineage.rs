@@ -45,7 +45,8 @@ impl Replica {
     pub fn first_key(&self, random: PeerKey) -> PeerKey {
         // A late initial member of an older version's cluster begins no history. If its key said so,
         // the upgraded members that have not received the key would refuse it.
-        let is_inherited = self.levels.is_upgraded() && !self.state().is_unused();
+        let is_inherited =
+            self.levels.is_upgraded() && (!self.state().is_unused() || self.has_unapplied_writes());
         match self.beginning {
             Beginning::Known(Foundation::EMPTY) if is_inherited => random,
             Beginning::Known(foundation) => Root::stamp(&random, foundation, self.raft.term()),
