@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::deletion::prune;
 use super::lineage::Group;
-use super::note::{EXPIRED, Extent, Fact, Label, Note};
+use super::note::{EXPIRED, Extent, Fact, Heartbeat, Label, Note};
 use super::retention::Planner;
 use super::work::{check, list_once, store_note};
 use super::{Catalog, Fault, Piece, Retention, Series, Store};
@@ -83,6 +83,12 @@ fn are_of_one_log(pieces: &[Piece]) -> bool {
     })
 }
 
+/// Whether one leader can have written the heartbeats of each term. Its applied index never decreases.
+fn has_one_leader_per_term(heartbeats: impl Iterator<Item = Heartbeat>) -> bool {
+    let in_order = BTreeSet::from_iter(heartbeats.map(|it| (it.term, it.uptime, it.applied)));
+    in_order.into_iter().is_sorted_by_key(|(term, _, applied)| (term, applied))
+}
+
 impl Audit {
     pub(super) fn run(mut self, store: &mut dyn Store) -> Result<Audited, String> {
         let mut files = list_once(store)?;
@@ -128,7 +134,8 @@ impl Audit {
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
 
             is_contested: catalog.contested_after(self.series).is_some()
-                || !are_of_one_log(&pieces),
+                || !are_of_one_log(&pieces)
+                || !has_one_leader_per_term(own.iter().flat_map(|it| catalog.heartbeats(*it))),
             ..Audited::default()
         };
         let notes = own.iter().flat_map(|series| catalog.notes_of(*series));

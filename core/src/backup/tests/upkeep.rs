@@ -85,3 +85,15 @@ fn a_copy_of_the_cluster_deletes_nothing_that_the_original_has_stored_in_its_bra
     assert!(copy.live(Retention::default()).is_contested);
     assert!(original.files.keys().all(|name| copy.files.contains_key(name)));
 }
+
+#[test]
+fn a_copy_that_leads_in_the_same_term_is_recognized_by_its_heartbeats() {
+    let (mut original, mut copy) = (Target::labelled(1, 1), Target::labelled(1, 1));
+    original.log(4);
+    original.heartbeat(24 * 3_600);
+    copy.begin_series(1);
+    copy.log(9);
+    copy.files.extend(original.files.clone());
+    assert!(copy.live(Retention::default()).is_contested);
+    assert!(original.files.keys().all(|name| copy.files.contains_key(name)));
+}
