@@ -114,6 +114,8 @@ impl Scan {
         let Some(Tear { record, released, held }) = self.tear.take() else { return };
         if synced <= record && released == self.released && self.held.is_empty() {
             self.last = held.back().map_or(self.last, |entry| entry.index.max(self.last));
+            // The lost record may have replaced them.
+            self.has_remains |= !held.is_empty();
             self.held = held;
         }
     }

@@ -84,7 +84,9 @@ fn a_lost_record_of_a_later_term_costs_uncommitted_entries_only_if_it_was_synced
         let _lost = wal.append(&in_term(2));
         wal.durable(1 + u64::from(is_synced));
         node.write(wal.append(&in_term(3)));
-        assert_eq!(node.salvage(|_| true).apply_unconfirmed().ok(), Some(expected));
+        let mut salvaged = node.salvage(|_| true);
+        assert_eq!(salvaged.apply_unconfirmed().ok(), Some(expected));
+        assert!(is_synced || salvaged.is_end_lost, "the operator learns of the torn tail");
     }
 }
 
