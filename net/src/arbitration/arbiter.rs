@@ -125,9 +125,10 @@ impl Arbiter {
         now >= self.next_review
     }
 
-    /// When the member may serve again.
+    /// When the member may serve or decide again.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let is_waiting = self.listens_until.is_some() || self.service() == Service::Suspended;
+        let is_waiting = self.listens_until.or(self.learns_until).is_some()
+            || self.service() == Service::Suspended;
         is_waiting.then_some(self.next_review)
     }
 
@@ -257,8 +258,8 @@ impl Arbiter {
         if announcement.profile.id != ours.id {
             return;
         }
-        self.learns_until = None;
         self.record.past.merge(announcement.profile.past);
+        self.learns_until.take_if(|_| self.record.past.root_began.is_some());
         self.continuity.merge(announcement.profile.quorum);
         for dispute in &announcement.disputes {
             let verdict = match self.record.verdict(dispute.rival.id) {
