@@ -97,12 +97,18 @@ impl Split {
             Stage::Member { root, .. } => Some(root.id()),
             _ => None,
         });
+        let is_origin_unknown =
+            apart.iter().filter_map(|(_, it)| it.holds).any(|it| may_be_late(ours, it));
         let advice = match running.filter(|_| is_waiting) {
             Some(id) => format!(
                 "Start the other members. If history {id} began with this restore, confirm that: restart \
                  the host with the restored state with \"quorra --join-history={id}\". Only if that \
                  history is from before this restore, restore its host too."
             ),
+            None if is_origin_unknown => "That history began before version 0.3.0, so its origin is unknown. \
+                 If it began with this restore, move this member's data directory aside, and start it \
+                 with --initial-cluster-state=existing. Otherwise restore the other hosts too."
+                .into(),
             None => "Do not delete any data directory: it may hold the only copy. Read \"quorractl doctor \
                      explain cluster-replaced\"."
                 .into(),
@@ -111,9 +117,38 @@ impl Split {
     }
 }
 
+/// Whether a restored member faces a history that may or may not have begun with the same restore.
+fn may_be_late(ours: Standing, theirs: Standing) -> bool {
+    matches!((ours.stage, theirs.stage), (Stage::Initial { .. }, Stage::Member { .. }))
+        && ours.is_restored()
+        && theirs.foundation().is_none()
+}
+
 fn label(member: &Member) -> String {
     match member.name.is_empty() {
         true => member.peer_urls.join(","),
         false => member.name.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorra_core::history::Root;
+    use quorra_core::peer_key::PeerKey;
+    use quorra_core::raft::Term;
+
+    use super::*;
+
+    #[test]
+    fn only_a_key_without_a_foundation_leaves_a_restored_member_in_doubt() {
+        let initial = |foundation| {
+            Standing::new(Stage::Initial { foundation, proposed: None, confirmed: None }, 1, 1)
+        };
+        let member = |key| Standing::new(Stage::Member { root: Root::of(key), id: None }, 1, 1);
+        let old = PeerKey::of_text(b"drawn");
+        let stamped = Root::stamp(&old, Foundation::EMPTY, Term(2));
+        assert!(may_be_late(initial(Foundation::restored(7)), member(&old)));
+        assert!(!may_be_late(initial(Foundation::restored(7)), member(&stamped)));
+        assert!(!may_be_late(initial(Foundation::EMPTY), member(&old)));
     }
 }
