@@ -1,11 +1,14 @@
-//! Checks the verdict and the findings that `quorractl doctor` gets from a member.
+//! Checks the verdict and the findings that `quorractl doctor` gets from a member, and follows its advice.
 
+use quorra_core::limits::SET_ASIDE_STATES_MAX;
+use quorra_net::host::Input;
 use quorra_net::proto::PutRequest;
 use quorra_net::proto::insight::{FindingsRequest, FindingsResponse};
+use quorra_net::statistics::SetAsideState;
 
-use super::SECOND;
 use super::machine::address_of;
 use super::waiting::Waiting;
+use super::{Fleet, SECOND};
 use crate::check::{Rule, Verdict, Violation};
 
 /// How long a verdict may lag behind the cluster.
@@ -75,4 +78,22 @@ pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Ve
     }
     Err(Rule::Diagnosis
         .broken(&format!("all members run, and m{seat} never reports a healthy cluster")))
+}
+
+/// Deletes the oldest set-aside state of a member that their limit blocks. False if there is no such member.
+pub(crate) fn unblock_repair(fleet: &mut Fleet) -> bool {
+    let blocked = fleet.machines.iter().position(|it| {
+        it.replica().is_some_and(|replica| replica.repair_obstacle().is_some())
+            && it.disk.all_set_aside_numbers().len() == SET_ASIDE_STATES_MAX
+    });
+    let Some(seat) = blocked else { return false };
+    let disk = &mut fleet.machines[seat].disk;
+    disk.delete_oldest_set_aside();
+    let states = disk.all_set_aside_numbers().into_iter().map(|number| {
+        let mut state = SetAsideState::default();
+        state.number = number;
+        state
+    });
+    fleet.tell(seat, fleet.machines[seat].incarnation, Input::SetAside(states.collect()));
+    true
 }

@@ -16,6 +16,8 @@ pub(crate) enum Cause {
     Struck(Fault),
     /// The member's own disk has been full or unreadable, or has failed a sync.
     OwnDiskFailed,
+    /// The network loses packets, and each retransmission holds up a connection.
+    PacketLoss,
     /// The members have a storage quota.
     Quota,
     /// A cluster was forced, restored or bootstrapped again, or a data directory was copied.
@@ -37,7 +39,8 @@ pub(crate) enum Cause {
 /// Parts of warnings, and the causes of which they need one. The first row that matches counts.
 const TABLE: &[(&[&str], &[Cause])] = {
     use Cause::{
-        Alarms, Fork, HostileClient, OldVersions, OwnDiskFailed, Quota, Removals, Struck, V3Auth,
+        Alarms, Fork, HostileClient, OldVersions, OwnDiskFailed, PacketLoss, Quota, Removals,
+        Struck, V3Auth,
     };
     use Fault::{AllDisksSlow, EmptiedDirectory, FullDisk, MemoryLimit, Pause, SlowDisk};
     &[
@@ -46,7 +49,7 @@ const TABLE: &[(&[&str], &[Cause])] = {
         (&["the disk hangs"], &[Struck(SlowDisk), Struck(AllDisksSlow), Struck(Pause)]),
         (
             &["this member is stalled"],
-            &[OwnDiskFailed, Struck(SlowDisk), Struck(AllDisksSlow), Struck(Pause)],
+            &[OwnDiskFailed, PacketLoss, Struck(SlowDisk), Struck(AllDisksSlow), Struck(Pause)],
         ),
         (&["CORRUPT"], &[Alarms]),
         (&["alarm raised", "alarm disarmed"], &[Alarms, Quota, Struck(FullDisk)]),
@@ -83,6 +86,7 @@ impl Fleet {
         match cause {
             Cause::Struck(fault) => self.trace.struck().contains_key(&fault),
             Cause::OwnDiskFailed => self.machines[seat].disk.has_failed(),
+            Cause::PacketLoss => self.swarm.weather.loss > 0,
             Cause::Quota => self.swarm.knobs.quota_bytes.is_some(),
             Cause::Fork => self.histories.has_forked,
             declared => self.causes.contains(&declared),

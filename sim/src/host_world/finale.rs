@@ -20,7 +20,7 @@ use crate::check::{Rule, Under, Verdict, leases, replay, require, services};
 use crate::disk::Crash;
 use crate::faults::Fault;
 use crate::fleet::machine::Machine;
-use crate::fleet::{BACKUP_PATIENCE, SECOND, Workload};
+use crate::fleet::{BACKUP_PATIENCE, SECOND, Workload, doctor};
 use crate::history::Outcome;
 use crate::member::Standing;
 use crate::wires::BURST_BYTES;
@@ -243,6 +243,9 @@ impl HostWorld {
         }
         self.react()?;
         self.run_until(|world| world.fleet.now >= deadline || world.unsettled().is_empty())?;
+        if doctor::unblock_repair(&mut self.fleet) {
+            return self.settle(phase);
+        }
         if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
             self.fleet.versions.install_current(seat);
             self.fleet.crash(seat, Crash::Process);
