@@ -35,7 +35,8 @@ fn a_record_exists_while_the_checks_pass_and_returns_after_any_loss() {
     check(cluster, "catalog list web", 1, "no instance");
     write(cluster, "up", "");
     wait_for_count(&service, "Registered", 1);
-    let record = r#"{"host":"127.0.0.1","port":8080,"ttl":5,"Addr":"127.0.0.1:8080","Metadata":{"zone":"a"}}"#;
+    let record =
+        r#"{"host":"127.0.0.1","port":8080,"ttl":5,"Addr":"127.0.0.1:8080","meta":{"zone":"a"}}"#;
     let also = check(cluster, "get --prefix web/", 0, "\n127.0.0.1:8080\n");
     let lease: i64 = also.split(['/', '\n']).nth(1).and_then(|it| it.parse().ok()).expect("an ID");
     let losses = [format!("del {KEY}"), format!("put {KEY} x"), format!("lease revoke {lease:x}")];

@@ -152,7 +152,7 @@ pub(crate) fn service_prefix(root: &str, name: &str) -> Result<String, Invalid> 
     Ok(format!("{root}{}/", check_name(name)?))
 }
 
-/// CoreDNS reads the lowercase fields, and the gRPC resolver reads the others.
+/// CoreDNS reads `host`, `port` and `ttl`. The gRPC resolver reads `Addr` and `Metadata`.
 #[derive(Serialize, Deserialize)]
 struct Record {
     host: Option<String>,
@@ -160,19 +160,33 @@ struct Record {
     ttl: Option<u32>,
     #[serde(rename = "Addr")]
     address: Option<String>,
-    #[serde(rename = "Metadata")]
-    metadata: Option<Value>,
+    /// An object here makes some Go gRPC clients panic. Go ignores the case of the field's name.
+    #[serde(rename = "Metadata", skip_serializing_if = "Option::is_none")]
+    legacy_metadata: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meta: Option<Value>,
 }
 
 /// The value of an instance's key. It refuses what a reader would skip.
 pub(crate) fn encode(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
+    encode_fields(address, metadata, Metadata::new())
+}
+
+/// The same with the field `Metadata`, which version 0.4.0 and the gRPC resolver read.
+pub(crate) fn encode_legacy(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
+    encode_fields(address, Metadata::new(), metadata)
+}
+
+fn encode_fields(address: &Address, meta: Metadata, legacy: Metadata) -> Result<String, Invalid> {
+    let object = |metadata: Metadata| (!metadata.is_empty()).then(|| Value::from_iter(metadata));
     let value = serde_json::to_string(&Record {
         host: Some(address.host()),
         port: Some(address.port),
         // Without it, older versions of CoreDNS derive a TTL from the lease ID.
         ttl: Some(DNS_TTL),
         address: Some(address.to_string()),
-        metadata: (!metadata.is_empty()).then(|| Value::from_iter(metadata)),
+        legacy_metadata: object(legacy),
+        meta: object(meta),
     })?;
     decode(value.as_bytes())?;
     Ok(value)
@@ -193,7 +207,7 @@ pub(crate) fn decode(value: &[u8]) -> Result<(Address, Metadata), Invalid> {
     };
     // etcd's gRPC resolver allows any JSON here.
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let metadata: Metadata = match record.metadata {
+    let metadata: Metadata = match record.legacy_metadata.or(record.meta) {
         Some(Value::Object(all)) => all.into_iter().map(|(name, it)| (name, text(it))).collect(),
         _ => Metadata::new(),
     };
@@ -308,6 +322,10 @@ mod tests {
             metadata in prop::collection::btree_map("[a-z][a-z_.-]{0,4}", "[ -~é]{0,8}", 0..3),
         ) {
             let value = encode(&address, metadata.clone())?;
+            let legacy = encode_legacy(&address, metadata.clone())?;
+            prop_assert!(!value.to_lowercase().contains("\"metadata\":"));
+            prop_assert_eq!(legacy.contains("\"Metadata\":"), !metadata.is_empty());
+            prop_assert_eq!(decode(legacy.as_bytes())?, decode(value.as_bytes())?);
             prop_assert_eq!(decode(value.as_bytes())?, (address, metadata));
         }
 

@@ -15,7 +15,7 @@ use super::child::{Child, Signals};
 use super::record::{self, Address};
 use super::registration::{Entry, Registration};
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, repeated, verb};
+use crate::flags::{Flags, boolean, repeated, verb};
 use crate::go;
 use crate::v3::client::{Client, wait};
 use crate::v3::options::{self, duration, invalid, positive_duration, text};
@@ -32,6 +32,8 @@ pub(super) fn command() -> Command {
     let ttl = "If quorractl or its host dies, the record expires after this time [default: 10s].";
     let also = "Write this key too, with the same lease. {name}, {id}, {address}, {host}, {port} \
                 and {lease} are replaced in KEY and VALUE. Can be repeated.";
+    let legacy = "Write --meta into the field Metadata, which quorractl 0.4.0 reads. That field \
+                  crashes some Go gRPC clients.";
     let ca = "CA certificates for --check-http [default: the system's CAs].";
     let drain = "Time between deregistering and stopping [default: 5s with COMMAND, otherwise 0].";
     let stop = "Time that COMMAND and its descendants get to exit, before SIGKILL [default: 30s].";
@@ -40,6 +42,7 @@ pub(super) fn command() -> Command {
             Arg::new("command").num_args(0..).last(true).hide(true).value_parser(value_parser!(OsString)),
             text("ttl", "DURATION", ttl),
             repeated("meta", "Add metadata to the record. Can be repeated.").value_name("NAME=VALUE"),
+            boolean("legacy-metadata", legacy),
             repeated("also", also).value_name("KEY=VALUE"),
             text("check-http", "URL", "Check that a GET of this URL returns a 2xx status."),
             text("check-cacert", "FILE", ca).requires("check-http"),
@@ -65,7 +68,9 @@ fn entry(flags: &Flags<'_>) -> Result<Entry, Failure> {
     let address: Address = address.parse().map_err(invalid)?;
     let key = record::service_prefix(super::prefix(flags)?, name).map_err(invalid)? + &address.id();
     let metadata = options::pairs(flags, "meta")?.into_iter().collect();
-    let value = record::encode(&address, metadata).map_err(invalid)?;
+    let encode =
+        if flags.is_set("legacy-metadata") { record::encode_legacy } else { record::encode };
+    let value = encode(&address, metadata).map_err(invalid)?;
     let fill = |text: String| {
         text.replace("{name}", name)
             .replace("{id}", &address.id())
