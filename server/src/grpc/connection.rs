@@ -1,7 +1,7 @@
 //! A connection to one member, and how it is made.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,7 +45,9 @@ pub struct Connection {
     origin: String,
     message_bytes_max: usize,
     /// Every call has one of these.
-    calls: Arc<()>,
+    calls: Weak<()>,
+    /// The content of the dialer's TLS files when it was opened.
+    tls: Option<Arc<rustls::ClientConfig>>,
 }
 
 impl Connection {
@@ -64,11 +66,18 @@ impl Connection {
         dialer: &Dialer,
         probes: bool,
     ) -> Result<Self, ClientError> {
+        let tls = dialer.tls.as_ref().map(ClientTls::current);
         let dialed = match timeout(dialer.timeout, Self::dial(url, dialer, probes)).await {
-            Ok(dialed) => dialed,
+            Ok(dialed) => dialed.map(|connection| Self { tls, ..connection }),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")),
         };
         dialed.map_err(|error| ClientError::Dial(url.address.clone(), error))
+    }
+
+    /// Whether the TLS files have changed since `dialer` opened it.
+    pub(super) fn has_outdated_tls(&self, dialer: &Dialer) -> bool {
+        let both = self.tls.as_ref().zip(dialer.tls.as_ref());
+        both.is_some_and(|(used, files)| !Arc::ptr_eq(used, &files.current()))
     }
 
     async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {
@@ -117,7 +126,7 @@ impl Connection {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let shaken = builder.handshake::<_, Bytes>(stream).await;
         let (requests, mut connection) = shaken.map_err(io::Error::other)?;
-        let calls = Arc::new(());
+        let open = Arc::new(());
         let mut pings = connection.ping_pong().expect("nobody has taken it before");
         if probes {
             let answered = tokio::select! {
@@ -129,15 +138,14 @@ impl Connection {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
-        let (open, dialer_of) = (calls.clone(), dialer.clone());
+        let (calls, dialer_of) = (Arc::downgrade(&open), dialer.clone());
         tokio::spawn(async move {
             let answers = async {
                 loop {
                     tokio::time::sleep(dialer_of.keepalive_time).await;
-                    // This task has one, and so has the connection's owner. Without calls a server
-                    // takes pings for an attack.
+                    // This task has one. Without calls a server takes pings for an attack.
                     let ping = pings.ping(h2::Ping::opaque());
-                    if Arc::strong_count(&open) > 2
+                    if Arc::strong_count(&open) > 1
                         && !matches!(timeout(dialer_of.keepalive_timeout, ping).await, Ok(Ok(_)))
                     {
                         return;
@@ -157,7 +165,7 @@ impl Connection {
             Scheme::Unixs => ("https", "localhost"),
         };
         let origin = format!("{scheme}://{authority}");
-        Ok(Self { requests, origin, message_bytes_max: dialer.message_bytes_max, calls })
+        Ok(Self { requests, origin, message_bytes_max: dialer.message_bytes_max, calls, tls: None })
     }
 
     /// Begins a call of a method, `etcdserverpb.KV/Range` for one, with this metadata.
@@ -184,7 +192,7 @@ impl Connection {
             Status::new(Code::Internal, format!("cannot encode the request: {error}"))
         })?;
         let (answer, out) = requests.send_request(request, false).map_err(lost)?;
-        Ok(Call::new(answer, out, self.message_bytes_max, self.calls.clone()))
+        Ok(Call::new(answer, out, self.message_bytes_max, self.calls.upgrade().unwrap_or_default()))
     }
 }
 

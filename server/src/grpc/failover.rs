@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::policy::{self, Attempt, Cause, Kind, PAUSE};
 use super::{Call, Connection, Dialer, Endpoint};
 use crate::client::{ClientError, reason};
+use crate::password_file::PasswordFile;
 
 /// How often a call is repeated that no endpoint is able to serve.
 const ATTEMPTS_MAX: usize = 100;
@@ -88,6 +89,7 @@ pub struct Failover {
     /// Any of these may answer.
     pub endpoints: Arc<[Endpoint]>,
     state: Arc<Contact>,
+    password_file: Option<PasswordFile>,
 }
 
 /// How a [`Failover`] connects and logs in.
@@ -146,7 +148,18 @@ impl Failover {
     #[must_use]
     pub fn new(endpoints: Vec<Endpoint>, settings: Settings, token: Option<String>) -> Self {
         let state = Arc::new(Contact { token: Mutex::new(token), ..Contact::default() });
-        Self { settings: Arc::new(settings), endpoints: endpoints.into(), state }
+        Self {
+            settings: Arc::new(settings),
+            endpoints: endpoints.into(),
+            state,
+            password_file: None,
+        }
+    }
+
+    /// The same client, which reads its user's password from this file for each login.
+    #[must_use]
+    pub fn with_password_file(self, password_file: Option<PasswordFile>) -> Self {
+        Self { password_file, ..self }
     }
 
     /// What it was made with.
@@ -160,7 +173,7 @@ impl Failover {
         let state = Contact::default();
         lock(&state.token).clone_from(&lock(&self.state.token));
         let endpoints = [endpoint.clone()].into();
-        Self { settings: self.settings.clone(), endpoints, state: Arc::new(state) }
+        Self { endpoints, state: Arc::new(state), ..self.clone() }
     }
 
     /// From now on a lost connection fails all calls. A new one could lead to another server.
@@ -191,6 +204,19 @@ impl Failover {
     /// Gets a token, and shows it with every call from now on.
     pub async fn log_in(&self) -> Result<(), CallError> {
         let Some((name, password)) = self.settings.user.clone() else { return Ok(()) };
+        let Some(file) = &self.password_file else {
+            return self.authenticate(name, password).await;
+        };
+        let (current, previous) = file.candidates(password);
+        match (self.authenticate(name.clone(), current.clone()).await, previous) {
+            (Err(CallError::Refused(it)), Some(previous)) if it.code == Code::InvalidArgument => {
+                self.authenticate(name, previous).await
+            }
+            (outcome, _) => outcome.map(|()| file.accept(current)),
+        }
+    }
+
+    async fn authenticate(&self, name: String, password: String) -> Result<(), CallError> {
         let request = AuthenticateRequest { name, password };
         let answer = self.repeated::<AuthenticateResponse>(AUTHENTICATE, &request, Kind::Read);
         match answer.await {
@@ -449,7 +475,8 @@ impl Failover {
             metadata.iter().cloned().chain(token.map(|token| ("token", token))).collect();
         let kept = lock(&self.state.connections).get(at).cloned().flatten();
         if let Some(connection) = kept
-            && let Ok(call) = connection.call(method, &metadata).await
+            && let Ok(call) =
+                self.with_current_tls(at, connection).await.call(method, &metadata).await
         {
             return Ok(call);
         }
@@ -462,6 +489,17 @@ impl Failover {
         let connection = opened.inspect_err(|_| self.pass_over(at)).map_err(Silence::Unreached)?;
         self.keep(at, connection.clone());
         connection.call(method, &metadata).await.map_err(Silence::Refused)
+    }
+
+    /// Replaces a connection whose certificate files have changed, because a certificate can name the
+    /// user. The old connection stays in use for as long as the new files do not work.
+    async fn with_current_tls(&self, at: usize, connection: Connection) -> Connection {
+        let dialer = &self.settings.dialer;
+        if self.state.is_final.load(Ordering::Relaxed) || !connection.has_outdated_tls(dialer) {
+            return connection;
+        }
+        let opened = Connection::open_probing(&self.endpoints[at].url, dialer, true).await;
+        opened.inspect(|new| self.keep(at, new.clone())).unwrap_or(connection)
     }
 
     fn keep(&self, at: usize, connection: Connection) {

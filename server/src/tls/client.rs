@@ -118,6 +118,11 @@ impl ClientTls {
         Ok((Arc::new(config), self.name(host)?))
     }
 
+    /// The same allocation until the files change.
+    pub(crate) fn current(&self) -> Arc<ClientConfig> {
+        self.config.current()
+    }
+
     /// Whom the server's certificate must name.
     fn name(&self, host: &str) -> io::Result<ServerName<'static>> {
         let name = self.server_name.as_deref().unwrap_or(host);

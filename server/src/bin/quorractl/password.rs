@@ -2,6 +2,8 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use quorra::password_file::PasswordFile;
+
 use crate::failure::Failure;
 use crate::flags::Flags;
 
@@ -11,8 +13,7 @@ pub(crate) fn of_user(
     flags: &Flags<'_>,
     out: &mut dyn Write,
 ) -> Result<(String, String), Failure> {
-    let file = flags.text_or("password-file", &["PASSWORD_FILE"]);
-    let password = match (flags.text_or("password", &["PASSWORD"]), file) {
+    let password = match (flags.text_or("password", &["PASSWORD"]), path(flags)) {
         (None, None) => return credentials(user, "Password: ", out),
         (Some(password), None) => password.to_owned(),
         (None, Some(file)) => quorra::password_file::read(file.as_ref())
@@ -22,6 +23,15 @@ pub(crate) fn of_user(
         }
     };
     Ok((user.to_owned(), password))
+}
+
+/// The file to read again for later logins, if the password came from one.
+pub(crate) fn file(flags: &Flags<'_>) -> Option<PasswordFile> {
+    path(flags).map(|path| PasswordFile::new(path.into()))
+}
+
+fn path<'a>(flags: &Flags<'a>) -> Option<&'a str> {
+    flags.text_or("password-file", &["PASSWORD_FILE"])
 }
 
 /// A name and a password from `NAME[:PASSWORD]`; the prompt asks for one that is missing.

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use quorra::client::{Client, ClientError, Limits, Request};
 use quorra::grpc::policy::{self, Attempt, Cause};
 use quorra::grpc::{CallError, Kind, wait};
+use quorra::password_file::PasswordFile;
 use quorra_net::grpc::{Code, Status};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -46,6 +47,7 @@ pub(super) struct Source {
     confirmed: Option<Instant>,
     /// The name and password with which an ended token is replaced.
     user: Option<(String, String)>,
+    password_file: Option<PasswordFile>,
     last_login: Instant,
     /// The login got no answer: the password goes with each call.
     pub(super) lacks_token: bool,
@@ -111,6 +113,7 @@ impl Source {
             needs_probe: true,
             confirmed: None,
             user: None,
+            password_file: password::file(flags),
             last_login: Instant::now(),
             lacks_token: false,
         };
@@ -149,6 +152,19 @@ impl Source {
 
     fn authenticate(&mut self) -> Result<(), Failure> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
+        let Some(file) = self.password_file.clone() else {
+            return self.authenticate_as(&name, &password);
+        };
+        let (current, previous) = file.candidates(password);
+        match (self.authenticate_as(&name, &current), previous) {
+            (Err(_), Some(previous)) => self.authenticate_as(&name, &previous),
+            // No member has checked the password.
+            (Ok(()), _) if self.lacks_token => Ok(()),
+            (outcome, _) => outcome.map(|()| file.accept(current)),
+        }
+    }
+
+    fn authenticate_as(&mut self, name: &str, password: &str) -> Result<(), Failure> {
         (self.lacks_token, self.last_login) = (false, Instant::now());
         let login = json!({ "name": name, "password": password });
         match self.race(LOGIN, &login, policy::READ_DELAY, CONNECT_TIME + ANSWER_TIME) {
@@ -231,6 +247,7 @@ impl Source {
             needs_probe: false,
             confirmed: None,
             user: self.user.clone(),
+            password_file: self.password_file.clone(),
             ..*self
         }
     }

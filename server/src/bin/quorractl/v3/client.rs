@@ -121,7 +121,8 @@ impl Client {
             user: user.transpose()?,
             debug: flags.bool_or("debug", "DEBUG").map_err(wrong)?.unwrap_or_default(),
         };
-        Ok(Self(Failover::new(endpoints, settings, token.map(str::to_string))))
+        let failover = Failover::new(endpoints, settings, token.map(str::to_string));
+        Ok(Self(failover.with_password_file(password::file(flags))))
     }
 
     /// A client of another cluster, behind one endpoint.
