@@ -1,5 +1,6 @@
 //! The Linux side.
 
+mod acl;
 mod memory;
 mod supervision;
 mod usage;
@@ -23,6 +24,7 @@ use rustix::process::{self, Rlimit};
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 use socket2::{SockRef, Socket};
 
+pub use self::acl::Acl;
 pub(crate) use self::memory::{ResidentMemory, memory_bytes, room_gauge};
 pub use self::supervision::*;
 pub(crate) use self::usage::usage;

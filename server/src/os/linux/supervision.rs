@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use nix::sys::signal::{SIGKILL, SigEvent, SigevNotify};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::time::ClockId;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{self, Pid, Resource, Rlimit, Signal, getpid};
@@ -32,6 +33,20 @@ pub fn processes() -> Option<Vec<Process>> {
         Some(Process { id, parent, has_exited: state == "Z" && matches!(threads, "0" | "1") })
     };
     Some(fs::read_dir("/proc").ok()?.flatten().filter_map(read).collect())
+}
+
+/// A child that has exited, whose status is left to be collected. This needs no `/proc`.
+pub fn exited_child() -> Option<Pid> {
+    let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    Pid::from_raw(waitid(Id::All, peek).ok()?.pid()?.as_raw())
+}
+
+/// Whether this process is known to ignore the signal, as it does SIGHUP under `nohup`.
+pub fn ignores_signal(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| (mask >> (signal.as_raw() - 1)) & 1 == 1)
 }
 
 /// This process gets the signal when its parent dies, even after it has executed another program.

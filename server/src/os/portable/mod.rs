@@ -2,6 +2,7 @@
 //!
 //! Hints do nothing. A call fails as unsupported only where its caller has a fallback or reports it.
 
+mod acl;
 mod memory;
 mod supervision;
 mod usage;
@@ -21,6 +22,7 @@ use rustix::process::Rlimit;
 use socket2::{SockRef, Socket};
 use tempfile::NamedTempFile;
 
+pub use self::acl::Acl;
 pub(crate) use self::memory::{ResidentMemory, memory_bytes, room_gauge};
 pub use self::supervision::*;
 pub(crate) use self::usage::usage;

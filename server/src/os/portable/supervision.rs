@@ -48,6 +48,16 @@ fn is_in_adopted_group(process: Pid) -> bool {
     group != 0 && unistd::getpgid(Some(process)).is_ok_and(|it| it.as_raw() == group)
 }
 
+/// Always none: only [`processes`] shows which children have exited.
+pub fn exited_child() -> Option<Pid> {
+    None
+}
+
+/// Always false, because it is not known.
+pub fn ignores_signal(_: Signal) -> bool {
+    false
+}
+
 /// A background shell polls for the parent, because no thread survives `exec`.
 pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
     let numbers = [parent_id(), std::process::id(), signal.as_raw().cast_unsigned()];

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use quorra::os::{Process, processes};
+use quorra::os::{Process, exited_child, processes};
 pub(super) use quorra::os::{adopt_group, adopt_orphans};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
@@ -32,21 +32,31 @@ pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
 /// The same for a caller whose own children change.
 pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
-        while exits.recv().await.is_some() {
+        loop {
             // Most exits are those of health checks. Let their owner collect them, and spare the scan.
             sleep(POLL).await;
-            let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-            if matches!(waitid(WaitId::All, peek), Ok(None) | Err(rustix::io::Errno::CHILD)) {
-                continue;
-            }
-            for process in processes().unwrap_or_default() {
-                if process.has_exited && process.parent == getpid() && !is_own(process.id) {
-                    let _gone = waitpid(Some(process.id), WaitOptions::NOHANG);
-                }
+            reap(&is_own);
+            if exits.recv().await.is_none() {
+                break;
             }
         }
     }
     std::future::pending().await
+}
+
+fn reap(is_own: impl Fn(Pid) -> bool) {
+    let collect = |pid| matches!(waitpid(Some(pid), WaitOptions::NOHANG), Ok(Some(_)));
+    while exited_child().is_some_and(|pid| !is_own(pid) && collect(pid)) {}
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    if matches!(waitid(WaitId::All, peek), Ok(None) | Err(rustix::io::Errno::CHILD)) {
+        return;
+    }
+    // One of the caller's own children can hide the others from that call.
+    for process in processes().unwrap_or_default() {
+        if process.has_exited && process.parent == getpid() && !is_own(process.id) {
+            collect(process.id);
+        }
+    }
 }
 
 /// Passes SIGINT and SIGTERM on to a process group, if there is one.
