@@ -9,15 +9,15 @@ use crate::catalog::send;
 use crate::cluster::{Cluster, wait_for};
 use crate::config_apply::{check, start, write};
 
-fn read(cluster: &Cluster, name: &str) -> String {
+pub(crate) fn read(cluster: &Cluster, name: &str) -> String {
     fs::read_to_string(cluster.path().join(name)).unwrap_or_default()
 }
 
-fn wait_for_file(cluster: &Cluster, name: &str, text: &str) {
+pub(crate) fn wait_for_file(cluster: &Cluster, name: &str, text: &str) {
     wait_for(&format!("{text:?} in {name}"), || (read(cluster, name) == text).then_some(()));
 }
 
-fn mode(cluster: &Cluster, name: &str) -> u32 {
+pub(crate) fn mode(cluster: &Cluster, name: &str) -> u32 {
     fs::metadata(cluster.path().join(name)).expect(name).mode() & 0o777
 }
 
@@ -165,4 +165,101 @@ fn a_signal_lets_a_running_reload_finish() {
     send(&watcher, Signal::TERM);
     write(cluster, "go", "");
     assert_eq!((watcher.exit_code(), read(cluster, "state").as_str()), (Some(0), "started\n"));
+}
+
+#[test]
+fn values_are_converted_strictly() {
+    let cluster = &Cluster::start("render-conversions", 1);
+    for (value, filters, code, expected) in [
+        ("False\r\n", "bool", 0, "false"),
+        ("on", "bool | string", 0, "true"),
+        ("secret\n", "trim | bool", 1, "is not true"),
+        ("\u{feff}10\n", "int + 1", 0, "11"),
+        ("ff\n", "int(base=16)", 0, "255"),
+        ("nan", "int(7)", 0, "7"),
+        ("1.5", "int", 1, "is not an integer"),
+        ("1.5\n", "float | int", 0, "1"),
+        ("inf", "float", 1, "is not a number"),
+        (r#"{"a":[true,null,"😀"]}"#, "fromjson", 0, r#"{"a": [true, null, "😀"]}"#),
+        ("[true,null]", "fromjson | join(',')", 0, "true,null"),
+        ("[a: true, a: 1]", "fromyaml | join(',', attribute='a')", 0, "true,1"),
+        ("a: [no, 1, '1']", "fromyaml | toyaml", 0, "a:\n  - \"no\"\n  - 1\n  - \"1\""),
+        ("[secret", "fromyaml", 1, "is not YAML"),
+        ("dGV4\ndA==\n", "b64decode", 0, "text"),
+        ("text", "b64encode", 0, "dGV4dA=="),
+        ("secret!", "b64decode", 1, "is not base64"),
+        ("$(it's)", "shellquote", 0, r"'$(it'\''s)'"),
+    ] {
+        assert_eq!(start(cluster, "put", "put k", &[value]).exit_code(), Some(0));
+        write(cluster, "t", format!("<{{{{ key('k') | {filters} }}}}>"));
+        let expected =
+            if code == 0 { format!("<{expected}>") } else { format!("\"k\" {expected}") };
+        assert!(!check(cluster, "config render --template t", code, &expected).contains("secret"));
+    }
+    for filter in
+        ["bool", "string", "join", "toyaml", "b64encode", "shellquote", "default([{1: y}])"]
+    {
+        write(cluster, "t", format!("<{{{{ vars.x | {filter} }}}}>"));
+        check(cluster, "config render --template t", 1, "undefined");
+    }
+}
+
+#[test]
+fn shipped_templates_warn_of_what_they_ignore() {
+    let cluster = &Cluster::start("render-shipped", 1);
+    check(cluster, r#"put /skydns/internal/svc/web/x {"Addr":"localhost:1"}"#, 0, "OK");
+    let render =
+        |flags, text| check(cluster, &format!("config render --template builtin:{flags}"), 0, text);
+    render("nginx", "Warning: left out localhost:1 of web");
+    render("hosts", "Warning: left out localhost:1 of web");
+    render("prometheus --var service=web", "ignores --var service. Its variables are: services\n");
+    render("haproxy --var default=wbe", "Warning: the default service wbe");
+    assert!(
+        !render("haproxy --var default=web --var check=/up", "httpchk GET /up").contains("Warning")
+    );
+}
+
+#[test]
+fn a_kept_instance_has_an_age_and_goes_when_its_address_is_taken() {
+    let cluster = &Cluster::start("render-taken", 1);
+    let put =
+        |name| check(cluster, &format!(r#"put /s/{name}/x {{"Addr":"127.0.0.1:1"}}"#), 0, "OK");
+    write(
+        cluster,
+        "t",
+        "{% for it in service('shop') %}{{ it.kept_since | default('live') }}{% endfor %}",
+    );
+    put("shop");
+    let line = "config render --template t --to out --catalog-prefix /s/ --watch";
+    let watcher = start(cluster, "watcher", line, &[]);
+    wait_for_file(cluster, "out", "live");
+    check(cluster, "del /s/shop/x", 0, "1");
+    let saved = wait_for("the time", || {
+        Some(read(cluster, ".out.quorra-services")).filter(|it| it.contains('Z'))
+    });
+    let since = read(cluster, "out");
+    watcher.wait_for_text(&format!("(missing since {since})"));
+    drop(watcher);
+    write(cluster, ".out.quorra-services", saved.replace(&since[..19], "2020-01-01T00:00:00"));
+    let _restarted = start(cluster, "restarted", line, &[]);
+    wait_for_file(cluster, "out", "2020-01-01T00:00:00Z");
+    put("admin");
+    wait_for_file(cluster, "out", "");
+    put("shop");
+    wait_for_file(cluster, "out", "live");
+}
+
+#[test]
+fn a_watch_follows_its_template_and_survives_a_hangup() {
+    let cluster = &Cluster::start("render-edits", 1);
+    write(cluster, "t", "first");
+    let watcher = start(cluster, "watcher", "config render --template t --to out --watch", &[]);
+    wait_for_file(cluster, "out", "first");
+    write(cluster, "t", "{{ key('k', 'second') }}");
+    wait_for_file(cluster, "out", "second");
+    write(cluster, "t", "{{ broken");
+    send(&watcher, Signal::HUP);
+    watcher.wait_for_text("keeping the previous template");
+    check(cluster, "put k third", 0, "OK");
+    wait_for_file(cluster, "out", "third");
 }

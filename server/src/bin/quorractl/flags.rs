@@ -185,7 +185,7 @@ pub(crate) fn global() -> Vec<Arg> {
         text(
             "password-file",
             "File with the password for --user. Unlike --password, it does not show in the \
-             process list.",
+             process list. It is read again for each v3 login.",
         )
         .value_name("FILE"),
         boolean("debug", "Print each request and its endpoint to stderr."),

@@ -9,6 +9,7 @@ mod bulk_txn;
 mod completion;
 mod connect;
 mod endpoints;
+mod exclusions;
 mod failure;
 mod flags;
 mod go;
@@ -69,6 +70,7 @@ fn run(
     let arguments: Vec<_> = given.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     match arguments.first().map(String::as_str) {
         Some(v3::watchdog::ROLE) => return v3::watchdog::run(&given[1..]),
+        Some(v3::config::sweeper::ROLE) => return v3::config::sweeper::run(&given[1..]),
         Some(v3::sentinel::ROLE) => return v3::sentinel::run(&arguments[1..]),
         _ => {}
     }

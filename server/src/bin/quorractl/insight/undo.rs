@@ -19,6 +19,7 @@ use self::write::{Done, carry_out};
 use super::source::{Source, decoded, encoded, list, number};
 use super::{ERROR, WARNING, history, only, wants_json};
 use crate::api::Api;
+use crate::exclusions::{self, Exclusions};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number as number_flag, valued, verb};
 use crate::restore_point::{self, key_file_flag, metadata_flag, series_flag};
@@ -63,6 +64,7 @@ pub(super) fn command() -> Command {
         .group(ArgGroup::new("when").args(["rev", "ago", "to-time"]))
         .arg(valued("from-backup", backup).value_name("SOURCE"))
         .args([key_file_flag(), metadata_flag(), series_flag()])
+        .args(exclusions::flags())
         .arg(boolean("dry-run", "List the keys that would change, and change nothing."))
         .arg(boolean("yes", yes))
         .after_help(ABOUT)
@@ -82,7 +84,10 @@ struct Reversal {
 
 /// Performs it.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let key = only(flags, "one key, or --prefix and one prefix")?.as_bytes();
+    let key = only(flags, "one key, or --prefix and one prefix")?;
+    let excluded =
+        Exclusions::of_flags(flags, &[key]).map_err(|it| Failure::usage(it.to_string()))?;
+    let key = key.as_bytes();
     let (is_json, mut source) = (wants_json(flags)?, Source::open(flags, out)?);
     let mut unread = std::io::sink();
     let (out, json_out): (&mut dyn Write, &mut dyn Write) =
@@ -100,13 +105,16 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             (span.0, changed.into_iter().zip(plans).collect())
         }
     };
-    for (key, plan) in plans {
+    for (key, plan) in plans.into_iter().filter(|(key, _)| !excluded.contains(key)) {
         match plan {
             Plan::Write(step) => steps.push(step),
             Plan::Leased => leased.push((key, "it is no longer attached to the lease it had")),
             Plan::Held => leased.push((key, "it has a live lease, and may be a lock")),
             Plan::Nothing => {}
         }
+    }
+    if is_prefix {
+        warn_of_reach(key, &steps);
     }
     let is_dry = flags.is_set("dry-run");
     if is_prefix && !is_dry && !flags.is_set("yes") && std::io::stdin().is_terminal() {
@@ -160,6 +168,32 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             );
             Err(Failure::new(ERROR, text))
         }
+    }
+}
+
+/// A prefix without a final slash may be meant, but often comes from a typo or an unset variable.
+fn warn_of_reach(prefix: &[u8], steps: &[Reversal]) {
+    if prefix.ends_with(b"/") {
+        return;
+    }
+    let is_outside =
+        |key: &&[u8]| prefix.is_empty() || key.get(prefix.len()).is_some_and(|it| *it != b'/');
+    let others =
+        BTreeSet::from_iter(steps.iter().map(|it| &it.key[..]).filter(is_outside).map(|key| {
+            let slash = memchr::memchr_iter(b'/', key).find(|at| *at > prefix.len());
+            slash.map_or(key, |at| &key[..=at])
+        }));
+    if prefix.is_empty() {
+        eprintln!("Warning: the prefix is empty, so undo reaches every key in the cluster.");
+    } else if !others.is_empty() {
+        eprintln!(
+            "Warning: the prefix {} does not end with a slash, so it also reaches:",
+            go::quote(prefix)
+        );
+    }
+    others.iter().take(SHOWN_KEYS).for_each(|key| eprintln!("  {}", go::quote(key)));
+    if others.len() > SHOWN_KEYS {
+        eprintln!("  and {} more (--dry-run lists them all)", others.len() - SHOWN_KEYS);
     }
 }
 
@@ -221,6 +255,9 @@ fn reversing_command(key: &[u8], revision: i64, flags: &Flags<'_>) -> String {
     }
     words.extend(["undo", "--rev", &revision]);
     words.extend(flags.is_set("prefix").then_some("--prefix"));
+    for flag in ["--exclude", "--exclude-from"] {
+        words.extend(flags.texts(&flag[2..]).into_iter().flat_map(|value| [flag, value]));
+    }
     words.extend(key.starts_with('-').then_some("--"));
     words.push(&key);
     Vec::from_iter(words.into_iter().map(shell::quote)).join(" ")

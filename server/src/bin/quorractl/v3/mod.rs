@@ -9,6 +9,7 @@ mod auth;
 mod backup;
 mod catalog;
 mod check;
+mod child;
 mod client;
 mod compaction;
 pub(crate) mod config;

@@ -1,6 +1,7 @@
 //! Kinds of flags and arguments that `config` and `catalog` share.
 
 use std::fmt::Display;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Arg;
@@ -45,6 +46,16 @@ pub(super) fn prefix(text: &str) -> Result<&str, Failure> {
     match text.ends_with('/') {
         true => Ok(text),
         false => Err(invalid(format!("the prefix {text:?} must end with a slash, as /app/ does"))),
+    }
+}
+
+/// A path to write to. A directory named `~` is never wanted, and is dangerous to remove.
+pub(super) fn destination(path: &Path) -> Result<&Path, Failure> {
+    match path.to_string_lossy() {
+        text if text.starts_with('~') => Err(invalid(format!(
+            "the ~ in {text} is not expanded. Use $HOME, or ./{text} if that is the name"
+        ))),
+        _ => Ok(path),
     }
 }
 

@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
 
 use bytes::Bytes;
+use clap::Command;
 use prost::Message;
 use quorra_net::grpc::Code;
-use quorra_net::proto::TxnResponse;
+use quorra_net::proto::{KeyValue, TxnResponse};
 
-use super::plan::{self, LeasedKeys, Plan};
-use super::tree::Files;
-use super::{diff, failure, files_and_prefix, listed, read, revision_flag, warn_of_conflicts};
+use super::desired::{self, Desired, DesiredError};
+use super::plan::{self, Plan};
+use super::release::{self, Note, Pending, ReleaseError};
+use super::{diff, failure, listed, read, revision_flag};
 use crate::failure::Outcome;
-use crate::flags::Flags;
+use crate::flags::{Flags, byte_verb, number, valued};
 use crate::insight::wants_json;
 use crate::v3::client::{CallError, Client, Kind, wait};
 use crate::v3::print::header;
@@ -28,7 +30,23 @@ enum ApplyError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
-    Leased(#[from] LeasedKeys),
+    Desired(#[from] DesiredError),
+    #[error("{0}. Nothing was changed")]
+    Release(#[from] ReleaseError),
+    #[error(
+        "the changes are not those of --if-plan, so nothing was changed. The files, the keys or the \
+         flags differ from the review. Run config diff again"
+    )]
+    OtherPlan,
+    #[error(
+        "the changes are not those of --if-plan: the keys already equal the files. Either the plan \
+         has been applied, or these are not the reviewed files"
+    )]
+    EmptyPlan,
+    #[error(
+        "{0}. Nothing was changed. With --message, the user needs write permission on both {1:?} and {2:?}"
+    )]
+    Denied(CallError, String, String),
     #[error("--if-revision cannot be checked: {0}. Nothing was changed. Run config diff again")]
     NoBase(ReadError),
     #[error(
@@ -64,21 +82,70 @@ enum ApplyError {
     DeletedMeanwhile(i64),
 }
 
+pub(super) fn command() -> Command {
+    let if_revision = "Change nothing if the prefix differs from what it was at this revision, \
+                       such as the one that config diff printed.";
+    let if_plan = "Change nothing unless the changes are exactly those for which config diff printed \
+                   this digest. It needs no history.";
+    let digest = |text: &str| match text.trim() {
+        it if it.len() == 32 && it.bytes().all(|it| it.is_ascii_hexdigit()) => {
+            Ok(it.to_ascii_lowercase())
+        }
+        _ => Err("expected the 32 hexadecimal digits that config diff prints after \"Plan:\""),
+    };
+    byte_verb("config apply", "Write files to keys in one revision.", "DIRECTORY... PREFIX")
+        .args(desired::flags())
+        .arg(number("if-revision", if_revision).value_name("REVISION"))
+        .arg(valued("if-plan", if_plan).value_name("DIGEST").value_parser(digest))
+        .args(release::flags())
+        .after_help(
+            "Each file is one key, and only changed keys are written. If several directories have a \
+             file, the last one wins. PREFIX must end with a slash. Keys that match a .quorraignore or \
+             .gitignore file in the directories are neither written nor pruned. .git is skipped, and \
+             symbolic links are refused.",
+        )
+}
+
+/// The conditions under which the changes were approved.
+struct Review<'a> {
+    revision: Option<i64>,
+    digest: Option<&'a str>,
+}
+
+struct Applied {
+    plan: Plan,
+    /// One at which the keys equal the files.
+    revision: i64,
+    release: Option<Pending>,
+}
+
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let (is_json, prunes) = (wants_json(flags)?, flags.is_set("prune"));
-    let base = revision_flag(flags, "if-revision")?;
-    let (files, prefix) = files_and_prefix(flags)?;
+    let is_json = wants_json(flags)?;
+    let review =
+        Review { revision: revision_flag(flags, "if-revision")?, digest: flags.text("if-plan") };
+    let desired = Desired::of_flags(flags)?;
     let client = Client::open(flags, out)?;
-    let (plan, revision) = apply(&client, prefix, &files, prunes, base).map_err(failure)?;
-    warn_of_conflicts(prefix, &files, &plan);
+    let note = Note::of_flags(flags, &client)?;
+    let Applied { plan, revision, release } =
+        apply(&client, &desired, &review, note.as_ref()).map_err(failure)?;
+    desired.warn_of_conflicts(&plan);
     if is_json {
-        return Ok(writeln!(out, "{}", diff::as_json(&plan, revision))?);
+        let mut json = diff::as_json(&plan, revision);
+        if let Some(release) = release {
+            json["release"] = release.number.into();
+        }
+        return Ok(writeln!(out, "{json}")?);
     }
     let mut out = BufWriter::new(out);
     for change in &plan.changes {
         writeln!(out, "{} {}", change.action(), go::quote(&change.key))?;
     }
-    diff::print_kept(&plan, prunes, &mut out)?;
+    write!(out, "{}", desired.describe_kept(&plan))?;
+    match release {
+        Some(release) => writeln!(out, "Recorded release {}.", release.number)?,
+        None if note.is_some() => writeln!(out, "No release was recorded.")?,
+        None => {}
+    }
     match plan.counts() {
         [0, 0, 0] => writeln!(out, "Nothing to change at revision {revision}.")?,
         [created, updated, deleted] => writeln!(
@@ -89,32 +156,45 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     Ok(out.flush()?)
 }
 
-/// Returns what was changed, and a revision at which the keys equal the files.
 fn apply(
     client: &Client,
-    prefix: &str,
-    files: &Files,
-    prunes: bool,
-    base: Option<i64>,
-) -> Result<(Plan, i64), ApplyError> {
-    let base = base.map(|revision| read(client, prefix, Some(revision)));
+    desired: &Desired<'_>,
+    review: &Review<'_>,
+    note: Option<&Note>,
+) -> Result<Applied, ApplyError> {
+    let prefix = desired.prefix;
+    let modified = |before: &[KeyValue], after: &[KeyValue]| {
+        let mut keys = plan::modified(before, after);
+        keys.retain(|key| !desired.exclusions.contains(key));
+        keys
+    };
+    let base = review.revision.map(|revision| read(client, prefix, Some(revision)));
     let base = base.transpose().map_err(ApplyError::NoBase)?;
     for _ in 0..ATTEMPTS_MAX {
         let (live, revision) = read(client, prefix, None)?;
         if let Some((reviewed, since)) = &base {
-            let keys = plan::modified(reviewed, &live);
+            let keys = modified(reviewed, &live);
             if !keys.is_empty() {
                 return Err(ApplyError::Modified(*since, keys));
             }
         }
-        let plan = Plan::new(prefix, files, &live, prunes)?;
-        if plan.changes.is_empty() {
-            return Ok((plan, revision));
+        let plan = desired.plan(&live)?;
+        if review.digest.is_some_and(|digest| digest != plan.digest()) {
+            return Err(if plan.changes.is_empty() {
+                ApplyError::EmptyPlan
+            } else {
+                ApplyError::OtherPlan
+            });
+        } else if plan.changes.is_empty() {
+            return Ok(Applied { plan, revision, release: None });
         }
+        let release = note.map(|note| Pending::new(client, prefix, note, &plan)).transpose()?;
         let writes =
             plan.changes.iter().map(|it| bulk_txn::write(it.key.clone(), it.new.clone(), 0));
         let range = Query::Prefix(prefix.to_owned()).range();
-        let transaction = bulk_txn::if_range_at(range, revision, writes.collect());
+        let writes = writes.chain(release.iter().flat_map(Pending::writes));
+        let mut transaction = bulk_txn::if_range_at(range, revision, writes.collect());
+        transaction.compare.extend(release.as_ref().map(Pending::condition));
         let sent = request::<TxnResponse>(client, "etcdserverpb.KV/Txn", &transaction, Kind::Write);
         match wait(sent).map_err(|error| classify(error, &plan, transaction.encoded_len())) {
             Ok(response) if !response.succeeded => {}
@@ -123,17 +203,21 @@ fn apply(
                 // A key that went with its lease is no reason to fail.
                 let is_intact = bulk_txn::count_before(&response) == live.len().try_into().ok()
                     || read(client, prefix, Some(revision - 1))
-                        .is_ok_and(|(before, _)| plan::modified(&live, &before).is_empty());
+                        .is_ok_and(|(before, _)| modified(&live, &before).is_empty());
                 return match is_intact {
-                    true => Ok((plan, revision)),
+                    true => Ok(Applied { plan, revision, release }),
                     false => Err(ApplyError::DeletedMeanwhile(revision)),
                 };
             }
             Err(error @ ApplyError::Unconfirmed(_)) => {
-                let read_back = read(client, prefix, None).ok();
+                let is_recorded = || release.as_ref().is_none_or(|it| it.is_stored(client));
+                let read_back = read(client, prefix, None).ok().filter(|_| is_recorded());
                 let (_, revision) = read_back.filter(|(it, _)| plan.is_applied(it)).ok_or(error)?;
                 log("Warning: the response was lost, but a new read shows all changes.");
-                return Ok((plan, revision));
+                return Ok(Applied { plan, revision, release });
+            }
+            Err(ApplyError::Refused(error)) if note.is_some() && error.is_permission_denied() => {
+                return Err(ApplyError::Denied(error, prefix.into(), release::permission(prefix)));
             }
             Err(error) => return Err(error),
         }

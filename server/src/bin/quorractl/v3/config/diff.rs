@@ -1,17 +1,20 @@
 //! `config diff`: shows a [`Plan`].
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use clap::Command;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
+use super::desired::{self, Desired};
 use super::plan::{Change, Plan};
-use super::{failure, files_and_prefix, listed, read, warn_of_conflicts};
+use super::{failure, read};
+use crate::exclusions::{Line, Patterns};
 use crate::failure::{Failure, Outcome};
-use crate::flags::Flags;
+use crate::flags::{Flags, boolean, byte_verb, repeated};
 use crate::go;
 use crate::insight::wants_json;
 use crate::v3::client::Client;
@@ -25,6 +28,19 @@ pub(crate) const EXIT_CODES: [(u8, &str); 2] =
 /// After this time, diffs are still correct but no longer minimal.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
+pub(super) fn command() -> Command {
+    let mask = "Print only the sizes of the values whose keys match this pattern, which is written as \
+                for --exclude. Can be repeated.";
+    byte_verb("config diff", "Show what config apply would change.", "DIRECTORY... PREFIX")
+        .args(desired::flags())
+        .arg(repeated("mask", mask).value_name("PATTERN"))
+        .arg(boolean(
+            "show-deleted",
+            "Print the values that --prune would delete, not only their sizes.",
+        ))
+        .after_help("The exit code is 0 without differences, 1 with them, and 2 for an error.")
+}
+
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match show(flags, out) {
         Ok(plan) if plan.changes.is_empty() => Ok(()),
@@ -34,20 +50,27 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 }
 
 fn show(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Plan, Failure> {
-    let (is_json, prunes) = (wants_json(flags)?, flags.is_set("prune"));
-    let (files, prefix) = files_and_prefix(flags)?;
-    let (live, revision) = read(&Client::open(flags, out)?, prefix, None).map_err(failure)?;
-    let plan = Plan::new(prefix, &files, &live, prunes).map_err(failure)?;
-    warn_of_conflicts(prefix, &files, &plan);
+    let (is_json, desired) = (wants_json(flags)?, Desired::of_flags(flags)?);
+    let masked = Patterns::new(desired.prefix, &Line::of_flag(flags, "mask")).map_err(failure)?;
+    let (live, revision) =
+        read(&Client::open(flags, out)?, desired.prefix, None).map_err(failure)?;
+    let plan = desired.plan(&live).map_err(failure)?;
+    desired.warn_of_conflicts(&plan);
     if is_json {
-        writeln!(out, "{}", as_json(&plan, revision))?;
+        let mut json = as_json(&plan, revision);
+        json["plan"] = plan.digest().into();
+        writeln!(out, "{json}")?;
         return Ok(plan);
     }
     let deadline = Instant::now() + SEARCH_TIME;
     for change in &plan.changes {
-        write!(out, "{} {}\n{}", change.action(), go::quote(&change.key), hunks(change, deadline))?;
+        // A key without a file may be a secret that was put by hand.
+        let is_hidden = change.new.is_none() && !flags.is_set("show-deleted")
+            || masked.matches(&change.key[desired.prefix.len()..]);
+        let details = if is_hidden { sizes("Hidden", change) } else { hunks(change, deadline) };
+        write!(out, "{} {}\n{details}", change.action(), go::quote(&change.key))?;
     }
-    print_kept(&plan, prunes, out)?;
+    writeln!(out, "{}Plan: {}", desired.describe_kept(&plan), plan.digest())?;
     match plan.counts() {
         [0, 0, 0] => writeln!(out, "No differences at revision {revision}.")?,
         [created, updated, deleted] => writeln!(
@@ -67,18 +90,13 @@ fn hunks(change: &Change, deadline: Instant) -> String {
             let text = diff.unified_diff().to_string().replace("\r\n", "\r");
             printable(&text.replace('\r', "\r\n"))
         }
-        _ => format!("Binary value: {} bytes before, {} after.\n", old.len(), new.len()),
+        _ => sizes("Binary", change),
     }
 }
 
-/// Lists the keys that have no file, and are not deleted.
-pub(super) fn print_kept(plan: &Plan, prunes: bool, out: &mut dyn Write) -> io::Result<()> {
-    if plan.kept.is_empty() {
-        return Ok(());
-    }
-    let reason = if prunes { "because they have a lease" } else { "without --prune" };
-    let keys = listed(plan.kept.iter().map(|key| go::quote(key)));
-    writeln!(out, "These keys have no file, and are kept {reason}:{keys}")
+fn sizes(kind: &str, change: &Change) -> String {
+    let [old, new] = [&change.old, &change.new].map(|it| it.as_deref().unwrap_or_default().len());
+    format!("{kind} value: {old} bytes before, {new} after.\n")
 }
 
 /// Keys are in base64, as in all JSON output of the v3 API.

@@ -44,36 +44,69 @@ pub(super) fn path_of(root: &Path, name: &[u8]) -> PathBuf {
     root.join(OsStr::from_bytes(name))
 }
 
-/// All files below `root`, except for `.git`. Anything unreadable is an error, or its key would be pruned.
-pub(super) fn read(root: &Path) -> Result<Files, FileError> {
-    // `root` may be a link that is switched to another checkout during the read.
-    let root = &fs::canonicalize(root).map_err(at(root))?;
-    fs::read_dir(root).map_err(at(root))?;
-    if let Some(marker) = root.ancestors().map(|it| it.join(INCOMPLETE)).find(|it| it.exists()) {
-        return Err(FileError::Incomplete(marker));
+/// The path of a directory without links. It may be a link that is switched to another checkout at any time.
+pub(super) fn resolve(root: &Path) -> Result<PathBuf, FileError> {
+    let root = fs::canonicalize(root).map_err(at(root))?;
+    fs::read_dir(&root).map_err(at(&root))?;
+    match root.ancestors().map(|it| it.join(INCOMPLETE)).find(|it| it.exists()) {
+        Some(marker) => Err(FileError::Incomplete(marker)),
+        None => Ok(root),
     }
-    let (mut files, mut room) = (Files::new(), BYTES_MAX);
-    let entries = WalkDir::new(root).min_depth(1).into_iter();
-    for entry in entries.filter_entry(|entry| entry.file_name() != ".git") {
+}
+
+/// The names of the entries below `root` that are not directories, except for `.git`. Anything unreadable is
+/// an error, or its key would be pruned.
+///
+/// `accepts` sees each name before any below it. That of a directory ends with a slash.
+pub(super) fn list<E: From<FileError>>(
+    root: &Path,
+    mut accepts: impl FnMut(&[u8]) -> Result<bool, E>,
+) -> Result<Vec<Bytes>, E> {
+    let entries = WalkDir::new(root).min_depth(1).sort_by_file_name().into_iter();
+    let (mut entries, mut names) =
+        (entries.filter_entry(|it| it.file_name() != ".git"), Vec::new());
+    while let Some(entry) = entries.next() {
         let entry = entry.map_err(|error| at(root)(error.into()))?;
-        let path = entry.path();
+        let name =
+            entry.path().strip_prefix(root).expect("the walk began there").as_os_str().as_bytes();
         if entry.file_type().is_dir() {
-            continue;
+            if !accepts(&[name, b"/"].concat())? {
+                entries.skip_current_dir();
+            }
         } else if entry.file_name() == INCOMPLETE {
-            return Err(FileError::Incomplete(path.into()));
-        } else if !entry.file_type().is_file() {
+            return Err(FileError::Incomplete(entry.into_path()).into());
+        } else if accepts(name)? {
+            names.push(Bytes::copy_from_slice(name));
+        }
+    }
+    Ok(names)
+}
+
+/// Reads files, each of which is given by its name and its root.
+pub(super) fn read_files<'a>(
+    names: impl Iterator<Item = (Bytes, &'a Path)>,
+) -> Result<Files, FileError> {
+    let (mut files, mut room) = (Files::new(), BYTES_MAX);
+    for (name, root) in names {
+        let path = &path_of(root, &name);
+        if !path.symlink_metadata().map_err(at(path))?.is_file() {
             return Err(FileError::NotRegular(path.into()));
         }
-        let name = path.strip_prefix(root).expect("the walk began there").as_os_str().as_bytes();
-        tree::check(name).map_err(|reason| FileError::Name(path.into(), reason))?;
+        tree::check(&name).map_err(|reason| FileError::Name(path.into(), reason))?;
         let mut content = Vec::new();
         let file = File::open(path).map_err(at(path))?;
         let size = file.take(room as u64).read_to_end(&mut content).map_err(at(path))?;
         room =
             room.checked_sub(name.len() + size).ok_or_else(|| FileError::TooLarge(path.into()))?;
-        files.insert(Bytes::copy_from_slice(name), content.into());
+        files.insert(name, content.into());
     }
     Ok(files)
+}
+
+/// All files below `root`, except for `.git`.
+pub(super) fn read(root: &Path) -> Result<Files, FileError> {
+    let names = list::<FileError>(root, |_| Ok(true))?;
+    read_files(names.into_iter().map(|name| (name, root)))
 }
 
 /// Writes private files to a new or empty directory. After an error, it is left empty.

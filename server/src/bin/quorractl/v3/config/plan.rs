@@ -1,13 +1,19 @@
 //! Decides which keys an apply writes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 
+use aws_lc_rs::pbkdf2;
 use bytes::Bytes;
 use quorra_net::proto::KeyValue;
+use sha2::{Digest, Sha256};
 
 use super::listed;
 use super::tree::Files;
 use crate::go;
+
+/// A digest is printed into CI logs, and covers values that are not. This makes guessing them slow.
+const DIGEST_ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
 
 /// A key with its value before and after. None means that it does not exist.
 #[derive(Debug)]
@@ -43,12 +49,13 @@ pub(super) struct Plan {
 pub(super) struct LeasedKeys(Vec<Bytes>);
 
 impl Plan {
-    /// What it takes to make the `live` keys of `prefix` equal to `files`.
+    /// What it takes to make the `live` keys of `prefix` equal to `files`. `prunes` decides by its name
+    /// whether a key without a file is deleted.
     pub(super) fn new(
         prefix: &str,
         files: &Files,
         live: &[KeyValue],
-        prunes: bool,
+        prunes: impl Fn(&[u8]) -> bool,
     ) -> Result<Self, LeasedKeys> {
         let key = |name: &[u8]| Bytes::from([prefix.as_bytes(), name].concat());
         let mut wanted =
@@ -58,7 +65,7 @@ impl Plan {
             match wanted.remove(&key) {
                 Some(new) if new == value => {}
                 Some(_) if lease != 0 => leased.push(key),
-                None if lease != 0 || !prunes => plan.kept.push(key),
+                None if lease != 0 || !prunes(&key[prefix.len()..]) => plan.kept.push(key),
                 new => plan.changes.push(Change { key, old: Some(value), new }),
             }
         }
@@ -72,6 +79,24 @@ impl Plan {
     pub(super) fn counts(&self) -> [usize; 3] {
         ["create", "update", "delete"]
             .map(|action| self.changes.iter().filter(|it| it.action() == action).count())
+    }
+
+    /// Identifies the changes by their keys and their old and new values. It depends on no revision.
+    pub(super) fn digest(&self) -> String {
+        let (mut digest, algorithm) = ([0; 16], pbkdf2::PBKDF2_HMAC_SHA256);
+        pbkdf2::derive(algorithm, DIGEST_ROUNDS, b"quorra config plan", &self.hash(), &mut digest);
+        format!("{:032x}", u128::from_be_bytes(digest))
+    }
+
+    fn hash(&self) -> [u8; 32] {
+        let mut hash = Sha256::new();
+        for Change { key, old, new } in &self.changes {
+            for field in [Some(&key[..]), old.as_deref(), new.as_deref()] {
+                hash.update(field.map_or(u64::MAX, |it| it.len() as u64).to_be_bytes());
+                hash.update(field.unwrap_or_default());
+            }
+        }
+        hash.finalize().into()
     }
 
     /// Whether `live` shows the result of every change.
@@ -99,6 +124,22 @@ mod tests {
 
     proptest! {
         #[test]
+        fn different_changes_have_different_hashes(
+            plans in prop::collection::btree_set(
+                btree_map("a{1,2}", (prop::option::of("a{0,2}"), prop::option::of("a{0,2}")), 0..3),
+                0..20,
+            ),
+        ) {
+            let hashes = BTreeSet::from_iter(plans.iter().cloned().map(|changes| {
+                let changes = changes.into_iter().map(|(key, (old, new))| {
+                    Change { key: key.into(), old: old.map(Bytes::from), new: new.map(Bytes::from) }
+                });
+                Plan { changes: changes.collect(), ..Plan::default() }.hash()
+            }));
+            prop_assert_eq!(hashes.len(), plans.len());
+        }
+
+        #[test]
         fn a_plan_gives_the_files_with_the_fewest_writes_and_spares_leases(
             files in btree_map("[a-f]", "[xy]?", 0..5),
             live in btree_map("[a-f]", ("[xy]?", prop::bool::weighted(0.2)), 0..5),
@@ -112,7 +153,7 @@ mod tests {
                 ..Default::default()
             }));
             let differs = |it: &KeyValue| files.get(&it.key[1..]).is_some_and(|new| *new != it.value);
-            let plan = Plan::new("/", &files, &before, prunes);
+            let plan = Plan::new("/", &files, &before, |_| prunes);
             prop_assert_eq!(plan.is_err(), before.iter().any(|it| it.lease != 0 && differs(it)));
             let Ok(plan) = plan else { return Ok(()) };
 

@@ -52,15 +52,13 @@ impl Delivery {
             }
             return Ok(is_new);
         };
-        let Some(candidate) = output.stage(&content)? else { return Ok(false) };
+        let Some(candidate) = output.stage(&content, self.check.is_some())? else {
+            return Ok(false);
+        };
         if let Some(check) = &self.check {
             run(check, Some(candidate.path()), &mut self.interrupts)?;
         }
-        // This comes first, so that a crash cannot lose the reload.
-        if self.reload.is_some() {
-            output.set_owes_reload(true)?;
-        }
-        output.install(&candidate)?;
+        output.install(&candidate, self.reload.is_some())?;
         let origin = revision.map(|it| format!(" from revision {it}")).unwrap_or_default();
         log(format_args!("Wrote {}{origin}.", output.path().display()));
         Ok(true)

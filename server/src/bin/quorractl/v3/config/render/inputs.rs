@@ -1,22 +1,25 @@
 //! Reads what a render asks for, all at one revision, and remembers it for the watch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use quorra_net::grpc::Code;
 use quorra_net::proto::KeyValue;
 
-use super::retention::{Gap, Kept, Retention};
+use super::retention::{Gap, Kept, List, Retention};
 use super::saved_services::{self, SavedServicesError};
-use crate::v3::catalog::record::{self, Catalog, Instances, Invalid};
+use crate::v3::catalog::record::{self, Address, Catalog, Instances, Invalid};
 use crate::v3::client::{CallError, Client, wait};
 use crate::v3::revision_reader::{Position, Query, ReadError, RevisionReader, Triggers, explain};
 
 /// Each query is a request and a watch.
 const QUERIES_MAX: usize = 10_000;
+/// A template can call `warn()` in a loop.
+const WARNINGS_MAX: usize = 1000;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InputError {
@@ -56,7 +59,9 @@ impl SharedInputs {
 #[derive(Default)]
 struct Round {
     keys: BTreeMap<Query, Arc<[KeyValue]>>,
-    services: BTreeMap<String, Instances>,
+    services: BTreeMap<String, List>,
+    /// The addresses of all records. They are read only if an instance may be kept.
+    taken: Option<BTreeSet<Address>>,
     has_all_services: bool,
     warnings: Vec<String>,
 }
@@ -96,8 +101,8 @@ impl Inputs {
 
     /// Continues with the instances of an earlier run. The time since then counts as a broken watch.
     pub(super) fn load_services(&mut self, path: &Path) -> Result<(), SavedServicesError> {
-        for (name, instances) in saved_services::load(path, &self.catalog_prefix)? {
-            self.retention.resolve(&name, instances);
+        for (name, list) in saved_services::load(path, &self.catalog_prefix)? {
+            self.retention.restore(name, list);
         }
         self.note_interruption();
         Ok(())
@@ -151,10 +156,24 @@ impl Inputs {
         Ok(self.read(Query::Key(name.to_owned()))?.first().cloned())
     }
 
-    /// A key that this round has read, and that has this value.
+    /// A key that this round has read, and that has this value apart from surrounding whitespace.
     pub(super) fn key_with_value(&self, value: &str) -> Option<Bytes> {
         let mut pairs = self.round.keys.values().flat_map(|pairs| pairs.iter());
-        pairs.find(|pair| pair.value == value).map(|pair| pair.key.clone())
+        pairs
+            .find(|pair| pair.value.trim_ascii() == value.as_bytes().trim_ascii())
+            .map(|pair| pair.key.clone())
+    }
+
+    pub(super) fn warn(&mut self, warning: String) {
+        if self.round.warnings.len() < WARNINGS_MAX {
+            self.round.warnings.push(warning);
+        }
+    }
+
+    /// Whether other services have taken all addresses of one. Even an empty result must then replace the
+    /// last output, which sends requests to them.
+    pub(super) fn has_displaced_service(&self) -> bool {
+        self.round.services.values().any(|list| list.instances.is_empty())
     }
 
     pub(super) fn tree(&mut self, prefix: &str) -> Result<Arc<[KeyValue]>, InputError> {
@@ -167,15 +186,15 @@ impl Inputs {
         }
     }
 
-    pub(super) fn service(&mut self, name: &str) -> Result<Instances, InputError> {
+    pub(super) fn service(&mut self, name: &str) -> Result<List, InputError> {
         let prefix = record::service_prefix(&self.catalog_prefix, name)?;
         if !self.round.has_all_services && !self.round.services.contains_key(name) {
             let live = self.read_catalog(prefix)?.remove(name);
-            self.resolve(name, live.unwrap_or_default());
+            self.resolve(name, live.unwrap_or_default())?;
         }
         match self.round.services.get(name) {
             None if !self.allows_empty => Err(InputError::NoInstances(name.to_owned())),
-            instances => Ok(instances.cloned().unwrap_or_default()),
+            list => Ok(list.cloned().unwrap_or_default()),
         }
     }
 
@@ -186,13 +205,14 @@ impl Inputs {
             for name in self.retention.names() {
                 live.entry(name.clone()).or_default();
             }
-            live.into_iter().for_each(|(name, instances)| self.resolve(&name, instances));
+            live.into_iter().try_for_each(|(name, instances)| self.resolve(&name, instances))?;
             self.round.has_all_services = true;
         }
         if self.round.services.is_empty() && !self.allows_empty {
             return Err(InputError::NoServices(self.catalog_prefix.clone()));
         }
-        Ok(self.round.services.keys().cloned().collect())
+        let listed = self.round.services.iter().filter(|(_, list)| !list.instances.is_empty());
+        Ok(listed.map(|(name, _)| name.clone()).collect())
     }
 
     fn read_catalog(&mut self, prefix: String) -> Result<BTreeMap<String, Instances>, InputError> {
@@ -202,16 +222,44 @@ impl Inputs {
         Ok(services)
     }
 
-    fn resolve(&mut self, name: &str, live: Instances) {
-        let (instances, kept) = self.retention.resolve(name, live);
-        self.round.warnings.extend(kept.map(|kept| match kept {
-            Kept::AfterOutage => {
-                format!("delaying removals from {name:?} after an outage or a restart")
+    fn resolve(&mut self, name: &str, live: Instances) -> Result<(), InputError> {
+        if self.round.taken.is_none() && self.retention.may_keep(name, &live) {
+            self.round.taken = Some(self.taken_addresses()?);
+        }
+        let none = BTreeSet::new();
+        let taken = self.round.taken.as_ref().unwrap_or(&none);
+        if let Some((list, kept)) = self.retention.resolve(name, live, taken) {
+            self.round.warnings.extend(retention_warning(name, &list, kept));
+            self.round.services.insert(name.to_owned(), list);
+        }
+        Ok(())
+    }
+
+    /// Reads the whole catalog, or without that permission the services that are rendered.
+    fn taken_addresses(&mut self) -> Result<BTreeSet<Address>, InputError> {
+        let root = self.catalog_prefix.clone();
+        let mut reads = Vec::from_iter(self.read_if_permitted(root.clone())?);
+        if reads.is_empty() {
+            self.warn(format!(
+                "without read permission on {root:?}, a kept instance stays even if a service outside \
+                 the template takes its address"
+            ));
+            for name in Vec::from_iter(self.retention.names().cloned()) {
+                reads.extend(self.read_if_permitted(record::service_prefix(&root, &name)?)?);
             }
-            Kept::LastOnes => format!("{name:?} has no instances, so its last ones are kept"),
-        }));
-        if !instances.is_empty() {
-            self.round.services.insert(name.to_owned(), instances);
+        }
+        let services = reads.iter().flat_map(|pairs| Catalog::parse(&root, pairs).services);
+        Ok(services.flat_map(|(_, instances)| instances.into_keys()).collect())
+    }
+
+    fn read_if_permitted(&mut self, prefix: String) -> Result<Option<Arc<[KeyValue]>>, InputError> {
+        let gap = self.gap;
+        match self.read(Query::Prefix(prefix)) {
+            Err(InputError::Read(error)) if error.code() == Some(Code::PermissionDenied) => {
+                self.gap = gap;
+                Ok(None)
+            }
+            pairs => pairs.map(Some),
         }
     }
 
@@ -233,8 +281,29 @@ impl Inputs {
                 self.gap = Gap::Outage;
             }
             let now = self.began.0 + self.began.1.elapsed();
-            self.retention.advance(now, std::mem::take(&mut self.gap));
+            self.retention.advance(now, Timestamp::now(), std::mem::take(&mut self.gap));
         }
         Ok(self.round.keys.entry(query).or_insert_with(|| pairs.into()).clone())
     }
+}
+
+fn retention_warning(name: &str, list: &List, kept: Option<Kept>) -> Option<String> {
+    if list.instances.is_empty() {
+        return Some(format!(
+            "{name:?} has no instances, and other services have taken its addresses"
+        ));
+    }
+    let decision = match kept? {
+        Kept::AfterOutage => {
+            format!("delaying removals from {name:?} after an outage or a restart")
+        }
+        Kept::LastOnes => format!("{name:?} has no instances, so its last ones are kept"),
+    };
+    let since = *list.kept_since.values().min()?;
+    // The text changes each hour, so it is logged again.
+    let age = match Timestamp::now().duration_since(since).as_hours() {
+        ..=0 => String::new(),
+        hours => format!(", for {hours}h"),
+    };
+    Some(format!("{decision} (missing since {since:.0}{age})"))
 }

@@ -1,30 +1,35 @@
 //! `config render`: delivers keys to a program, as a directory or through a template.
 //!
 //! Each round reads its [`inputs`] at one revision, and then stages, checks and installs the [`output`].
-//! Watches only start a new round. [`schedule`] decides when, and [`retention`] decides which instances of a
+//! Watches only start a new round. [`Schedule`] decides when, and [`retention`] decides which instances of a
 //! service are rendered. Neither does any I/O.
 
+mod access;
 mod delivery;
+mod filters;
 mod inputs;
 mod output;
+mod place;
 mod retention;
 mod saved_services;
-mod schedule;
+pub(crate) mod sweeper;
 mod template;
 
 use std::io::Write;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::{ArgGroup, Command};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 
 use self::delivery::{Delivery, DeliveryError};
 use self::inputs::{InputError, Inputs, SharedInputs};
 use self::output::{Content, Output};
-use self::schedule::Schedule;
 use self::template::{Template, TemplateError};
 use super::failure;
+use super::schedule::Schedule;
 use super::tree::{self, BadKeys};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, repeated, verb};
@@ -34,11 +39,13 @@ use crate::v3::options::{self, duration, invalid, positive_duration, text};
 use crate::v3::report::{Warnings, log};
 use crate::v3::revision_reader::Trigger;
 use crate::v3::session::Interrupts;
-use crate::v3::{catalog, none};
+use crate::v3::{catalog, job, none};
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
 const DELAY: Duration = Duration::from_millis(20);
 const DELAY_MAX: Duration = Duration::from_secs(1);
+/// How often `--watch` looks for an edited template, and for replaced directories to remove.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn command() -> Command {
     let template = "Render this Jinja template. The shipped ones are builtin:haproxy, \
@@ -70,9 +77,11 @@ pub(super) fn command() -> Command {
         ])
         .group(ArgGroup::new("source").args(["prefix", "template"]).required(true))
         .after_help(
-            "Templates can call key(NAME), key(NAME, DEFAULT), tree(PREFIX), service(NAME) and \
-             services(), and have the filters fromjson and tojson. An outage, a template error or \
-             a failed check leaves the last output in place.",
+            "Templates can call key(NAME), key(NAME, DEFAULT), tree(PREFIX), service(NAME), \
+             services() and warn(TEXT), and have the filters fromjson, tojson, fromyaml, toyaml, \
+             b64decode, b64encode and shellquote. An outage, a template error or a failed check \
+             leaves the last output in place. --watch follows edits of the template, and on SIGHUP \
+             renders at once.",
         )
 }
 
@@ -101,8 +110,6 @@ struct Renderer {
     allows_empty: bool,
     delivery: Delivery,
     warnings: Warnings,
-    /// Whether the instances of the current output are on disk.
-    has_saved_services: bool,
 }
 
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
@@ -127,6 +134,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 impl Renderer {
     fn new(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Self, Failure> {
         let allows_empty = flags.is_set("allow-empty");
+        let to = flags.text("to").map(|path| options::destination(Path::new(path))).transpose()?;
         let file = |flag| Path::new(flags.text(flag)?).canonicalize().ok();
         if file("to").is_some_and(|output| Some(output) == file("template")) {
             return Err(invalid("--to would overwrite the template. Give it another path"));
@@ -145,7 +153,7 @@ impl Renderer {
             mode.ok_or_else(|| invalid("--mode must be octal, from 400 to 777, such as 640"))
         });
         let (mode, is_directory) = (mode.transpose()?, matches!(source, Source::Prefix(_)));
-        let output = flags.text("to").map(|path| Output::open(Path::new(path), is_directory, mode));
+        let output = to.map(|path| Output::open(path, is_directory, mode));
         let timeout = flags.duration("hook-timeout").unwrap_or(HOOK_TIMEOUT);
         let hook = |name| flags.text(name).map(|script| Hook::new(script, timeout));
         let delivery = Delivery {
@@ -155,14 +163,7 @@ impl Renderer {
             interrupts: wait(async { Interrupts::catch() })?,
             printed: None,
         };
-        Ok(Self {
-            source,
-            inputs,
-            allows_empty,
-            delivery,
-            warnings: Warnings::default(),
-            has_saved_services: false,
-        })
+        Ok(Self { source, inputs, allows_empty, delivery, warnings: Warnings::default() })
     }
 
     /// One round without its reload. Returns whether the output has changed.
@@ -171,9 +172,7 @@ impl Renderer {
         self.warnings.set(self.inputs.lock().end_round(content.is_ok()));
         let revision = self.inputs.lock().revision();
         let is_changed = self.delivery.deliver(content?, revision, out)?;
-        if is_changed || !self.has_saved_services {
-            self.save_services();
-        }
+        self.save_services();
         Ok(is_changed)
     }
 
@@ -185,10 +184,9 @@ impl Renderer {
         }
     }
 
-    fn save_services(&mut self) {
+    fn save_services(&self) {
         let Some(path) = self.delivery.output.as_ref().map(Output::services_path) else { return };
         let saved = self.inputs.lock().save_services(&path);
-        self.has_saved_services = saved.is_ok();
         if let Err(error) = saved {
             log(format_args!("Warning: cannot save the instances in {path:?}: {error}"));
         }
@@ -201,17 +199,40 @@ impl Renderer {
                 let pairs = self.inputs.lock().tree(prefix)?;
                 Ok(Content::Directory(tree::from_keys(prefix, &pairs)?))
             }
-            Source::Template(template) => match template.render()? {
-                text if text.trim().is_empty() && !self.allows_empty => Err(RenderError::Empty),
-                text => Ok(Content::File(text)),
-            },
+            Source::Template(template) => {
+                let text = template.render()?;
+                let allows_empty = self.allows_empty || self.inputs.lock().has_displaced_service();
+                match text.trim().is_empty() && !allows_empty {
+                    true => Err(RenderError::Empty),
+                    false => Ok(Content::File(text)),
+                }
+            }
+        }
+    }
+
+    /// Returns whether the template has changed.
+    fn follow_template(&mut self, at_once: bool) -> bool {
+        match &mut self.source {
+            Source::Template(template) => template.follow(at_once),
+            Source::Prefix(_) => false,
         }
     }
 
     fn watch(&mut self, mut schedule: Schedule, out: &mut dyn Write) -> Outcome {
         let (start, mut triggers) = (Instant::now(), self.inputs.lock().triggers());
         let (mut render_errors, mut reload_errors) = (Warnings::default(), Warnings::default());
+        let mut hangups = wait(async { signal(SignalKind::hangup()) })?;
+        // A container's first process inherits the daemons of reloads. No hook runs while this is polled.
+        let mut reaper = pin!(job::reap_orphans(&[]));
+        let mut file_check = start;
         loop {
+            if file_check <= Instant::now() {
+                self.delivery.output.iter_mut().for_each(Output::sweep);
+                if self.follow_template(false) {
+                    schedule.render_now();
+                }
+                file_check = Instant::now() + FILE_CHECK_INTERVAL;
+            }
             if schedule.is_render_due(start.elapsed()) {
                 let rendered = match self.render(start.elapsed(), out) {
                     Err(RenderError::Delivery(DeliveryError::Interrupted)) => return Ok(()),
@@ -234,6 +255,11 @@ impl Renderer {
                 tokio::select! {
                     biased;
                     () = self.delivery.interrupts.next() => return true,
+                    never = &mut reaper => match never {},
+                    _ = hangups.recv() => {
+                        self.follow_template(true);
+                        schedule.render_now();
+                    }
                     trigger = triggers.next() => match trigger {
                         Trigger::Changed => schedule.changed(start.elapsed()),
                         Trigger::Interrupted => {
@@ -241,7 +267,7 @@ impl Renderer {
                             schedule.interrupted(start.elapsed());
                         }
                     },
-                    () = sleep_until(start + schedule.next()) => {}
+                    () = sleep_until(file_check.min(start + schedule.next())) => {}
                 }
                 false
             });

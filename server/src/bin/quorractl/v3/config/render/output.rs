@@ -1,31 +1,26 @@
 //! Replaces the output with one rename, so that a reader sees either the old or the new one.
 //!
-//! These lie beside an output called `NAME`:
-//!
-//! - `.NAME.quorra` is locked while a renderer runs. It is not empty while a reload is owed.
-//! - `.NAME.quorra-new` is the candidate. A check finds relative includes from there.
-//! - `.NAME.quorra-services` has the instances that the output was rendered from.
-//! - `.NAME.quorra-1`, `-2` and so on are the generations of a directory. `NAME` is a link to the newest.
+//! A file that cannot be replaced like that, such as a mount point, is overwritten in place.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions, TryLockError};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{
-    DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, symlink,
+    DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, symlink,
 };
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::SystemTime;
 
 use rustix::fs::OFlags;
 
+use super::access::{Access, AccessError, Owner};
+use super::place::{GENERATION_TIME, Place};
+use super::sweeper;
 use crate::v3::config::directory::{
-    self, FileError, PRIVATE_DIRECTORY, PRIVATE_FILE, at, metadata, path_of, remove,
+    self, FileError, PRIVATE_DIRECTORY, PRIVATE_FILE, at, path_of, remove,
 };
 use crate::v3::config::tree::{self, Files};
-
-/// A replaced generation stays this long for programs that are still reading it.
-const GENERATION_TIME: Duration = Duration::from_secs(10);
-const GENERATIONS_MAX: u64 = 16;
+use crate::v3::report::Warnings;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Content {
@@ -43,112 +38,36 @@ pub(super) enum OutputError {
     NotAFile(PathBuf),
     #[error("another config render is writing {0:?}. Stop it first")]
     Locked(PathBuf),
+    #[error(
+        "cannot open the lock file {0:?}: {1}. Make it and its directory writable for this user, or give --to another path"
+    )]
+    State(PathBuf, io::Error),
+    #[error("{0:?}: {1}")]
+    Access(PathBuf, AccessError),
+    #[error(
+        "{0:?} is not writable, and {1:?} cannot be made a private directory. Set TMPDIR to a writable one"
+    )]
+    NoDirectory(PathBuf, PathBuf),
 }
 
 /// A staged output. It is removed when this is dropped, unless it was installed.
-pub(super) struct Candidate(PathBuf);
+pub(super) struct Candidate {
+    path: PathBuf,
+    /// Why it must be copied into the output instead of being renamed.
+    obstacle: Option<&'static str>,
+    /// The output's owner, if the candidate has another one.
+    lost_owner: Option<Owner>,
+}
 
 impl Candidate {
     pub(super) fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 }
 
 impl Drop for Candidate {
     fn drop(&mut self) {
-        let _retried_by_the_next_round = remove(&self.0);
-    }
-}
-
-/// The owner and mode of a file or directory.
-#[derive(Clone, Copy)]
-struct Access {
-    owner: Option<(u32, u32)>,
-    mode: u32,
-}
-
-impl Access {
-    /// That of the `old` file if there is one, and otherwise this. A given `mode` overrides both.
-    fn unless(self, old: Option<Metadata>, mode: Option<u32>) -> Self {
-        // New content must not inherit a set-user-ID or set-group-ID bit.
-        let kept = |old: &Metadata| old.mode() & if old.is_dir() { 0o7777 } else { 0o777 };
-        Self {
-            mode: mode.unwrap_or_else(|| old.as_ref().map_or(self.mode, kept)),
-            owner: old.map(|old| (old.uid(), old.gid())).or(self.owner),
-        }
-    }
-
-    fn set_and_sync(self, file: &File) -> io::Result<()> {
-        let created = file.metadata()?;
-        if let Some((user, group)) = self.owner.filter(|it| *it != (created.uid(), created.gid())) {
-            fchown(file, Some(user), Some(group)).map_err(|error| {
-                io::Error::other(format!("cannot keep the owner {user}:{group}: {error}"))
-            })?;
-        }
-        file.set_permissions(Permissions::from_mode(self.mode))?;
-        file.sync_all()
-    }
-}
-
-/// The output's path, and the names beside it.
-struct Place {
-    parent: PathBuf,
-    path: PathBuf,
-    /// `.NAME.quorra`
-    stem: String,
-}
-
-impl Place {
-    fn beside(&self, suffix: impl std::fmt::Display) -> PathBuf {
-        self.parent.join(format!("{}-{suffix}", self.stem))
-    }
-
-    fn generation_named(&self, name: &Path) -> Option<u64> {
-        let number = name.to_str()?.strip_prefix(&self.stem)?.strip_prefix('-')?;
-        number.parse().ok().filter(|number| *number < u64::MAX)
-    }
-
-    /// The generation to which the link points. Without a link, it is the newest one, or zero.
-    fn generation(&self) -> Result<u64, OutputError> {
-        if metadata(&self.path).map_err(at(&self.path))?.is_none() {
-            let entries = fs::read_dir(&self.parent).into_iter().flatten().flatten();
-            let numbers = entries.filter_map(|it| self.generation_named(it.file_name().as_ref()));
-            return Ok(numbers.max().unwrap_or(0));
-        }
-        let generation = fs::read_link(&self.path).ok().and_then(|it| self.generation_named(&it));
-        generation.ok_or_else(|| OutputError::Foreign(self.path.clone()))
-    }
-
-    /// The output file, if it exists.
-    fn file(&self) -> Result<Option<Metadata>, OutputError> {
-        match metadata(&self.path).map_err(at(&self.path))? {
-            Some(found) if !found.is_file() => Err(OutputError::NotAFile(self.path.clone())),
-            found => Ok(found),
-        }
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        File::open(&self.parent)?.sync_all()
-    }
-
-    fn remove_old_generations(&self, current: u64) -> io::Result<()> {
-        let age =
-            |number: u64| fs::metadata(self.beside(number)).ok()?.modified().ok()?.elapsed().ok();
-        let trash = self.beside("old");
-        for entry in fs::read_dir(&self.parent)? {
-            let Some(number) = self.generation_named(entry?.file_name().as_ref()) else { continue };
-            let may_be_in_use = match current.checked_sub(number) {
-                Some(0 | 1) => true,
-                Some(2..GENERATIONS_MAX) => age(number + 1).is_some_and(|it| it < GENERATION_TIME),
-                _ => false,
-            };
-            if !may_be_in_use {
-                // A late reader finds no directory at that path, rather than half of one.
-                remove(&trash)?;
-                fs::rename(self.beside(number), &trash)?;
-            }
-        }
-        remove(&trash)
+        let _retried_by_the_next_round = remove(&self.path);
     }
 }
 
@@ -159,6 +78,18 @@ pub(super) struct Output {
     mode: Option<u32>,
     state: File,
     owes_reload: bool,
+    may_have_old_generations: bool,
+    install_warnings: Warnings,
+    sweep_warnings: Warnings,
+}
+
+impl Drop for Output {
+    fn drop(&mut self) {
+        self.sweep();
+        if self.may_have_old_generations {
+            sweeper::start(&self.place);
+        }
+    }
 }
 
 impl Output {
@@ -168,15 +99,12 @@ impl Output {
         is_directory: bool,
         mode: Option<u32>,
     ) -> Result<Self, OutputError> {
-        let path = std::path::absolute(path).map_err(at(path))?;
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(OutputError::Foreign(path));
-        };
-        let stem = format!(".{}.quorra", name.display());
-        let state_path = parent.join(&stem);
-        // Joining drops a trailing slash, which would follow the link.
-        let place = Place { parent: parent.into(), path: parent.join(name), stem };
-        if is_directory { place.generation().map(drop) } else { place.file().map(drop) }?;
+        let mut place = Place::new(path)?;
+        if is_directory { place.generation().map(drop) } else { place.check_file() }?;
+        if !is_directory && is_writable(&place.path) && !is_writable(&place.directory) {
+            place.use_temporary_directory()?;
+        }
+        let (parent, state_path) = (&place.directory, place.state_path());
         fs::create_dir_all(parent).map_err(at(parent))?;
         let state = File::options()
             .write(true)
@@ -185,14 +113,23 @@ impl Output {
             .mode(PRIVATE_FILE)
             .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
             .open(&state_path)
-            .map_err(at(&state_path))?;
+            .map_err(|error| OutputError::State(state_path.clone(), error))?;
         match state.try_lock() {
             Ok(()) => place.sync().map_err(at(parent))?,
             Err(TryLockError::WouldBlock) => return Err(OutputError::Locked(place.path)),
             Err(TryLockError::Error(error)) => return Err(at(&state_path)(error).into()),
         }
         let owes_reload = state.metadata().map_err(at(&state_path))?.len() > 0;
-        Ok(Self { place, is_directory, mode, state, owes_reload })
+        Ok(Self {
+            place,
+            is_directory,
+            mode,
+            state,
+            owes_reload,
+            may_have_old_generations: is_directory,
+            install_warnings: Warnings::default(),
+            sweep_warnings: Warnings::default(),
+        })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -214,54 +151,169 @@ impl Output {
             // If a power cut loses this, there is one reload too many.
             false => state.set_len(0),
         };
-        written.map_err(at(&self.place.parent.join(&self.place.stem)))?;
+        written.map_err(at(&self.place.state_path()))?;
         self.owes_reload = is_owed;
         Ok(())
     }
 
+    /// Removes the replaced directories whose time is over.
+    pub(super) fn sweep(&mut self) {
+        if self.may_have_old_generations {
+            let has_more = self.place.remove_old_generations(GENERATION_TIME);
+            self.may_have_old_generations = !matches!(has_more, Ok(false));
+            let warning =
+                has_more.err().map(|it| format!("cannot remove a replaced directory: {it}"));
+            self.sweep_warnings.set(warning);
+        }
+    }
+
     /// Writes and syncs a candidate. None if the output already has this content.
-    pub(super) fn stage(&self, content: &Content) -> Result<Option<Candidate>, OutputError> {
-        let candidate = Candidate(self.place.beside("new"));
-        remove(candidate.path()).map_err(at(candidate.path()))?;
+    pub(super) fn stage(
+        &self,
+        content: &Content,
+        is_checked: bool,
+    ) -> Result<Option<Candidate>, OutputError> {
+        let plain = self.place.beside("new");
+        let extended = plain.with_added_extension(self.path().extension().unwrap_or_default());
+        for leftover in [&plain, &extended] {
+            remove(leftover).map_err(at(leftover))?;
+        }
+        // Some checkers need the extension. Otherwise it is left off, because a program that reads
+        // `*.json` could find the candidate.
+        let path = if is_checked { extended } else { plain };
+        let mut candidate = Candidate { path, obstacle: None, lost_owner: None };
         let is_staged = match content {
-            Content::File(text) => self.stage_file(text.as_bytes(), candidate.path())?,
-            Content::Directory(files) => self.stage_directory(files, candidate.path())?,
+            Content::File(text) => self.stage_file(text.as_bytes(), &mut candidate)?,
+            Content::Directory(files) => self.stage_directory(files, &mut candidate)?,
         };
         Ok(is_staged.then_some(candidate))
     }
 
-    pub(super) fn install(&self, candidate: &Candidate) -> Result<(), OutputError> {
-        let (place, staged) = (&self.place, candidate.path());
+    /// Makes the candidate the output. With `needs_reload`, a reload is owed if that has happened.
+    pub(super) fn install(
+        &mut self,
+        candidate: &Candidate,
+        needs_reload: bool,
+    ) -> Result<(), OutputError> {
+        // This comes first, so that a crash cannot lose the reload.
+        let is_newly_owed = needs_reload && !self.owes_reload;
+        if is_newly_owed {
+            self.set_owes_reload(true)?;
+        }
+        let switched = self.switch_to(candidate);
+        if switched.is_err() && is_newly_owed {
+            self.set_owes_reload(false)?;
+        }
+        match switched? {
+            Some(overwritten) => overwritten.sync_all(),
+            None => self.place.sync(),
+        }
+        .map_err(at(self.path()))?;
+        if self.is_directory {
+            let _removed_soon = self.place.restrict_old_generations();
+            self.may_have_old_generations = true;
+            self.sweep();
+        }
+        Ok(())
+    }
+
+    /// Returns the output if it was written in place.
+    fn switch_to(&mut self, candidate: &Candidate) -> Result<Option<File>, OutputError> {
+        let (place, path, staged) = (&self.place, &self.place.path, candidate.path());
         if self.is_directory {
             let name = format!("{}-{}", place.stem, place.generation()? + 1);
-            let generation = place.parent.join(&name);
-            remove(&generation)
-                .and_then(|()| fs::rename(staged, &generation))
+            let generation = place.directory.join(&name);
+            // The previous generation's time counts from now, however long the check has taken.
+            let _else_from_staging =
+                File::open(staged).and_then(|it| it.set_modified(SystemTime::now()));
+            fs::rename(staged, &generation)
                 .and_then(|()| symlink(name, staged))
                 .and_then(|()| place.sync())
                 .map_err(at(&generation))?;
         }
-        Ok(fs::rename(staged, &place.path).and_then(|()| place.sync()).map_err(at(&place.path))?)
+        let obstacle = match candidate.obstacle {
+            Some(obstacle) => obstacle,
+            None => match fs::rename(staged, path) {
+                Ok(()) => {
+                    self.install_warnings.set(candidate.lost_owner.map(|owner| {
+                        format!(
+                            "cannot keep the owner {owner} of {path:?}. The same users can read it"
+                        )
+                    }));
+                    return Ok(None);
+                }
+                Err(error) => match error.kind() {
+                    ErrorKind::ResourceBusy | ErrorKind::CrossesDevices if !self.is_directory => {
+                        "it is a mount point"
+                    }
+                    ErrorKind::PermissionDenied if !self.is_directory => {
+                        "this user may not replace it"
+                    }
+                    _ => return Err(at(path)(error).into()),
+                },
+            },
+        };
+        let file = self.overwrite(&fs::read(staged).map_err(at(staged))?).map_err(at(path))?;
+        self.install_warnings.set([format!(
+            "{path:?} is written in place, which is not atomic, because {obstacle}"
+        )]);
+        Ok(Some(file))
+    }
+
+    fn overwrite(&self, content: &[u8]) -> io::Result<File> {
+        let no_follow = OFlags::NOFOLLOW.bits().cast_signed();
+        let file = File::options().write(true).custom_flags(no_follow).open(self.path())?;
+        if let Some(mode) = self.mode.filter(|_| !self.has_wanted_mode(self.path())) {
+            file.set_permissions(Permissions::from_mode(mode))
+                .map_err(|error| io::Error::other(format!("cannot set --mode: {error}")))?;
+        }
+        // The file grows first, so that a full disk leaves the old content.
+        let old_size = file.metadata()?.len();
+        let (head, tail) = content.split_at(old_size.min(content.len() as u64) as usize);
+        file.write_all_at(tail, old_size)
+            .or_else(|error| file.set_len(old_size).and(Err(error)))?;
+        file.write_all_at(head, 0)?;
+        file.set_len(content.len() as u64)?;
+        Ok(file)
     }
 
     fn has_wanted_mode(&self, path: &Path) -> bool {
         self.mode.is_none_or(|mode| fs::metadata(path).is_ok_and(|it| it.mode() & 0o777 == mode))
     }
 
-    fn stage_file(&self, content: &[u8], staged: &Path) -> Result<bool, OutputError> {
-        let (old, path) = (self.place.file()?, self.path());
+    fn stage_file(&self, content: &[u8], candidate: &mut Candidate) -> Result<bool, OutputError> {
+        self.place.check_file()?;
+        let (path, staged) = (self.path(), &candidate.path);
         if self.has_wanted_mode(path) && fs::read(path).is_ok_and(|old| old == content) {
             return Ok(false);
         }
-        let access = Access { owner: None, mode: PRIVATE_FILE }.unless(old, self.mode);
         let file = directory::create(staged, content).map_err(at(staged))?;
-        access.set_and_sync(&file).map_err(at(path))?;
+        if self.place.uses_temporary_directory() {
+            candidate.obstacle = Some("its directory is not writable");
+            return Ok(true);
+        }
+        let access = Access::new(PRIVATE_FILE).unless(path, Metadata::is_file, self.mode);
+        match access.map_err(at(path))?.set_and_sync(&file) {
+            Ok(lost_owner) => candidate.lost_owner = lost_owner,
+            Err(AccessError::Owner(_) | AccessError::Acl(_)) if is_writable(path) => {
+                candidate.obstacle = Some("a new file cannot get its owner and permissions");
+            }
+            Err(error) => return Err(OutputError::Access(path.into(), error)),
+        }
         Ok(true)
     }
 
-    fn stage_directory(&self, files: &Files, staged: &Path) -> Result<bool, OutputError> {
-        let generation = self.place.generation()?;
-        let _retried_by_the_next_round = self.place.remove_old_generations(generation);
+    fn stage_directory(
+        &self,
+        files: &Files,
+        candidate: &mut Candidate,
+    ) -> Result<bool, OutputError> {
+        let (generation, staged) = (self.place.generation()?, &candidate.path);
+        // A crash can leave a generation to which the link was never switched.
+        for unused in self.place.generations().into_iter().filter(|it| *it > generation) {
+            let path = self.place.beside(unused);
+            remove(&path).map_err(at(&path))?;
+        }
         let current = self.place.beside(generation);
         let old = directory::read(&current).ok();
         let is_same = |name: &[u8]| {
@@ -274,37 +326,49 @@ impl Output {
         {
             return Ok(false);
         }
-        let old_metadata = |name: &[u8]| metadata(&path_of(&current, name)).map_err(at(&current));
+        let mut finish = |name: &[u8], file: File, access: Access| -> Result<(), OutputError> {
+            let failed = |error| OutputError::Access(path_of(self.path(), name), error);
+            candidate.lost_owner =
+                access.set_and_sync(&file).map_err(failed)?.or(candidate.lost_owner);
+            Ok(())
+        };
         let make_directory = |name: &[u8], above: Access| -> Result<Access, FileError> {
             let path = path_of(staged, name);
             DirBuilder::new().mode(PRIVATE_DIRECTORY).create(&path).map_err(at(&path))?;
             // Whoever may read the files may enter the directories.
             let mode = self.mode.map(|mode| PRIVATE_DIRECTORY | mode | ((mode & 0o044) >> 2));
-            Ok(above.unless(old_metadata(name)?.filter(Metadata::is_dir), mode))
+            above.unless(&path_of(&current, name), Metadata::is_dir, mode).map_err(at(&current))
         };
-        let root = make_directory(b"", Access { owner: None, mode: PRIVATE_DIRECTORY })?;
+        let root = make_directory(b"", Access::new(PRIVATE_DIRECTORY))?;
         let mut directories = BTreeMap::from([(&b""[..], root)]);
         for (name, content) in files {
-            let mut above = root;
+            let mut above = &b""[..];
             for parent in tree::parents(name) {
-                let known = directories.get(parent).copied();
-                above = known.map_or_else(|| make_directory(parent, above), Ok)?;
-                directories.insert(parent, above);
+                if !directories.contains_key(parent) {
+                    let access = make_directory(parent, directories[above].inherited(true))?;
+                    directories.insert(parent, access);
+                }
+                above = parent;
             }
             let path = path_of(staged, name);
             // A hard link needs no space and no sync.
             if !is_same(name) || fs::hard_link(path_of(&current, name), &path).is_err() {
-                let access = Access { mode: above.mode & 0o666, ..above }
-                    .unless(old_metadata(name)?.filter(Metadata::is_file), self.mode);
-                let file = directory::create(&path, content).map_err(at(&path))?;
-                access.set_and_sync(&file).map_err(at(&path))?;
+                let access = directories[above]
+                    .inherited(false)
+                    .unless(&path_of(&current, name), Metadata::is_file, self.mode)
+                    .map_err(at(&current))?;
+                finish(name, directory::create(&path, content).map_err(at(&path))?, access)?;
             }
         }
         // The root comes last, so that no other user can enter the tree while it is written.
         for (name, access) in directories.into_iter().rev() {
             let path = path_of(staged, name);
-            File::open(&path).and_then(|it| access.set_and_sync(&it)).map_err(at(&path))?;
+            finish(name, File::open(&path).map_err(at(&path))?, access)?;
         }
         Ok(true)
     }
+}
+
+fn is_writable(path: &Path) -> bool {
+    rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
 }

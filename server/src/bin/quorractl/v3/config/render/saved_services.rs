@@ -6,7 +6,8 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use crate::v3::catalog::record::{self, Instances, Invalid};
+use super::retention::List;
+use crate::v3::catalog::record::{self, Invalid};
 use crate::v3::config::directory;
 
 #[derive(Debug, thiserror::Error)]
@@ -17,20 +18,25 @@ pub(super) enum SavedServicesError {
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Record(#[from] Invalid),
+    #[error(transparent)]
+    Time(#[from] jiff::Error),
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Saved {
     catalog_prefix: String,
     /// The records of each service, in the format of the catalog.
     services: BTreeMap<String, Vec<String>>,
+    /// By service and address, since when an instance has had no record. 0.4.0 does not write this.
+    #[serde(default)]
+    kept_since: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// Validates the records like those from the cluster. Those of another catalog are ignored.
 pub(super) fn load(
     path: &Path,
     catalog_prefix: &str,
-) -> Result<Vec<(String, Instances)>, SavedServicesError> {
+) -> Result<Vec<(String, List)>, SavedServicesError> {
     let saved: Saved = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         bytes => serde_json::from_slice(&bytes?)?,
@@ -40,30 +46,46 @@ pub(super) fn load(
         for (name, records) in saved.services {
             record::check_name(&name)?;
             let instances = records.iter().map(|it| record::decode(it.as_bytes()));
-            lists.push((name, instances.collect::<Result<_, _>>()?));
+            let mut list =
+                List { instances: instances.collect::<Result<_, _>>()?, ..List::default() };
+            for (address, time) in saved.kept_since.get(&name).into_iter().flatten() {
+                list.kept_since.insert(address.parse()?, time.parse()?);
+            }
+            lists.push((name, list));
         }
     }
     Ok(lists)
 }
 
-/// Replaces the file with one rename. Without services, it removes the file.
+/// Replaces the file with one rename if it differs. Without services, it removes the file.
 pub(super) fn save<'a>(
     path: &Path,
     catalog_prefix: &str,
-    lists: impl Iterator<Item = (&'a String, &'a Instances)>,
+    lists: impl Iterator<Item = (&'a String, &'a List)>,
 ) -> Result<(), SavedServicesError> {
-    let mut saved = Saved { catalog_prefix: catalog_prefix.into(), services: BTreeMap::new() };
-    for (name, instances) in lists {
+    let mut saved = Saved { catalog_prefix: catalog_prefix.into(), ..Saved::default() };
+    for (name, List { instances, kept_since }) in lists {
         // Another program's record can exceed the size limit once it has all fields.
         let records = instances.iter().filter_map(|(at, it)| record::encode(at, it.clone()).ok());
         saved.services.insert(name.clone(), records.collect());
+        for (address, time) in kept_since {
+            saved
+                .kept_since
+                .entry(name.clone())
+                .or_default()
+                .insert(address.to_string(), time.to_string());
+        }
     }
     if saved.services.is_empty() {
         return Ok(directory::remove(path)?);
     }
+    let content = serde_json::to_vec(&saved)?;
+    if fs::read(path).is_ok_and(|old| old == content) {
+        return Ok(());
+    }
     let mut staged = path.to_owned();
     staged.as_mut_os_string().push("-new");
     directory::remove(&staged)?;
-    directory::create(&staged, &serde_json::to_vec(&saved)?)?.sync_data()?;
+    directory::create(&staged, &content)?.sync_data()?;
     Ok(fs::rename(staged, path)?)
 }

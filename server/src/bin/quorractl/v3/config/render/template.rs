@@ -1,16 +1,20 @@
 //! The template language: Jinja with strict undefined values, no escaping, and functions that read keys.
 
-use std::fmt::Display;
+use std::path::Path;
 use std::{fs, io};
 
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Kwargs, Rest, Serde, ValueOrKwargs, from_args};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value, context};
 use quorra_net::proto::KeyValue;
+use serde::Serialize;
 
+use super::filters::{self, error};
 use super::inputs::SharedInputs;
+use super::retention::List;
 use crate::go;
 use crate::v3::catalog::record::Instance;
+use crate::v3::report::{Warnings, log};
 
 /// The most instructions of one render. Values can control loops.
 const FUEL: u64 = 50_000_000;
@@ -40,6 +44,13 @@ pub(super) enum TemplateError {
 pub(super) struct Template {
     environment: Environment<'static>,
     name: String,
+    /// The text that is compiled.
+    source: String,
+    /// Whether it comes from a regular file. A pipe cannot be read again.
+    is_followed: bool,
+    /// What the file held at the previous check, if that differed from `source`.
+    edited: Option<String>,
+    warnings: Warnings,
 }
 
 impl Template {
@@ -49,11 +60,15 @@ impl Template {
         variables: Vec<(String, String)>,
         inputs: &SharedInputs,
     ) -> Result<Self, TemplateError> {
-        let source = match SHIPPED.iter().find(|(shipped, _)| *shipped == name) {
+        let shipped = SHIPPED.iter().find(|(shipped, _)| *shipped == name);
+        let source = match shipped {
             Some((_, source)) => (*source).to_owned(),
             None => fs::read_to_string(name)
                 .map_err(|error| TemplateError::Unreadable(name.to_owned(), error))?,
         };
+        if SHIPPED.iter().any(|(_, shipped)| *shipped == source) {
+            warn_of_unknown_variables(name, &source, &variables);
+        }
         let mut environment = Environment::new();
         environment.set_syntax(SyntaxConfig::builder().keep_trailing_newline(true).build()?);
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
@@ -61,10 +76,54 @@ impl Template {
         environment.set_fuel(Some(FUEL));
         environment.add_global("vars", Value::from_pairs(variables));
         add_functions(&mut environment, inputs);
+        filters::add(&mut environment, inputs);
+        let mut template = Self {
+            environment,
+            name: name.to_owned(),
+            source: String::new(),
+            is_followed: shipped.is_none() && Path::new(name).is_file(),
+            edited: None,
+            warnings: Warnings::default(),
+        };
+        template.compile(source)?;
+        Ok(template)
+    }
+
+    /// After an error, the previous template stays.
+    fn compile(&mut self, source: String) -> Result<(), Error> {
+        let mut environment = self.environment.clone();
         // An editor's byte order mark would make most configuration files invalid.
-        let source = source.trim_start_matches('\u{feff}').to_owned();
-        environment.add_template_owned(name.to_owned(), source)?;
-        Ok(Self { environment, name: name.to_owned() })
+        let text = source.trim_start_matches('\u{feff}').to_owned();
+        environment.add_template_owned(self.name.clone(), text)?;
+        (self.environment, self.source) = (environment, source);
+        Ok(())
+    }
+
+    /// Reads the file again, and returns whether the template has changed.
+    ///
+    /// The file may be half written. So unless `at_once`, two calls in a row must find the same text.
+    pub(super) fn follow(&mut self, at_once: bool) -> bool {
+        if !self.is_followed {
+            return false;
+        }
+        let previous = self.edited.take();
+        let outcome = match fs::read_to_string(&self.name) {
+            Err(error) => Err(format!("cannot read {:?}: {error}", self.name)),
+            Ok(source) if source == self.source => Ok(false),
+            Ok(source) => {
+                self.edited = Some(source.clone());
+                match at_once || previous == self.edited {
+                    true => self.compile(source).map(|()| true).map_err(|it| it.to_string()),
+                    false => Ok(false),
+                }
+            }
+        };
+        let is_changed = outcome == Ok(true);
+        if is_changed {
+            log(format_args!("Loaded the changed template {}.", self.name));
+        }
+        self.warnings.set(outcome.err().map(|it| format!("keeping the previous template: {it}")));
+        is_changed
     }
 
     pub(super) fn render(&self) -> Result<String, TemplateError> {
@@ -72,9 +131,32 @@ impl Template {
     }
 }
 
+/// A shipped template lists its variables in its first comment.
+fn warn_of_unknown_variables(template: &str, source: &str, variables: &[(String, String)]) {
+    let declared =
+        source.lines().filter_map(|it| it.trim().strip_prefix("--var ")?.split_once('='));
+    let known = Vec::from_iter(declared.map(|(name, _)| name));
+    for (name, _) in variables.iter().filter(|(name, _)| !known.contains(&name.as_str())) {
+        let known = known.join(", ");
+        log(format_args!("Warning: {template} ignores --var {name}. Its variables are: {known}"));
+    }
+}
+
+#[derive(Serialize)]
+struct RenderedInstance<'a> {
+    #[serde(flatten)]
+    instance: Instance<'a>,
+    /// Only a kept instance has it, so that the JSON of the others equals that of `catalog list`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_since: Option<String>,
+}
+
 fn add_functions(environment: &mut Environment<'_>, shared: &SharedInputs) {
     let inputs = shared.clone();
-    environment.add_filter("fromjson", move |text: &str| from_json(text, &inputs));
+    environment.add_function("warn", move |text: String| {
+        inputs.lock().warn(text);
+        ""
+    });
     let inputs = shared.clone();
     environment.add_function("key", move |name: &str, rest: Rest<ValueOrKwargs>| {
         let rest = rest.into_values();
@@ -100,8 +182,11 @@ fn add_functions(environment: &mut Environment<'_>, shared: &SharedInputs) {
     });
     let inputs = shared.clone();
     environment.add_function("service", move |name: &str| -> Result<Value, Error> {
-        let instances = inputs.lock().service(name).map_err(error)?;
-        Ok(Value::from(Serde(Instance::list(&instances))))
+        let List { instances, kept_since } = inputs.lock().service(name).map_err(error)?;
+        let times = instances.keys().map(|it| kept_since.get(it).map(|time| format!("{time:.0}")));
+        let list = Instance::list(&instances).into_iter().zip(times);
+        let list = list.map(|(instance, kept_since)| RenderedInstance { instance, kept_since });
+        Ok(Value::from(Serde(Vec::from_iter(list))))
     });
     let inputs = shared.clone();
     environment.add_function("services", move || -> Result<Value, Error> {
@@ -114,16 +199,4 @@ fn as_text(pair: &KeyValue) -> Result<(&str, &str), Error> {
         let key = go::quote(&pair.key);
         error(format!("{key} or its value is not UTF-8. Deliver binary files with --prefix"))
     })
-}
-
-/// The error names the key that holds the text, but not the text, which may be a secret.
-fn from_json(text: &str, inputs: &SharedInputs) -> Result<Value, Error> {
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|cause| {
-        let key = inputs.lock().key_with_value(text).map(|key| format!(" of {}", go::quote(&key)));
-        error(format!("the value{} is not JSON: {cause}", key.unwrap_or_default()))
-    })
-}
-
-fn error(cause: impl Display) -> Error {
-    Error::new(ErrorKind::InvalidOperation, cause.to_string())
 }

@@ -30,6 +30,10 @@ impl Schedule {
         self.burst.get_or_insert((now, now)).1 = now;
     }
 
+    pub(super) fn render_now(&mut self) {
+        (self.burst, self.render_at) = (None, Duration::ZERO);
+    }
+
     /// The pause keeps a watch that always fails from causing a busy loop.
     pub(super) fn interrupted(&mut self, now: Duration) {
         self.render_at = self.render_at.min(now + RETRY_MIN);
