@@ -72,10 +72,10 @@ class Site:
         self.as_root("auth", "enable")
         self.run("get", "/other", code=1)
 
-    def start_members(self) -> None:
+    def start_members(self, *flags: str) -> None:
         tls = [f"--cert-file={self.home}/server.crt", f"--key-file={self.home}/server.key"]
         for node in self.nodes:
-            node.start(self.server, *tls, "--bcrypt-cost=4")
+            node.start(self.server, *tls, "--bcrypt-cost=4", *flags)
         for node in self.nodes:
             node.wait_until_healthy()
 
