@@ -139,7 +139,7 @@ fn a_dead_service_blocks_no_other_and_an_outage_removes_nothing() {
     put(cluster, "b", 4);
     wait_for_file(cluster, "out", "a1b34");
     wait_for("the saved list", || {
-        read(cluster, ".out.quorra-services").contains(":4").then_some(())
+        read(cluster, ".out.quorra-services").contains("127.0.0.1:4").then_some(())
     });
     drop(watcher);
     put(cluster, "b", 5);
