@@ -113,25 +113,47 @@ run_restore() ( # SETTINGS [SOURCE] FLAG...
   exec quorractl restore "$@"
 )
 
+# A mount point or a link has to stay, so its contents move into a directory inside it.
+move_aside() { # PATH
+  if [ -d "$1" ] && [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found)" ]; then
+    aside=$1.$suffix
+    if [ -L "$1" ] || ! mv -T "$1" "$aside" 2>/dev/null; then
+      aside=$1/old.$suffix
+      mkdir -m 700 "$aside" || return
+      find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name 'old.*' -exec mv -t "$aside" {} + || return
+    fi
+    echo "Moved the old data to $aside."
+  fi
+  install -d -o quorra -g quorra -m 700 "$1"
+}
+
+# Whatever has the name of something that was moved aside comes from the failed restore.
+move_back() { # PATH
+  aside=$1.$suffix
+  if [ -e "$aside" ]; then
+    rm -rf "$1" && mv -T "$aside" "$1" || return
+  else
+    aside=$1/old.$suffix
+    [ -e "$aside" ] || return 0
+    for entry in "$aside"/* "$aside"/.[!.]*; do
+      [ ! -e "$entry" ] || { rm -rf "${1:?}/${entry##*/}" && mv "$entry" "$1/"; } || return
+    done
+    rmdir "$aside" || return
+  fi
+  moved=" Moved the old data back."
+}
+
 # Old data is moved aside, and back if the restore fails or is interrupted.
 restore() {
   [ -z "$is_running" ] || systemctl stop quorra
   trap : HUP INT TERM
   data=$(value DATA_DIR $settings) wal=$(value WAL_DIR $settings) suffix=$(date +%FT%T).$$
   case $wal in "$data"/*) wal= ;; esac
-  for path in "${data%/}" ${wal:+"${wal%/}"}; do
-    if [ -d "$path" ] && [ -n "$(find "$path/" -mindepth 1 -maxdepth 1 ! -name lost+found)" ]; then
-      { [ ! -L "$path" ] && mv -T "$path" "$path.$suffix"; } || fail "move the contents of $path away, and retry."
-      echo "Moved the old data to $path.$suffix."
-    fi
-    install -d -o quorra -g quorra -m 700 "$path"
-  done
-  run_restore $settings "$@" && return
+  move_aside "${data%/}" && { [ -z "$wal" ] || move_aside "${wal%/}"; } && run_restore $settings "$@" && return
   # The terminal may be gone, so nothing is printed until all is back.
   outcome="The member was not started." moved=
   for path in "${data%/}" ${wal:+"${wal%/}"}; do
-    [ ! -e "$path.$suffix" ] || { rm -r "$path" && mv -T "$path.$suffix" "$path" && moved=" Moved the old data back."; } ||
-      fail "nothing was restored. Move $path.$suffix back to $path."
+    move_back "$path" || fail "nothing was restored. Move the contents of $aside back to $path."
   done
   if [ -n "$is_running" ] && systemctl start --no-block quorra 9<&-; then outcome="The member was started again."; fi
   fail "nothing was restored.$moved $outcome"
