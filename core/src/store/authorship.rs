@@ -7,6 +7,7 @@
 //! key                            value
 //! "authors"                      the names, in the order of their numbers
 //! "backup"                       1, and present only if the cluster had a continuous backup
+//! "level"                        the cluster's format level, if it is above `Level::AUTOMATIC`
 //! "times" first revision (8)     for each revision, as varints: its distance from the first
 //!                                revision, milliseconds since 1970, the author's number
 //! ```
@@ -20,16 +21,25 @@ use bytes::Bytes;
 use super::bolt::{PAGE_BYTES, Pages, Tree};
 use super::v3::{Author, Authors, Authorship};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::format::Level;
 use crate::time::WallTime;
 
 /// The name of the bucket.
 pub(super) const BUCKET: &str = "quorra_history";
 const AUTHORS_KEY: &[u8] = b"authors";
 pub(super) const BACKUP_KEY: &[u8] = b"backup";
+const LEVEL_KEY: &[u8] = b"level";
 const TIMES_PREFIX: &[u8] = b"times";
 /// A value ends once it is this long. With its last revision and its key it still fits one page.
 const TIMES_BYTES: usize = PAGE_BYTES - 128;
 const NANOSECONDS_PER_MILLISECOND: i64 = 1_000_000;
+
+/// What the bucket says about the cluster that the snapshot was taken of.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SourceCluster {
+    pub(super) is_backed_up: bool,
+    pub(super) level: Level,
+}
 
 /// Writes the bucket. Its pages depend only on the revisions, not on how the work is sliced.
 #[derive(Debug, Default)]
@@ -45,7 +55,7 @@ impl Writer {
     /// Writes the keys that come before the times.
     pub(super) fn begin(
         authors: &Authors,
-        is_backed_up: bool,
+        SourceCluster { is_backed_up, level }: SourceCluster,
         tree: &mut Tree,
         pages: &mut Pages,
     ) -> Self {
@@ -56,6 +66,10 @@ impl Writer {
         }
         if is_backed_up {
             tree.push(pages, BACKUP_KEY, 1, |out| out.put_byte(1));
+        }
+        // Such a cluster has given up its way back to older versions, so a restore need not keep one.
+        if level > Level::AUTOMATIC {
+            tree.push(pages, LEVEL_KEY, 1, |out| out.put_byte(level.number()));
         }
         Self::default()
     }
@@ -97,6 +111,8 @@ impl Writer {
 #[derive(Debug, Default)]
 pub(super) struct Authorships {
     authors: Authors,
+    /// The format level at which a restored cluster starts.
+    pub(super) level: Level,
     /// Sorted by revision.
     revisions: Vec<(i64, Authorship)>,
 }
@@ -107,6 +123,10 @@ impl Authorships {
         let mut value = Reader::new(value);
         if key == AUTHORS_KEY {
             self.authors = Authors::read(&mut value).map_err(|error| error.rule)?;
+        } else if key == LEVEL_KEY {
+            // A snapshot is also the way back from a later version.
+            let number = value.u8().map_err(|error| error.rule)?.min(Level::CURRENT.number());
+            self.level = Level::of_number(number.into()).unwrap_or_default();
         } else if let Some(first) = key.strip_prefix(TIMES_PREFIX) {
             let first = first.try_into().map_err(|_| "a malformed key in the history bucket")?;
             while value.remaining() > 0 {

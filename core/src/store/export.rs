@@ -77,7 +77,7 @@ pub struct Export {
     pin: Pin,
     v2: Option<Dump>,
     authors: Rc<Authors>,
-    is_backed_up: bool,
+    source: authorship::SourceCluster,
     leases: LeaseTable,
     /// What they take once the store has changed all of its own.
     /// What is small beside keys and leases: buckets by their names.
@@ -152,12 +152,15 @@ impl Export {
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
         let authors = Rc::clone(&state.particulars().authors);
-        let is_backed_up = state.backup_record().is_some();
+        let source = authorship::SourceCluster {
+            is_backed_up: state.backup_record().is_some(),
+            level: state.level(),
+        };
         Some(Self {
             pin,
             v2,
             authors,
-            is_backed_up,
+            source,
             leases,
             others,
             pass,
@@ -254,7 +257,7 @@ impl Export {
                 authorship::BUCKET => self.pass.put_authorships(
                     &self.pin,
                     &self.authors,
-                    self.is_backed_up,
+                    self.source,
                     state.v3(),
                     visits,
                 ),
@@ -311,13 +314,13 @@ impl Pass {
         &mut self,
         pin: &Pin,
         authors: &Authors,
-        is_backed_up: bool,
+        source: authorship::SourceCluster,
         store: &v3::Store,
         visits: &mut usize,
     ) -> bool {
         let Self { pages, tree, authorships, .. } = self;
         let (journal, writer) = authorships.get_or_insert_with(|| {
-            (Journal::of(pin), authorship::Writer::begin(authors, is_backed_up, tree, pages))
+            (Journal::of(pin), authorship::Writer::begin(authors, source, tree, pages))
         });
         let is_complete = journal.advance(store, visits, |entry| {
             writer.add(entry.revision(), entry.authorship(), tree, pages);
