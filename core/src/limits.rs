@@ -98,6 +98,8 @@ pub const TXN_OPS_MAX: usize = 128;
 pub const TXN_OPS_IN_ALL_MAX: usize = 4_096;
 /// States that repairs have set aside in one data directory. Another repair waits for the operator.
 pub const SET_ASIDE_STATES_MAX: usize = 3;
+/// Further states that were set aside without proof of a loss. Another one replaces the oldest.
+pub const PRECAUTIONARY_COPIES_MAX: usize = 2;
 /// Identities that have a limit.
 pub const CLIENT_LIMITS_MAX: usize = 1_000;
 

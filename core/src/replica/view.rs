@@ -158,12 +158,14 @@ impl Replica {
         own.into_iter().chain(self.peers.short_of_memory().filter(votes))
     }
 
-    /// The alarms as operators see them: those that were raised, and NOSPACE for each member in
-    /// [`Self::short_of_memory`]. The latter end by themselves.
+    /// The alarms as operators see them: those that were raised, NOSPACE for each member in
+    /// [`Self::short_of_memory`], and CORRUPT during a [`Self::disagreement`]. The last two end by themselves.
     #[must_use]
     pub fn alarms(&self) -> BTreeSet<Alarm> {
         let short = self.short_of_memory().map(|member| Alarm { kind: Kind::NoSpace, member });
-        self.state().alarms().iter().chain(short).collect()
+        let differing =
+            self.disagreement().map(|_| Alarm { kind: Kind::Corrupt, member: self.member });
+        self.state().alarms().iter().chain(short).chain(differing).collect()
     }
 
     /// The changes of members, users, roles and alarms, and the compactions, that took effect in the

@@ -192,3 +192,20 @@ fn two_members_that_disagree_say_so_once() {
     let tells = |notice: &&Notice| matches!(notice, Notice::Undecided { .. });
     assert_eq!(cluster.notices.iter().filter(tells).count(), 2, "each of them");
 }
+
+#[test]
+fn two_of_three_that_disagree_show_an_alarm_until_the_third_decides() {
+    let mut cluster = cluster_with_wrong(3, MemberId(2));
+    let alarms = |cluster: &Cluster| {
+        [1, 2].map(|id| {
+            cluster.nodes[&MemberId(id)].replica.as_ref().expect("it runs").alarms().len()
+        })
+    };
+    (1..=2).for_each(|id| cluster.start(MemberId(id)));
+    wait_seconds(&mut cluster, 20);
+    assert_eq!(alarms(&cluster), [1, 1]);
+    cluster.start(MemberId(3));
+    wait_for_proof(&mut cluster, MemberId(2));
+    wait_seconds(&mut cluster, 20);
+    assert_eq!(alarms(&cluster), [0, 0]);
+}

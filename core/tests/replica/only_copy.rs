@@ -183,25 +183,38 @@ fn delete_copies(cluster: &mut Cluster) {
     node.replica.iter_mut().for_each(|it| it.note_set_aside([]));
 }
 
-#[test]
-fn deleting_a_precautionary_copy_makes_room_for_the_snapshot() {
-    let mut cluster = started(Level::Three);
+/// The keeper is down while another voter restarts, and then catches up by a snapshot.
+fn catch_up_after_restart(cluster: &mut Cluster) {
     cluster.kill(KEEPER);
     cluster.kill(OLDER[1]);
     cluster.start(OLDER[1]);
     cluster.wait(|it| it.leader().is_some());
-    publish(&mut cluster, OLDER[1]);
-    block_by_copy(&mut cluster);
-    delete_copies(&mut cluster);
-    let before = state(&cluster).revision();
-    cluster.wait(|it| state(it).revision() > before);
+    publish(cluster, OLDER[1]);
+    outgrow_log(cluster);
+    catch_up(cluster);
+}
+
+#[test]
+fn a_precautionary_copy_gives_way_to_the_snapshot() {
+    let mut cluster = started(Level::Three);
+    cluster.nodes.get_mut(&KEEPER).expect("it is there").is_tight = true;
+    catch_up_after_restart(&mut cluster);
     assert_eq!((obstacle(&cluster), cluster.nodes[&KEEPER].set_aside_numbers()), (None, vec![]));
+}
+
+#[test]
+fn precautionary_copies_replace_each_other_but_not_a_copy_of_lost_writes() {
+    let (mut cluster, _) = lose(Level::Three, put("lost", b"1"), None);
+    outgrow_log(&mut cluster);
+    catch_up(&mut cluster);
+    (0..3).for_each(|_| catch_up_after_restart(&mut cluster));
+    assert_eq!(cluster.nodes[&KEEPER].set_aside_numbers(), [1, 3, 4]);
 }
 
 #[test]
 fn a_deleted_copy_does_not_count_after_a_restart() {
     for level in [Level::Three, Level::Four] {
-        let (mut cluster, hash) = lose(level, Request::LeaseGrant { lease: None, ttl: 600 }, None);
+        let (mut cluster, hash) = lose(level, put("lost", b"1"), None);
         block_by_copy(&mut cluster);
         pass(&mut cluster, Duration::from_secs(2));
         cluster.kill(KEEPER);

@@ -1,5 +1,5 @@
 //! States that a repair has replaced. Each has a directory `member/set-aside/NUMBER/`, which only an
-//! operator deletes.
+//! operator deletes, unless it holds a precautionary copy.
 //!
 //! Every file in it has the extension `.damaged`, so that no version can start a member from it.
 //! A self-repair moves the files to `set-aside/partial/` one by one, the `mark` last, and then gives
@@ -132,10 +132,12 @@ pub(super) fn prepare(paths: &Paths) -> Result<(), DataDirError> {
     if is_interrupted(paths) { Ok(()) } else { close(paths) }
 }
 
-/// Removes what is left of an outvoted state whose copy was never completed.
+/// Removes what is left of an outvoted state whose copy or deletion was never completed.
 pub(super) fn tidy(paths: &Paths) -> Result<(), DataDirError> {
     let files = numbers(paths).into_iter().map(|number| paths.of(File::Outvoted(number)));
-    files.into_iter().try_for_each(|path| durable::remove(&path.with_added_extension("tmp")))
+    let mut leftovers =
+        files.flat_map(|path| ["tmp", "removed.tmp"].map(|it| path.with_added_extension(it)));
+    leftovers.try_for_each(|path| durable::remove(&path))
 }
 
 /// Whether a self-repair has begun, and has not moved all files yet.

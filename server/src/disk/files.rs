@@ -269,8 +269,12 @@ impl Files {
                 _ => {}
             }
         }
+        if matches!(file, File::Outvoted(_)) {
+            // It stays while a large file in it is deleted in the background. An empty one does no harm.
+            let _kept = fs::remove_dir(self.directory(file));
+        }
         match self.sync_directory(file) {
-            // The directory of an outvoted state may not have fitted on the disk.
+            // The directory of an outvoted state has just gone, or has not fitted on the disk.
             Err(error)
                 if error.kind() == ErrorKind::NotFound && matches!(file, File::Outvoted(_)) =>
             {

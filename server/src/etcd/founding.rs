@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorra_core::codec::DecodeError;
 use quorra_core::disk::{DiskOp, DiskRead, File};
+use quorra_core::raft::Position;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::checkpoint::Verifier;
@@ -20,14 +21,16 @@ const PIECE_BYTES: u64 = 4 << 20;
 /// # Errors
 /// See [`DataDirError`].
 pub fn found(root: &Path, bootstrap: &Bootstrap, state: State) -> Result<(), DataDirError> {
-    install_state(&mut DataDir::lock(root, None)?, bootstrap, state).map(drop)
+    install_state(&mut DataDir::lock(root, None)?, bootstrap, Bootstrap::FOUNDED_BEHIND, state)
+        .map(drop)
 }
 
-/// The same in a locked directory. Nothing is committed before the state was read back. Returns where
-/// etcd's files are now.
+/// The same in a locked directory, with a log that continues after `at`. Nothing is committed before the
+/// state was read back. Returns where etcd's files are now.
 pub(crate) fn install_state(
     directory: &mut DataDir,
     bootstrap: &Bootstrap,
+    at: Position,
     state: State,
 ) -> Result<Option<PathBuf>, DataDirError> {
     if !matches!(directory.contents(), Contents::Empty | Contents::Etcd) {
@@ -39,7 +42,7 @@ pub(crate) fn install_state(
     directory.create_member()?;
     let target = directory.target();
     install::discard(target)?;
-    let staged = install::stage(target).and_then(|staged| write(&staged, bootstrap, state));
+    let staged = install::stage(target).and_then(|staged| write(&staged, bootstrap, at, state));
     // Frees the space. The first error is the one that matters.
     staged.inspect_err(|_| drop(install::discard(target)))?;
     install::commit(target)?;
@@ -53,7 +56,7 @@ pub(crate) fn install_restored(
     state: State,
     was_backed_up: bool,
 ) -> Result<(), DataDirError> {
-    let installed = install_state(&mut directory, bootstrap, state);
+    let installed = install_state(&mut directory, bootstrap, Bootstrap::FOUNDED_BEHIND, state);
     let member = directory.target().member.clone();
     if was_backed_up && installed.is_ok() {
         // Without the file, `doctor` still reports a missing backup, so the restore need not fail.
@@ -64,9 +67,13 @@ pub(crate) fn install_restored(
     installed.map(drop).inspect_err(|_| drop(std::fs::remove_dir(member)))
 }
 
-fn write(paths: &Paths, bootstrap: &Bootstrap, mut state: State) -> Result<(), DataDirError> {
+fn write(
+    paths: &Paths,
+    bootstrap: &Bootstrap,
+    at: Position,
+    mut state: State,
+) -> Result<(), DataDirError> {
     let failed = |error| DataDirError::Io(paths.member.clone(), error);
-    let at = Bootstrap::FOUNDED_BEHIND;
     let file = File::Checkpoint(at.index.0);
     let mut checkpoint = state.begin_checkpoint(at).expect("nothing is done to a new state");
     let mut offset = 0;

@@ -9,6 +9,7 @@ use std::fs::TryLockError;
 use std::path::Path;
 
 use quorra_core::limits;
+use quorra_core::raft::Term;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::bolt::Bolt;
@@ -28,6 +29,8 @@ use super::{Snapshot, replay, v2};
 pub(super) struct Imported {
     /// The member, and the cluster that it continues in.
     pub(super) bootstrap: Bootstrap,
+    /// Its Raft term, which its clients have seen.
+    pub(super) term: Term,
     /// Both stores.
     pub(super) state: State,
     /// How many keys were attached to a lease that no longer exists.
@@ -101,7 +104,7 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     if is_from_etcd {
         state.close_unused_v2();
     }
-    Ok(Imported { bootstrap, state, orphans, last_request: log.last_request })
+    Ok(Imported { bootstrap, term: Term(log.term), state, orphans, last_request: log.last_request })
 }
 
 /// The membership and the v2 store, which etcd recovers together.

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use quorra_core::replica::Bootstrap;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::survey;
 
@@ -32,9 +33,11 @@ pub(crate) fn take_over_locked(directory: &mut DataDir, alone: bool) -> Result<(
     let wal = etcd_wal(&paths)?;
     let _keeps_etcd_out = lock_db(&paths)?;
     install::discard(&paths)?;
-    let Imported { bootstrap, state, orphans, .. } = member::read(&paths.snap(), &wal, alone)?;
+    let Imported { bootstrap, term, state, orphans, .. } =
+        member::read(&paths.snap(), &wal, alone)?;
     let (revision, v2_index) = (state.revision(), state.v2().index());
-    let archive = install_state(directory, &bootstrap, state)?.unwrap_or_default();
+    let archive = install_state(directory, &bootstrap, Bootstrap::continuing(term), state)?
+        .unwrap_or_default();
     log::info!(
         revision, v2_index, orphans;
         "took over etcd's data. etcd's files were moved unchanged to {}, and can be deleted",

@@ -24,6 +24,13 @@ pub(super) struct SetAside {
 }
 
 impl SetAside {
+    /// A member deletes a precautionary copy of an earlier start.
+    pub(super) fn remove(&mut self, file: File) {
+        if let File::Outvoted(number) = file {
+            self.states.remove(&number);
+        }
+    }
+
     fn close(&mut self) {
         if !self.partial.is_empty() {
             let number = self.states.keys().next_back().map_or(1, |highest| highest + 1);

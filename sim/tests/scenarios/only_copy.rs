@@ -73,3 +73,19 @@ fn a_lagging_member_of_format_level_3_keeps_a_copy_only_if_a_voter_may_have_rest
         s.cut(follower, 2);
     }));
 }
+
+#[test]
+fn precautionary_copies_never_hold_up_a_member() {
+    let mut s = started(Level::Three);
+    // A checkpoint is due when the log is as large as the state, so each round writes more.
+    for (round, writes) in [("1", 0), ("2", 3), ("3", 12), ("4", 30)] {
+        s.kill(2);
+        s.restart(1);
+        s.put(0, "round", round);
+        (0..writes).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
+        outgrow_log(&mut s);
+        s.restart(2);
+        s.expect(2, "round", round);
+        assert!(s.set_aside_state(2).is_some());
+    }
+}

@@ -39,7 +39,7 @@ impl Replica {
     /// once, or it was restored.
     #[must_use]
     pub fn has_cluster_data(&self) -> bool {
-        let is_restored = self.is_initial_member() && self.raft.base() == Bootstrap::FOUNDED_BEHIND;
+        let is_restored = self.is_initial_member() && Bootstrap::is_initial_state(self.raft.base());
         self.has_joined() || is_restored
     }
 

@@ -14,6 +14,8 @@ pub(crate) enum Beginning {
     Known(Foundation),
     /// It has served under a version before 0.3.0, which draws no key if it has a peer secret.
     OlderVersion,
+    /// It joins or repairs itself, and an earlier start has received the beginning of such a log.
+    Received(Foundation),
     /// It joins, or repairs itself.
     Unknown,
 }
@@ -40,6 +42,31 @@ impl Replica {
         Standing::new(stage, state.revision(), self.machine.applied().index.0)
     }
 
+    /// The state that its log begins with, if an earlier start has received that from a leader.
+    #[must_use]
+    pub fn received_foundation(&self) -> Option<Foundation> {
+        match self.beginning {
+            Beginning::Received(foundation) => Some(foundation),
+            _ => None,
+        }
+    }
+
+    /// How many writes have changed keys of either API. Those that cannot be applied for lack of a leader
+    /// count as one.
+    #[must_use]
+    pub fn key_writes(&self) -> u64 {
+        let v3 = u64::try_from(self.state().revision() - 1).unwrap_or(0);
+        let unapplied = self.raft.leader().is_none() && self.has_unapplied_writes();
+        v3.saturating_add(self.state().v2().key_writes()).saturating_add(unapplied.into())
+    }
+
+    /// Whether it has keys of either API, or may have some once it has applied its log.
+    #[must_use]
+    pub fn holds_keys(&self) -> bool {
+        let state = self.state();
+        state.v3().live_keys() > 0 || !state.v2().is_empty() || self.has_unapplied_writes()
+    }
+
     /// The cluster key that a leader proposes, given a random one.
     #[must_use]
     pub fn first_key(&self, random: PeerKey) -> PeerKey {
@@ -50,7 +77,7 @@ impl Replica {
         match self.beginning {
             Beginning::Known(Foundation::EMPTY) if is_inherited => random,
             Beginning::Known(foundation) => Root::stamp(&random, foundation, self.raft.term()),
-            Beginning::OlderVersion | Beginning::Unknown => random,
+            Beginning::OlderVersion | Beginning::Received(_) | Beginning::Unknown => random,
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub(super) mod cluster_clock;
 pub(super) mod compactor;
+mod disagreements;
 pub(super) mod duties;
 pub(super) mod ending;
 mod joining;

@@ -51,6 +51,18 @@ impl Bootstrap {
     /// Behind which entry a state stands that a cluster is founded on.
     pub const FOUNDED_BEHIND: Position = Position { term: FIRST_TERM, index: Index(1) };
 
+    /// The same for a cluster that keeps its ID, and whose clients have seen this term. Some clients
+    /// take a lower term for a stale member. In every other log, the first entry has the first term.
+    #[must_use]
+    pub fn continuing(term: Term) -> Position {
+        Position { term: term.max(FIRST_TERM), ..Self::FOUNDED_BEHIND }
+    }
+
+    /// Whether a checkpoint at this position is the state that its cluster began with.
+    pub(crate) fn is_initial_state(at: Position) -> bool {
+        at.index == Self::FOUNDED_BEHIND.index
+    }
+
     /// What a founder's data directory needs beside the checkpoint of such a state. It comes last:
     /// without it the directory is that of no member.
     #[must_use]

@@ -295,6 +295,11 @@ impl Recovery {
         self.repairs && !self.alone
     }
 
+    fn is_at_set_aside_limit(&self) -> bool {
+        let precautions = self.remembered.unwrap_or_default().precautions;
+        self.set_aside >= SET_ASIDE_STATES_MAX + precautions.numbers().count()
+    }
+
     fn assess(
         &mut self,
         mut assessment: Box<Assessment>,
@@ -305,7 +310,7 @@ impl Recovery {
                 self.stage = Stage::Assessing(assessment);
                 Ok(RecoveryStep::Read(read))
             }
-            Ok(Assessed::Repairable(_)) if self.set_aside >= SET_ASIDE_STATES_MAX => {
+            Ok(Assessed::Repairable(_)) if self.is_at_set_aside_limit() => {
                 self.give_up(assessment.cause, repair::AT_LIMIT)
             }
             Ok(Assessed::Repairable(origin)) => {
@@ -471,7 +476,7 @@ impl Recovery {
         let is_garbled = loader.is_garbled();
         match fed.and_then(|()| loader.finish()) {
             Ok((at, state)) => {
-                let hash = state.hash().filter(|_| at == Bootstrap::FOUNDED_BEHIND);
+                let hash = state.hash().filter(|_| Bootstrap::is_initial_state(at));
                 self.restored = hash.map(Foundation::restored);
                 self.restored_members = state.membership().members.keys().copied().collect();
                 let published = Published { at, bytes: file.length };

@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::disagreements::Disagreements;
 use crate::identity::MemberId;
 use crate::plant::Bug;
 use crate::raft::{Index, Notice, Position, RoleName, Term};
@@ -109,6 +110,7 @@ pub(crate) struct Reports {
     heard: BTreeMap<MemberId, Heard>,
     /// What operators were told last, and of which index.
     told: Option<(Index, Judgement)>,
+    disagreements: Disagreements,
 }
 
 impl Reports {
@@ -124,7 +126,7 @@ impl Reports {
 
     /// Another state is in place: what is found of it is news.
     pub(crate) fn begin_anew(&mut self) {
-        self.told = None;
+        (self.told, self.disagreements) = Default::default();
     }
 
     fn says_fenced(&self, member: MemberId) -> bool {
@@ -221,6 +223,10 @@ impl Replica {
             None => {}
         }
         let (hashes, is_fenced) = (report.hashes, report.wants_behind.is_some());
+        let disagreements = &mut self.reports.disagreements;
+        disagreements.compare(now, from, &self.machine.hashes(), &hashes);
+        // A fenced peer is going to replace its state.
+        disagreements.retain(|peer| self.peers.is_connected(peer) && !(is_fenced && peer == from));
         self.reports.heard.insert(from, Heard { hashes, is_fenced });
         self.review_state(effects);
         if let Some(behind) = report.wants_behind {
@@ -247,11 +253,22 @@ impl Replica {
         self.has_caught_up() && self.machine.has_caught_up()
     }
 
+    /// A connected peer whose state differs from this member's at this index, while no quorum says which
+    /// of them is right.
+    #[must_use]
+    pub fn disagreement(&self) -> Option<(MemberId, Index)> {
+        let mut lasting = self.reports.disagreements.lasting(self.now.monotonic);
+        lasting.find(|(peer, _)| self.peers.is_connected(*peer) && self.raft.fenced_at().is_none())
+    }
+
     /// Compares this member's state with the others'.
     fn review_state(&mut self, effects: &mut Effects) {
         let voters = self.machine.state().configuration().voters;
         let found = self.reports.judge(self.member, &self.machine.hashes(), &voters);
         if let Some((index, judgement)) = found {
+            if judgement != Judgement::Undecided {
+                self.reports.disagreements.resolve(index);
+            }
             match judgement {
                 Judgement::Wrong => self.raft.fence(index),
                 // The proof was forged, or nobody is left who could know better.
@@ -262,6 +279,9 @@ impl Replica {
                 _ => {}
             }
             self.tell_operator(index, judgement, effects);
+        }
+        if let Some((_, index)) = self.disagreement() {
+            self.tell_operator(index, Judgement::Undecided, effects);
         }
         if self.raft.fenced_at().is_some() && self.raft.role() == RoleName::Leader {
             self.hand_over(&voters);

@@ -13,6 +13,7 @@
 //!          cluster (8)  dispensable (1)  twice: segment (8), length (8)  CRC of all before it (4)
 //!          zeros, and at byte 400 perhaps a commit index (8) and its CRC (4): see `only_copy`
 //!          at byte 412 perhaps the index (8) and the number (8) of a set-aside state, and their CRC (4)
+//!          at byte 432 perhaps the numbers (8 each) of two precautionary copies, and their CRC (4)
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -26,6 +27,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 
 use super::bulk_lane::{BulkLane, Purpose};
+use super::precautions::Precautions;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::format::MARK_MAGIC as MAGIC;
@@ -45,6 +47,8 @@ const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
 const ONLY_COPY_OFFSET: usize = 400;
 /// The same for [`Remembered::set_aside`].
 const SET_ASIDE_OFFSET: usize = 412;
+/// Where [`Remembered::precautions`] lies. Versions before 0.5.0 ignore it.
+const PRECAUTIONS_OFFSET: usize = 432;
 /// Set in the stored record number while a note has [`Remembered::only_copy`]. Versions before 0.4.0 would
 /// let a snapshot replace that copy. With this bit they take the WAL for truncated, and do not run on it.
 const ROLLBACK_GUARD: u64 = 1 << 62;
@@ -66,6 +70,7 @@ pub(crate) struct Remembered {
     pub(crate) only_copy: Option<Index>,
     /// This state is set aside and not replaced yet. While the copy exists, a restart need not make another.
     pub(crate) set_aside: Option<SavedState>,
+    pub(crate) precautions: Precautions,
 }
 
 /// A state that is set aside.
@@ -99,6 +104,7 @@ impl Default for Remembered {
             tenure: None,
             only_copy: None,
             set_aside: None,
+            precautions: Precautions::default(),
         }
     }
 }
@@ -185,6 +191,9 @@ impl Remembered {
         if let Some(SavedState { index, number }) = self.set_aside {
             encode_fields(&mut out, SET_ASIDE_OFFSET, &[index.0, number]);
         }
+        if self.precautions != Precautions::default() {
+            encode_fields(&mut out, PRECAUTIONS_OFFSET, &self.precautions.0);
+        }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
             out.extend(tenure.encode());
@@ -196,6 +205,8 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
+    let precautions = decode_fields(&slot.split_off(PRECAUTIONS_OFFSET.min(slot.len())));
+    let precautions = Precautions(precautions.unwrap_or_default());
     let set_aside = decode_fields(&slot.split_off(SET_ASIDE_OFFSET.min(slot.len())))
         .map(|[index, number]| SavedState { index: Index(index), number });
     let only_copy = decode_fields(&slot.split_off(ONLY_COPY_OFFSET.min(slot.len())))
@@ -211,7 +222,7 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
     let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
-    Ok(Remembered { number, mark, member, details, tenure, only_copy, set_aside })
+    Ok(Remembered { number, mark, member, details, tenure, only_copy, set_aside, precautions })
 }
 
 /// Writes optional fields at their offset, with a checksum of their own.
@@ -257,6 +268,7 @@ pub(crate) struct Notes {
     pub(super) tenure: Option<Tenure>,
     only_copy: Option<Index>,
     set_aside: Option<SavedState>,
+    precautions: Precautions,
     is_there: bool,
     is_under_way: bool,
     /// The WAL waits until the newest prepared length is durable.
@@ -273,6 +285,7 @@ impl Notes {
             details: Details { cluster: identity.cluster, ..Details::default() },
             only_copy: found.and_then(|note| note.only_copy),
             set_aside: found.and_then(|note| note.set_aside),
+            precautions: found.unwrap_or_default().precautions,
             is_there: found.is_some(),
             is_under_way: false,
             is_awaited: false,
@@ -285,13 +298,15 @@ impl Notes {
             || self.newest.details != Some(self.details)
             || self.newest.only_copy != self.only_copy
             || self.newest.set_aside != self.set_aside
+            || self.newest.precautions != self.precautions
             || self.newest.tenure != self.tenure;
         !self.is_under_way && mark.record > 0 && has_news
     }
 
-    /// Sets [`Remembered::set_aside`], and makes the next note due at once if that is a change.
-    pub(crate) fn record_set_aside(&mut self, state: Option<SavedState>) {
-        if core::mem::replace(&mut self.set_aside, state) != state {
+    /// Sets [`Remembered::set_aside`] and [`Remembered::precautions`]. A change makes the next note due.
+    pub(crate) fn record_set_aside(&mut self, state: Option<SavedState>, precautions: Precautions) {
+        if (self.set_aside, self.precautions) != (state, precautions) {
+            (self.set_aside, self.precautions) = (state, precautions);
             self.next_at = Instant(0);
         }
     }
@@ -355,6 +370,7 @@ impl Notes {
         self.newest = Remembered { number, mark, details, tenure: self.tenure, ..self.newest };
         self.newest.only_copy = self.only_copy;
         self.newest.set_aside = self.set_aside;
+        self.newest.precautions = self.precautions;
         let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
@@ -402,6 +418,7 @@ mod tests {
             tenure: None,
             only_copy: None,
             set_aside: None,
+            precautions: Precautions::default(),
         }
     }
 

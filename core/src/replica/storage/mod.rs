@@ -12,6 +12,7 @@ pub(super) mod mark;
 mod only_copy;
 mod outvoted;
 mod peer_starts;
+mod precautions;
 mod read_back;
 mod restart_cost;
 mod space;
@@ -174,7 +175,8 @@ impl Storage {
         if self.overruled_at.is_none() {
             self.notes.expire_only_copy(raft.commit_index());
         }
-        self.notes.record_set_aside(self.outvoted.note_for_restart(raft));
+        self.notes
+            .record_set_aside(self.outvoted.note_for_restart(raft), self.outvoted.precautions());
         self.notes.set_dispensable(raft.is_dispensable());
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
@@ -202,7 +204,7 @@ impl Storage {
             self.outvoted.begin(now, raft, (state, applied), &mut self.bulk, effects);
         }
         self.outvoted.advance(state, &mut self.next_read, &mut self.bulk, effects);
-        self.outvoted.report(raft, effects);
+        self.outvoted.review(raft, effects);
         self.transfers.is_held_back = self.is_held_back(raft);
     }
 
@@ -424,7 +426,7 @@ impl Storage {
             }
             Some(Purpose::Received(..) | Purpose::ReceivedPublished(_)) => {
                 self.transfers.drop_inbound(&mut self.bulk, effects);
-                self.outvoted.on_snapshot_full();
+                self.outvoted.on_snapshot_full(&mut self.bulk, effects);
             }
             Some(Purpose::Outvoted) => self.outvoted.on_full(now, state, &mut self.bulk, effects),
             Some(Purpose::Removal) => {}

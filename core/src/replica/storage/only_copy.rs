@@ -109,16 +109,19 @@ impl Storage {
             Loss::Certain => self.outvoted.covers_lost_writes(raft),
             Loss::Possible => self.outvoted.is_saved(raft),
         };
-        let mut loss = None;
+        let (mut found, mut loss) = (None, None);
         let accepts = |snapshot: &Remains, at| {
-            loss = compare(member, own, (snapshot, at), &self.peer_starts)
-                .filter(|it| !is_covered(it));
+            found = compare(member, own, (snapshot, at), &self.peer_starts);
+            loss = found.filter(|it| !is_covered(it));
             loss.is_none()
         };
         match (self.transfers.complete_inbound(accepts, &mut self.bulk, effects), raft.leader()) {
             (Some(Ok(remains)), _) => self.read_back.dismantle(remains),
             (Some(Err(snapshot)), Some(leader)) => raft.chunk_received(leader, snapshot, None, out),
             _ => {}
+        }
+        if found == Some(Loss::Certain) {
+            self.outvoted.keep_for_good(raft);
         }
         match loss {
             Some(Loss::Certain) => {

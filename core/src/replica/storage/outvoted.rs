@@ -10,6 +10,7 @@
 //! - No snapshot is installed while [`Outvoted::holds_back`] is true.
 //! - A copy that the operator has deleted counts only until the term changes, the member restarts, or a
 //!   loss becomes certain. So deleting it makes room for the snapshot, but waives no later loss.
+//! - A precautionary copy (`precautions`) is given up if it fails, or leaves no room for the snapshot.
 //! - At most one disk operation of this module is in flight.
 
 use alloc::boxed::Box;
@@ -22,6 +23,7 @@ use crc32c::crc32c_append;
 
 use super::bulk_lane::{BulkLane, Purpose};
 use super::mark::{Remembered, SavedState};
+use super::precautions::Precautions;
 use crate::disk::{DiskFailure, DiskOp, DiskRead, File};
 use crate::limits::SET_ASIDE_STATES_MAX;
 use crate::plant::Bug;
@@ -43,6 +45,7 @@ const UNREADABLE: &str = "the copy of the state failed verification";
 #[derive(Default)]
 pub(crate) struct Outvoted {
     numbers: BTreeSet<u64>,
+    precautions: Precautions,
     /// Never decreases, so that an outdated listing cannot make a copy overwrite another.
     highest: u64,
     copy: Option<Box<Copying>>,
@@ -68,6 +71,7 @@ pub(crate) struct Outvoted {
 struct Copying {
     number: u64,
     index: Index,
+    is_precaution: bool,
     /// None once the file is being published.
     writer: Option<Writer>,
     written: Sum,
@@ -92,7 +96,46 @@ impl Outvoted {
     /// Begins with what an earlier start has recorded.
     pub(crate) fn new(note: Remembered) -> Self {
         let (kept_until, saved_earlier) = (note.only_copy, note.set_aside);
-        Self { kept_until, lost_at: kept_until, saved_earlier, ..Self::default() }
+        let precautions = note.precautions;
+        // The number of a deleted precautionary copy must not pass to one that has to stay.
+        let highest = precautions.numbers().max().unwrap_or(0);
+        Self {
+            kept_until,
+            lost_at: kept_until,
+            saved_earlier,
+            precautions,
+            highest,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn precautions(&self) -> Precautions {
+        self.precautions
+    }
+
+    /// Whether nothing proves that the state differs from the leader's.
+    fn is_precaution(&self, raft: &Raft) -> bool {
+        raft.fenced_at().is_none() && self.lost_at < Some(raft.commit_index())
+    }
+
+    /// The copy of the present state is known to be needed, so only the operator may delete it.
+    pub(crate) fn keep_for_good(&mut self, raft: &Raft) {
+        self.copy.iter_mut().for_each(|copy| copy.is_precaution = false);
+        if let Some(copy) = self.current_copy(raft) {
+            self.precautions.remove(copy.number);
+        }
+    }
+
+    fn delete_precaution(&mut self, number: u64, bulk: &mut BulkLane, effects: &mut Effects) {
+        self.precautions.remove(number);
+        self.numbers.remove(&number);
+        bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(File::Outvoted(number))]), effects);
+    }
+
+    /// Deletes the oldest precautionary copy. False if there is none.
+    fn make_room(&mut self, bulk: &mut BulkLane, effects: &mut Effects) -> bool {
+        let oldest = self.precautions.numbers().min();
+        oldest.inspect(|number| self.delete_precaution(*number, bulk, effects)).is_some()
     }
 
     /// The state at this commit index must be set aside before a snapshot replaces it.
@@ -134,8 +177,8 @@ impl Outvoted {
     }
 
     /// The leader's snapshot does not fit on the disk.
-    pub(crate) fn on_snapshot_full(&mut self) {
-        self.has_snapshot_failed = true;
+    pub(crate) fn on_snapshot_full(&mut self, bulk: &mut BulkLane, effects: &mut Effects) {
+        self.has_snapshot_failed = !self.make_room(bulk, effects);
     }
 
     /// Takes the numbers of the set-aside states that are on disk now.
@@ -157,7 +200,14 @@ impl Outvoted {
 
     /// Whether only an operator can let the repair continue.
     pub(crate) fn is_at_limit(&self, raft: &Raft) -> bool {
-        self.copy.is_none() && self.is_needed(raft) && self.numbers.len() >= SET_ASIDE_STATES_MAX
+        let counted = self
+            .numbers
+            .iter()
+            .filter(|number| self.precautions.numbers().all(|it| it != **number));
+        self.copy.is_none()
+            && self.is_needed(raft)
+            && !self.is_precaution(raft)
+            && counted.count() >= SET_ASIDE_STATES_MAX
     }
 
     /// Why the state cannot be set aside at present, or why its copy keeps it from being replaced.
@@ -193,7 +243,16 @@ impl Outvoted {
             effects,
         );
         let (index, writer) = (applied.index, Some(writer));
-        let copy = Copying { number, index, writer, written: sum, verified: sum, read: None };
+        let is_precaution = self.is_precaution(raft);
+        let copy = Copying {
+            number,
+            index,
+            is_precaution,
+            writer,
+            written: sum,
+            verified: sum,
+            read: None,
+        };
         self.copy = Some(Box::new(copy));
         (self.saved, self.saved_earlier) = (None, None);
         (self.waivable_in, self.has_snapshot_failed) = (Some(raft.term()), false);
@@ -238,8 +297,11 @@ impl Outvoted {
         bulk.submit(Purpose::Outvoted, Vec::from([operation]), effects);
     }
 
-    /// Reports each obstacle once.
-    pub(crate) fn report(&mut self, raft: &Raft, effects: &mut Effects) {
+    /// Keeps a copy that has turned out to be needed, and reports each obstacle once.
+    pub(crate) fn review(&mut self, raft: &Raft, effects: &mut Effects) {
+        if !self.is_precaution(raft) {
+            self.keep_for_good(raft);
+        }
         let obstacle = self.obstacle(raft);
         if mem::replace(&mut self.reported, obstacle) != obstacle
             && let Some(reason) = obstacle
@@ -268,6 +330,11 @@ impl Outvoted {
             self.numbers.insert(copy.number);
             self.highest = self.highest.max(copy.number);
             self.saved = Some(SavedState { index: copy.index, number: copy.number });
+            if copy.is_precaution
+                && let Some(oldest) = self.precautions.add(copy.number)
+            {
+                self.delete_precaution(oldest, bulk, effects);
+            }
             (self.copy, self.obstacle) = (None, None);
         } else if bytes.is_empty() || copy.verified.bytes >= copy.written.bytes {
             self.give_up(now, UNREADABLE, bulk, effects);
@@ -285,6 +352,9 @@ impl Outvoted {
         if let Some(writer) = self.copy.as_mut().and_then(|copy| copy.writer.take()) {
             writer.abandon(state);
         }
+        if self.copy.as_ref().is_some_and(|copy| !copy.is_precaution) {
+            self.make_room(bulk, effects);
+        }
         self.give_up(now, NO_SPACE, bulk, effects);
     }
 
@@ -299,6 +369,12 @@ impl Outvoted {
         let Some(copy) = self.copy.take() else { return };
         let remove = DiskOp::Remove(File::Outvoted(copy.number));
         bulk.submit(Purpose::Removal, Vec::from([remove]), effects);
-        (self.obstacle, self.retry_at) = (Some(obstacle), now + RETRY_AFTER);
+        if copy.is_precaution {
+            // It counts like a copy that the operator has deleted.
+            self.saved = Some(SavedState { index: copy.index, number: copy.number });
+            self.highest = self.highest.max(copy.number);
+        } else {
+            (self.obstacle, self.retry_at) = (Some(obstacle), now + RETRY_AFTER);
+        }
     }
 }

@@ -61,6 +61,11 @@ impl History {
         self.end() == other.end() && pairs.all(|(mine, theirs)| mine == theirs)
     }
 
+    /// How many of its indexes were taken without a visible node.
+    pub(super) fn empty_slots(&self) -> u64 {
+        self.slots.iter().filter(|slot| slot.is_none()).count() as u64
+    }
+
     fn forget(&mut self) {
         if let Some(slot) = self.slots.pop_front() {
             self.oldest += 1;

@@ -183,6 +183,12 @@ impl Store {
         self.touch()
     }
 
+    /// How many writes have changed keys. Restarts and membership changes take indexes too, and count
+    /// once they have left the event history.
+    pub(crate) fn key_writes(&self) -> u64 {
+        self.index.saturating_sub(self.history.empty_slots())
+    }
+
     /// How many watchers the last writes have looked at, since this was asked last.
     pub(crate) fn take_visited(&mut self) -> usize {
         self.watchers.take_visited()

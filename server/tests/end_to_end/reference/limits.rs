@@ -80,6 +80,11 @@ fn storage() -> Vec<Row> {
             "The member does not [repair itself](data-directory.md#self-repair) again until you \
              delete one. None is ever deleted automatically.",
         ),
+        row(
+            "[Precautionary copies](data-directory.md#set-aside-states) besides those",
+            PRECAUTIONARY_COPIES_MAX.to_string(),
+            "The member deletes the oldest.",
+        ),
     ]
 }
 

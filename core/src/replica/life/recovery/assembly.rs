@@ -73,11 +73,12 @@ impl Recovery {
             || !self.restored_members.contains(&wal.identity().member);
         let beginning = match published {
             _ if !tenure.is_native && life.is_none() => Beginning::OlderVersion,
-            Some(_) if has_joined => Beginning::Unknown,
+            Some(_) if has_joined => self.restored.map_or(Beginning::Unknown, Beginning::Received),
             Some(_) => self.restored.map_or(Beginning::Unknown, Beginning::Known),
             None if is_bootstrapped || tenure.provenance == Provenance::New => {
                 Beginning::Known(Foundation::EMPTY)
             }
+            None if last.index > Index(0) => Beginning::Received(Foundation::EMPTY),
             None => Beginning::Unknown,
         };
         let identity = wal.identity();
@@ -104,7 +105,7 @@ impl Recovery {
             let batch =
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
-        } else if first.is_none() && is_anew && applied == Bootstrap::FOUNDED_BEHIND {
+        } else if first.is_none() && is_anew && Bootstrap::is_initial_state(applied) {
             // Any other checkpoint came from a leader, whose log has the entry after it.
             first = Some(origin::batch_behind(applied));
         }
