@@ -77,7 +77,8 @@ impl Clock {
         (self.offset, self.since, self.pace) = (self.offset(local), local, pace);
     }
 
-    fn jump(&mut self, by: i64) {
+    /// The wall clock jumps by so many nanoseconds.
+    pub(crate) fn jump(&mut self, by: i64) {
         self.offset += by;
     }
 

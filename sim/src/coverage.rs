@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 use bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
+use quorra_net::procedures::start::{Refusal, Step};
 use quorra_net::proto::Declared;
 use quorra_net::proto::schema::{Descriptor, Enumeration, FieldKind};
 
@@ -173,6 +174,8 @@ impl fmt::Display for Item {
 pub struct Coverage {
     runs: BTreeMap<Item, u64>,
     met: BTreeMap<(Activity, Hazard), u64>,
+    /// The steps and refusals of the start procedure.
+    starts: BTreeMap<String, u64>,
     /// A message and two of its fields, which a successful request has had together.
     options: BTreeMap<[&'static str; 3], u64>,
     /// How often each rule was judged and excused, in all runs together.
@@ -186,6 +189,10 @@ impl Coverage {
 
     pub(crate) fn meet(&mut self, activity: Activity, hazard: Hazard) {
         self.met.insert((activity, hazard), 1);
+    }
+
+    pub(crate) fn start(&mut self, step_or_refusal: String) {
+        self.starts.insert(step_or_refusal, 1);
     }
 
     /// This request has succeeded, and its response was compared with the model.
@@ -257,6 +264,10 @@ impl Coverage {
             *self.runs.entry(*item).or_default() += runs;
         }
         other.met.iter().for_each(|(it, runs)| *self.met.entry(*it).or_default() += runs);
+        other
+            .starts
+            .iter()
+            .for_each(|(it, runs)| *self.starts.entry(it.clone()).or_default() += runs);
         other.options.iter().for_each(|(it, runs)| *self.options.entry(*it).or_default() += runs);
         for (rule, [judged, excused]) in &other.rules {
             let sum = self.rules.entry(rule.clone()).or_default();
@@ -291,13 +302,27 @@ impl Coverage {
             lines.push(format!("{:<15} {item}: {status}", item.table()));
         }
         if world == World::Fleet {
-            gaps += self.list_pairs(&mut lines);
+            gaps += self.list_pairs(&mut lines) + self.list_starts(&mut lines);
             lines.extend(exclusions::describe().map(|it| format!("{:<15} {it}", "excluded")));
         }
         for (rule, [judged, excused]) in &self.rules {
             lines.push(format!("{:<15} {rule}: {judged} judged, {excused} excused", "rules"));
         }
         (lines, gaps)
+    }
+
+    /// Returns how many steps and refusals no start has reached.
+    fn list_starts(&self, lines: &mut Vec<String>) -> usize {
+        let steps = Step::ALL.iter().map(|it| ("start steps", format!("{it:?}")));
+        let refusals = Refusal::<()>::KINDS.iter().map(|it| ("start refusals", it.to_string()));
+        let mut gaps = 0;
+        for (table, name) in steps.chain(refusals) {
+            let runs = self.starts.get(&name);
+            let status = runs.map_or_else(|| "NOT REACHED".into(), |it| format!("{it} runs"));
+            lines.push(format!("{table:<15} {name}: {status}"));
+            gaps += usize::from(runs.is_none());
+        }
+        gaps
     }
 
     /// Returns how many activities and hazards have not met. Some options exclude each other.

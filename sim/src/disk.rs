@@ -19,6 +19,7 @@
 //! - An answer `Durable` is given only when every operation it covers is on the platter.
 //! - A file is listed only under its published name; a rename is durable when it is answered.
 
+pub(crate) mod directory;
 mod file;
 mod harm;
 pub(crate) mod records;
@@ -32,9 +33,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File, Lane, Ticket};
 use quorra_core::wal::Found;
+use quorra_net::procedures::start::RecordFile;
 
 use crate::chance::Chance;
 use crate::faults::Fault;
+use directory::WriteFault;
 use file::{Data, Image};
 pub use harm::Damage;
 
@@ -144,6 +147,14 @@ pub struct Disk {
     /// Whether the member runs with a continuous backup, so that its starts read the whole WAL.
     pub(crate) is_backed_up: bool,
     files: BTreeMap<File, Slot>,
+    /// The small files of the start procedure, which only the fleet has.
+    pub(crate) record_files: BTreeMap<RecordFile, Bytes>,
+    /// The directory that `--join-history` has just moved aside.
+    pub(crate) moved_aside: Option<Box<Self>>,
+    /// It strikes after so many more writes.
+    pub(crate) planned_fault: Option<(usize, WriteFault)>,
+    /// That fault has cut the power. Nothing is written until the machine has crashed.
+    pub(crate) has_lost_power: bool,
     log: Queue,
     bulk: Queue,
     /// See [`Self::lose_log`].
@@ -179,6 +190,10 @@ impl Disk {
             has_run: false,
             is_backed_up: false,
             files,
+            record_files: BTreeMap::new(),
+            moved_aside: None,
+            planned_fault: None,
+            has_lost_power: false,
             log,
             bulk,
             lacks_log,
@@ -306,6 +321,7 @@ impl Disk {
                 slot.rename(Some(image));
             }
             DiskOp::Remove(file) | DiskOp::SetAside(file) => {
+                self.set_aside.remove(*file);
                 let slot = self.files.entry(*file).or_default();
                 if matches!(op, DiskOp::SetAside(_)) {
                     self.set_aside.partial.extend(slot.published.clone().map(|it| (*file, it)));
@@ -377,6 +393,7 @@ impl Disk {
 
     /// The process ended: what it had handed over is lost or half done.
     pub fn crash(&mut self, how: Crash) {
+        let how = if std::mem::take(&mut self.has_lost_power) { Crash::Power } else { how };
         for lane in [Lane::Log, Lane::Bulk] {
             let running = std::mem::take(self.queue(lane)).running;
             self.leave_behind(&running);
@@ -495,7 +512,16 @@ impl Disk {
     }
 
     /// What a starting process writes, and syncs. False if that fails, or is interrupted.
-    pub fn write_at_start(&mut self, ops: Vec<DiskOp>) -> bool {
+    pub fn write_at_start(&mut self, mut ops: Vec<DiskOp>) -> bool {
+        if let Some(before) = self.count_writes(ops.len()) {
+            let rest = ops.split_off(before);
+            if self.has_lost_power || !self.has_room_for(&rest) {
+                ops.into_iter().for_each(|op| _ = self.perform(op));
+                self.leave_behind(&[(Ticket(0), rest[..1].to_vec())]);
+                return false;
+            }
+            ops.extend(rest);
+        }
         if std::mem::take(&mut self.condition.failing) {
             self.fail(&[(Ticket(0), ops)]);
             return false;
@@ -521,6 +547,7 @@ impl Disk {
     pub fn platter(&self) -> Self {
         let condition = Condition::good(self.condition.latency);
         let mut copy = Self { has_run: self.has_run, ..Self::new(condition, Chance::new(0)) };
+        copy.record_files.clone_from(&self.record_files);
         for (file, slot) in &self.files {
             if let Some(image) = &slot.published {
                 let published = Some(image.platter());

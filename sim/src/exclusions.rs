@@ -57,11 +57,6 @@ const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
         "The limits within which they are safe are computed for one fixed cluster.",
     ),
     (
-        &[Operator],
-        Excluded::Faults(&[Fault::ClockJump, Fault::WrongClock]),
-        "Members compare the ages of histories by wall clocks, and the rules use true time.",
-    ),
-    (
         &[Import],
         Excluded::Faults(&[Fault::MemoryLimit]),
         "It shows as an alarm, and the rules take every alarm for a fence.",

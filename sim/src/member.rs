@@ -145,10 +145,20 @@ pub(crate) fn recover(
     } else {
         (!found.is_empty()).then(|| without_flags(options.raft.id))
     };
-    let mut recovery = Recovery::start(options, found, bootstrap, now)
-        .skipping_covered_wal(!disk.is_backed_up)
-        .with_set_aside(disk.set_aside_numbers().len());
-    recovery = if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() };
+    let recovery =
+        Recovery::start(options, found, bootstrap, now).skipping_covered_wal(!disk.is_backed_up);
+    run_recovery(
+        disk,
+        if is_forced { recovery.forcing_new_cluster() } else { recovery.repairing() },
+    )
+}
+
+/// Reads and writes what a recovery asks for, until the replica is ready.
+pub(crate) fn run_recovery(
+    disk: &mut Disk,
+    recovery: Recovery,
+) -> Result<Box<Replica>, StartError> {
+    let mut recovery = recovery.with_set_aside(disk.set_aside_numbers().len());
     let mut bytes: Option<Bytes> = None;
     loop {
         match recovery.next(bytes.take()) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorra_core::disk::{DiskOp, File};
 use quorra_core::identity::ClusterId;
-use quorra_core::raft::Index;
+use quorra_core::raft::{Index, Position};
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::bolt::{Bolt, Damage};
@@ -37,7 +37,7 @@ pub(crate) fn restore(
     let founder = identity(0);
     let bootstrap = bootstrap(ClusterId::of(&[founder.id]), founder.id, vec![founder]);
     let mut disk = Disk::new(Condition::good((Duration::ZERO, Duration::ZERO)), chance);
-    let (index, mut state) = onto(&mut disk, file, &bootstrap)?;
+    let (index, mut state) = onto(&mut disk, file, &bootstrap, Bootstrap::FOUNDED_BEHIND)?;
     start_on(disk, &state, &bootstrap, knobs, now)?;
     Ok(Restored::of(index, &mut state))
 }
@@ -48,6 +48,7 @@ pub(crate) fn onto(
     disk: &mut Disk,
     mut file: Bytes,
     bootstrap: &Bootstrap,
+    at: Position,
 ) -> Result<(Index, State), Violation> {
     let checksum = file.split_off(file.len().saturating_sub(CHECKSUM_BYTES));
     require(Sha256::digest(&file)[..] == checksum, || "a snapshot has a wrong checksum".into())?;
@@ -59,13 +60,17 @@ pub(crate) fn onto(
     let v2 = import_v2(&bolt).map_err(refused)?.unwrap_or_default();
     let (mut state, _) = import(&bolt, membership, v2, -1, SLICE_KEYS).map_err(refused)?;
     state.check();
-    install(disk, &mut state, bootstrap);
+    install_at(disk, &mut state, bootstrap, at);
     Ok((index, state))
 }
 
 /// Makes an empty disk the data directory of an initial member that starts with this state.
 pub(crate) fn install(disk: &mut Disk, state: &mut State, bootstrap: &Bootstrap) {
-    let at = Bootstrap::FOUNDED_BEHIND;
+    install_at(disk, state, bootstrap, Bootstrap::FOUNDED_BEHIND);
+}
+
+fn install_at(disk: &mut Disk, state: &mut State, bootstrap: &Bootstrap, at: Position) {
+    disk.establish(true);
     let file = File::Checkpoint(at.index.0);
     let mut checkpoint = state.begin_checkpoint(at).expect("nothing is done to a new state");
     let chunks: Vec<_> = std::iter::from_fn(|| checkpoint.next_chunk(state)).collect();

@@ -1,218 +1,122 @@
-//! Which of two histories yields: pure functions of their profiles. `docs/clustering.md` has the table.
+//! What a member does when it hears another history: a pure function of the two announcements.
+//! `docs/clustering.md` has the table.
 
-use quorra_core::history::HistoryId;
-use quorra_core::time::{Duration, WallTime};
-use serde::{Deserialize, Serialize};
+use quorra_core::history::Foundation;
+use quorra_core::identity::ClusterId;
 
-use super::profile::{Past, Profile, Service};
-
-/// A history is new for this long, and a quorum or a write is recent.
-pub(super) const RECENT: Duration = Duration::from_secs(600);
-/// How long a history may take to show that it has outlived the start of its successor. Idle peers
-/// ping each other every second.
-const PROOF_TIME: Duration = Duration::from_secs(2);
-
-/// Where this member has met the other history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Contact {
-    /// The other one has called, or was reached at an address that may be mistyped.
-    Incidental,
-    /// At the address of a voter that has never started.
-    Unstarted { has_same_id: bool },
-    /// On the host of a member that has run there.
-    Replaced { has_same_name: bool },
-}
-
-/// Why a history yields. Members can know different things, and then the later reason counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Reason {
-    FewerVoters,
-    Young,
-    Succeeded,
-    /// The other history has kept its quorum. A member that has just started cannot know that.
-    Outlasted,
-    /// An operator's decision, with its number.
-    Overruled(u32),
-}
-
-/// The decision between two histories. Of two verdicts, every member keeps the greater one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Verdict {
-    pub(crate) reason: Reason,
-    pub(crate) winner: HistoryId,
-    /// They are histories of one deployment, and have not met by a mistyped address.
-    pub(crate) is_related: bool,
-}
-
-impl Verdict {
-    pub(super) fn overruled(self, winner: HistoryId) -> Self {
-        let number = match self.reason {
-            Reason::Overruled(number) => number.saturating_add(1),
-            _ => 1,
-        };
-        Self { reason: Reason::Overruled(number), winner, ..self }
-    }
-}
+use super::Route;
+use super::profile::{Announcement, Listed, Service};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    Verdict(Verdict),
-    /// Only the other history has a quorum. This one serves nothing meanwhile, but may still win.
-    Suspend,
-    /// Neither may be stopped, or it is too early to say.
-    Open,
+    /// The other history was forced from this one.
+    Stop,
+    Pause(Cause),
+    Serve,
 }
 
-/// Decides between two histories that meet for the first time.
-pub(super) fn decide(
-    ours: &Profile,
-    theirs: &Profile,
-    contact: Contact,
-    now: WallTime,
-) -> Decision {
-    let (pairs, is_related) =
-        ([(ours, theirs), (theirs, ours)], are_related(ours, theirs, contact));
-    // No history yields to one that does not serve.
-    let won_by = |winner: &Profile, reason| match winner.service {
-        Service::Serving => Decision::Verdict(Verdict { reason, winner: winner.id, is_related }),
-        Service::Suspended | Service::Yielded => Decision::Open,
+/// Why a member pauses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The other side counts this one as its own, and has a quorum.
+    Quorum,
+    /// It counts this one as its own, both began empty, and this one has fewer writes.
+    FewerWrites,
+    /// This cluster is unused, and the host of one of its initial members holds keys.
+    KeysOnInitialMember,
+    /// A caller says that an operator has decided so, but cannot prove it.
+    Overruled,
+}
+
+pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -> Decision {
+    let (own, other) = (&ours.profile, &theirs.profile);
+    let is_successor = was_forced_from(theirs, ours);
+    let has_yielded_to_us = theirs.dispute_with(own.id).is_some_and(|it| it.is_lost());
+    if is_successor && matches!(route, Route::Address(_)) && !has_yielded_to_us {
+        return Decision::Stop;
+    }
+    let cause = if other.service == Service::Yielded {
+        None
+    } else if own.cluster != other.cluster {
+        awaits_initial_member(ours, theirs, route).then_some(Cause::KeysOnInitialMember)
+    } else if own.root() == other.root() {
+        // A forced copy lists its original, so here only a call shows whom the other side counts.
+        let is_claimed = is_successor && route == Route::Call(own.member) && other.quorum.is_some();
+        is_claimed.then_some(Cause::Quorum)
+    } else {
+        let is_counted = route == Route::Call(own.member) || counts(theirs, ours);
+        let is_mutual = counts(ours, theirs) && claim(ours, theirs).is_some();
+        claim(theirs, ours).filter(|_| is_counted && !(is_mutual && outranks(ours, theirs)))
     };
-    let find = |wins: &dyn Fn(&Profile, &Profile) -> bool| {
-        pairs.into_iter().find(|(one, other)| wins(one, other)).map(|(one, _)| one)
+    cause.map_or(Decision::Serve, Decision::Pause)
+}
+
+/// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
+/// A history names no more than its parent, and below format level 3 not even that, but it has removed the
+/// members of all its ancestors.
+fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
+    let (later, earlier) = (&child.profile, &parent.profile);
+    if later.root() != earlier.root() || !later.is_forced() || earlier.parent == Some(later.id) {
+        return false;
+    }
+    let are_siblings = later.parent.is_some() && later.parent == earlier.parent;
+    let has_removed_any = |one: &Announcement, other: &Announcement| {
+        one.evidence.removed.iter().any(|id| other.listed(*id).is_some())
     };
-    // A restored host holds older data than the empty cluster that waits for it.
-    let awaits_restored = matches!(contact, Contact::Unstarted { .. })
-        && ours.is_young()
-        && theirs.standing.is_restored()
-        && theirs.has_data
-        && theirs.parent != Some(ours.id);
-    if let Some(older) = find(&displaces_young).or_else(|| awaits_restored.then_some(theirs)) {
-        return won_by(older, Reason::Young);
-    }
-    if let Contact::Unstarted { has_same_id } = contact
-        && (has_same_id || ours.parent == Some(theirs.id))
-        && ours.is_new()
-        && ours.standing.is_restored()
-        && outlasts(theirs, ours, now)
-    {
-        return won_by(theirs, Reason::Outlasted);
-    }
-    if !is_related {
-        return Decision::Open;
-    }
-    if let Some(lasting) = find(&|one, other| outlasts(one, other, now)) {
-        return won_by(lasting, Reason::Outlasted);
-    }
-    if find(&|one, other| may_outlast(one, other, now)).is_some() {
-        return Decision::Open;
-    }
-    if let Some(successor) =
-        find(&|one, other| succeeds(one, other) && !has_left_behind(other, one, now))
-    {
-        return won_by(successor, Reason::Succeeded);
-    }
-    match (ours.quorum, theirs.quorum) {
-        (Some(_), Some(_)) => {
-            let larger = std::cmp::max_by_key(ours, theirs, |it| (it.voters, it.id));
-            won_by(larger, Reason::FewerVoters)
-        }
-        (None, Some(_)) if theirs.service == Service::Serving => Decision::Suspend,
-        _ => Decision::Open,
-    }
+    !earlier.is_forced()
+        || later.parent == Some(earlier.id)
+        || !are_siblings && has_removed_any(child, parent) && !has_removed_any(parent, child)
 }
 
-/// Whether a verdict that the other history has reached, perhaps long ago, still binds this one.
-pub(super) fn binds(verdict: Verdict, ours: &Profile, theirs: &Profile) -> bool {
-    let still_holds = match verdict.reason {
-        Reason::Young => ours.is_young(),
-        Reason::FewerVoters | Reason::Outlasted => theirs.quorum.is_some() || ours.is_new(),
-        Reason::Succeeded => true,
-        Reason::Overruled(_) => verdict.is_related || ours.is_young(),
+/// Whether `one` lists a running member of `other`, or has removed one. They have the same cluster ID, and
+/// so had the same initial members.
+fn counts(one: &Announcement, other: &Announcement) -> bool {
+    let is_listed = |it: &Listed| {
+        one.listed(it.id)
+            .is_some_and(|own| own.addresses.iter().any(|at| it.addresses.contains(at)))
     };
-    verdict.winner == ours.id
-        || verdict.winner == theirs.id && theirs.service != Service::Yielded && still_holds
+    has_initial_members(other) || running(other).any(is_listed) || has_removed(one, other)
 }
 
-/// Corrects another member's verdict, if that member did not know that this history has kept its quorum.
-pub(super) fn review(verdict: Verdict, ours: &Profile, theirs: &Profile, now: WallTime) -> Verdict {
-    match verdict.reason == Reason::Succeeded && outlasts(ours, theirs, now) {
-        true => Verdict { reason: Reason::Outlasted, winner: ours.id, ..verdict },
-        false => verdict,
-    }
+/// Why `one` would pause `other`, if it counts it as its own.
+fn claim(one: &Announcement, other: &Announcement) -> Option<Cause> {
+    let began_empty = began_empty(other) && !one.profile.standing.is_restored();
+    let has_more = began_empty && one.evidence.writes > other.evidence.writes;
+    one.profile.quorum.map(|_| Cause::Quorum).or_else(|| has_more.then_some(Cause::FewerWrites))
 }
 
-fn are_related(ours: &Profile, theirs: &Profile, contact: Contact) -> bool {
-    let shares_past = ours.root() == theirs.root()
-        || ours.parent == Some(theirs.id)
-        || theirs.parent == Some(ours.id);
-    match contact {
-        Contact::Incidental => false,
-        // A member may have missed the first start of the one that was forced later.
-        Contact::Unstarted { has_same_id } => has_same_id && ours.root() == theirs.root(),
-        // A snapshot file does not name its history, and a restore may change all IDs.
-        Contact::Replaced { has_same_name } => {
-            let is_restored = ours.standing.is_restored() || theirs.standing.is_restored();
-            shares_past || ours.cluster == theirs.cluster || has_same_name && is_restored
-        }
-    }
-}
-
-fn displaces_young(one: &Profile, young: &Profile) -> bool {
-    let is_older = !one.is_new() || one.past.root_began < young.past.root_began;
-    let is_preferred = match (one.has_data, young.has_data) {
-        (true, true) => is_older,
-        (false, false) => is_older && one.quorum.is_some(),
-        (has_data, _) => has_data,
+/// Of two sides that would pause each other, whether `one` serves. A removal comes first, as in etcd.
+/// Otherwise a wiped quorum would pause the member with the data after the operator has forced that one.
+fn outranks(one: &Announcement, other: &Announcement) -> bool {
+    let are_quorums = one.profile.quorum.is_some() && other.profile.quorum.is_some();
+    let rank = |side: &Announcement, rival| {
+        let size = if are_quorums { side.profile.voters as u64 } else { side.evidence.writes };
+        (has_removed(side, rival), size, side.profile.id)
     };
-    young.is_young() && one.root() != young.root() && is_preferred
+    rank(one, other) > rank(other, one)
 }
 
-/// Whether `one` has kept its quorum and its clients while `other` began, or while it was away.
-fn outlasts(one: &Profile, other: &Profile, now: WallTime) -> bool {
-    let (Some(quorum), began) = (one.quorum, other.past.began) else { return false };
-    let saw_it_begin = began.is_some_and(|began| quorum.since < began && began < quorum.heard);
-    let saw_it_return =
-        quorum.since < now - RECENT && Some(quorum.heard) > began && has_just_started(other, now);
-    let takes_writes = one.last_write.is_some_and(|last| {
-        let is_latest = other.last_write.is_some_and(|theirs| theirs <= last);
-        Some(last) > began && (last >= now - RECENT || is_latest)
-    });
-    let is_unused = began.is_some() && !other.past.is_written;
-    // Unlike a forced start, a restore has not asked whether the cluster still runs.
-    let is_new_restore =
-        other.is_new() && other.standing.is_restored() && other.root() != one.root();
-    (saw_it_begin || saw_it_return) && (takes_writes || is_unused || is_new_restore)
-        || has_left_behind(one, other, now)
+fn awaits_initial_member(ours: &Announcement, theirs: &Announcement, route: Route) -> bool {
+    let Route::Address(id) = route else { return false };
+    let is_unused = began_empty(ours) && !ours.profile.has_data && ours.evidence.writes == 0;
+    let is_awaited = has_initial_members(ours) && ours.listed(id).is_some_and(|it| !it.has_started);
+    is_unused && is_awaited && theirs.evidence.holds_keys
 }
 
-fn has_just_started(it: &Profile, now: WallTime) -> bool {
-    it.quorum.is_none_or(|quorum| quorum.since >= now - RECENT)
+fn began_empty(side: &Announcement) -> bool {
+    side.profile.standing.foundation() == Some(Foundation::EMPTY)
 }
 
-/// Whether `successor` has been abandoned or was never wanted, and `parent` has more of the writes.
-fn has_left_behind(parent: &Profile, successor: &Profile, now: WallTime) -> bool {
-    let Past { began, is_written, is_unintended, .. } = successor.past;
-    let is_abandoned = began.is_some_and(|began| began < now - RECENT)
-        && has_just_started(successor, now)
-        && parent.last_write > began;
-    let has_fewer =
-        parent.root() == successor.root() && successor.standing.revision < parent.standing.revision;
-    began > parent.past.began && (is_abandoned || is_unintended) && (!is_written || has_fewer)
+/// A cluster ID is derived from the IDs of the initial members.
+fn has_initial_members(side: &Announcement) -> bool {
+    let ids = Vec::from_iter(side.evidence.members.iter().map(|it| it.id));
+    ids.len() >= side.profile.voters && ClusterId::of(&ids) == side.profile.cluster
 }
 
-/// Whether `other` began so recently that `one` may not have heard its peers since.
-fn may_outlast(one: &Profile, other: &Profile, now: WallTime) -> bool {
-    one.quorum.zip(other.past.began).is_some_and(|(quorum, began)| {
-        quorum.since < began && quorum.heard <= began && now < began + PROOF_TIME
-    })
+fn has_removed(one: &Announcement, other: &Announcement) -> bool {
+    running(other).any(|it| one.evidence.removed.contains(&it.id))
 }
 
-/// Whether `one` was forced or restored to replace `other`. An unknown beginning is the earlier one.
-fn succeeds(one: &Profile, other: &Profile) -> bool {
-    let descends =
-        |child: &Profile, it: &Profile| child.parent == Some(it.id) || child.root() == it.id;
-    let is_later =
-        descends(one, other) || !descends(other, one) && one.past.began > other.past.began;
-    // One host of a restore that was taken back must not stop the cluster.
-    is_later && (one.root() == other.root() || one.standing.is_restored() && one.quorum.is_some())
+fn running(side: &Announcement) -> impl Iterator<Item = &Listed> {
+    side.evidence.members.iter().filter(|it| it.is_running)
 }

@@ -1,7 +1,8 @@
 //! A meeting of two histories in the operator's words, for the log and for `doctor`.
 
-use super::decision::{Reason, Verdict};
-use super::profile::{Profile, Service};
+use super::Record;
+use super::decision::Cause;
+use super::profile::{Announcement, Profile, Service};
 
 /// What has come of a meeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +11,7 @@ pub(crate) enum Outcome {
     Lost,
     /// The other one serves none.
     Won,
-    /// Both serve.
+    /// Neither gives way to the other.
     Split,
 }
 
@@ -30,61 +31,116 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    pub(super) fn new(ours: &Profile, theirs: &Profile, verdict: Option<Verdict>) -> Self {
-        let holdings = format!("{}. {}.", holding(ours), holding(theirs));
-        let has_won = verdict.is_some_and(|it| it.winner == ours.id);
-        let (outcome, winner, loser) = match (ours.service, theirs.service) {
-            (Service::Serving, Service::Serving) => return Self::split(ours, theirs, holdings),
-            (Service::Serving, _) => (Outcome::Won, ours, theirs),
-            _ if has_won => (Outcome::Won, ours, theirs),
-            _ => (Outcome::Lost, theirs, ours),
-        };
-        let (name, other) = (&loser.name, &winner.name);
-        let summary = match loser.service {
-            Service::Suspended => {
-                format!(
-                    "{name} serves no clients while it hears {other}, which has another history"
-                )
+    /// `heard` has each member of the other history that was heard, and at least one.
+    pub(super) fn new(
+        ours: &Profile,
+        heard: &[&Announcement],
+        record: &Record,
+        cause: Option<Cause>,
+    ) -> Self {
+        let (theirs, all) = (&heard[0].profile, heard.iter().map(|it| &it.profile));
+        let holdings = Vec::from_iter([ours].into_iter().chain(all).map(holding)).join(" ");
+        let has_yielded = record.has_yielded_to(theirs.id);
+        if has_yielded || cause.is_some() {
+            let is_overruled = record.verdict(theirs.id).is_some_and(|it| it.is_operators());
+            let reason = match cause.filter(|_| !has_yielded) {
+                Some(Cause::Quorum) => {
+                    "The other history has a quorum, and counts this side as its own."
+                }
+                Some(Cause::FewerWrites) => "Both began empty, and this side has fewer writes.",
+                Some(Cause::KeysOnInitialMember) => {
+                    "This cluster is unused, and one of its initial members holds keys."
+                }
+                Some(Cause::Overruled) => {
+                    "The other side reports that an operator has decided that."
+                }
+                None if is_overruled => "An operator has decided that.",
+                None if record.successors.contains(&theirs.id) => {
+                    "The other history was forced from this one."
+                }
+                None => "Version 0.4.0 has decided that.",
+            };
+            return Self::decided(
+                Outcome::Lost,
+                theirs,
+                &[ours],
+                has_yielded,
+                format!("{holdings} {reason}"),
+            );
+        }
+        let has_given_way = |it: &&&Announcement| match it.profile.service {
+            Service::Serving => false,
+            Service::Suspended => it.profile.cluster == ours.cluster || !it.profile.has_data,
+            Service::Yielded => {
+                it.profile.cluster == ours.cluster || it.dispute_with(ours.id).is_some()
             }
-            _ => format!(
-                "{name} serves no clients, because its history has yielded to that of {other}"
+        };
+        let losers = Vec::from_iter(heard.iter().filter(has_given_way).map(|it| &it.profile));
+        match losers.first().filter(|_| ours.service == Service::Serving) {
+            Some(first) => Self::decided(
+                Outcome::Won,
+                ours,
+                &losers,
+                first.service == Service::Yielded,
+                holdings,
             ),
-        };
-        let reason = match verdict.filter(|it| it.winner == winner.id).map(|it| it.reason) {
-            Some(Reason::Young) => format!(" {name} was bootstrapped empty beside existing data."),
-            Some(Reason::Succeeded) => {
-                format!(" The history of {other} was forced or restored later.")
-            }
-            Some(Reason::Outlasted) => {
-                format!(" The cluster of {other} has quorum, and has stayed in use.")
-            }
-            Some(Reason::FewerVoters) => {
-                format!(" The cluster of {other} has at least as many voters.")
-            }
-            Some(Reason::Overruled(_)) => " An operator has decided that.".into(),
-            None => String::new(),
-        };
-        let first = match winner.quorum {
-            Some(_) => String::new(),
-            None => format!(
-                " If {other} has lost its quorum for good, first start it with --force-new-cluster, \
-                 and run doctor again."
-            ),
-        };
-        let url = match winner.peer_url.contains('[') {
-            true => format!("'{}'", winner.peer_url),
-            false => winner.peer_url.clone(),
-        };
-        let advice = format!(
-            "No data is deleted.{first} To rejoin, restart {name} with its usual settings and \
-             \"quorra --join-history={id}@{url}\". To keep the history of {name} instead, restart it \
-             with \"quorra --overrule-history={id}\". A config file takes both as keys.",
-            id = winner.id
-        );
-        Self { summary, evidence: holdings + &reason, advice, outcome, is_over: false }
+            None => Self::split(ours, theirs, holdings),
+        }
     }
 
-    fn split(ours: &Profile, theirs: &Profile, evidence: String) -> Self {
+    fn decided(
+        outcome: Outcome,
+        winner: &Profile,
+        losers: &[&Profile],
+        has_yielded: bool,
+        evidence: String,
+    ) -> Self {
+        let (names, other) =
+            (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
+        let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
+        let summary = match has_yielded {
+            true => format!(
+                "{subject} serves no clients, because its history has yielded to that of {other}"
+            ),
+            false => format!(
+                "{subject} serves no clients while it hears {other}, which has another history"
+            ),
+        };
+        let mut advice = String::from("No data is deleted.");
+        if !has_yielded {
+            advice += &format!(
+                " If {other} and its peers are leftovers, stop them, which ends the pause."
+            );
+        }
+        if winner.quorum.is_none() {
+            advice += &format!(
+                " If {other} has the right data but has lost its quorum for good, first start it with \
+                 --force-new-cluster, and run doctor again."
+            );
+        }
+        let add = |it: &&Profile| {
+            format!("\"quorractl member add {} --learner --peer-urls={}\"", it.name, quoted_url(it))
+        };
+        advice += &format!(
+            " To rejoin, restart {names} with the usual settings and \"quorra --join-history={id}@{url}\". If \
+             the cluster of {other} has authentication and does not list that host, first run {add} there, \
+             or give root's password in --rejoin-password-file. To keep the history of {names} instead, \
+             restart one of its members with \"quorra --overrule-history={id}\". A config file takes these \
+             flags as keys.",
+            id = winner.id,
+            url = quoted_url(winner),
+            add = Vec::from_iter(losers.iter().map(add)).join(" or "),
+        );
+        Self { summary, evidence, advice, outcome, is_over: false }
+    }
+
+    fn split(ours: &Profile, theirs: &Profile, mut evidence: String) -> Self {
+        if ours.cluster != theirs.cluster {
+            evidence += &format!(
+                " There is a cluster ID mismatch: {} and {}.",
+                ours.cluster, theirs.cluster
+            );
+        }
         Self {
             summary: format!(
                 "{} and {} reach each other, but serve different clusters",
@@ -101,5 +157,9 @@ impl Explanation {
 }
 
 fn holding(Profile { name, peer_url, standing, .. }: &Profile) -> String {
-    format!("{name} at {peer_url} holds {standing}")
+    format!("{name} at {peer_url} holds {standing}.")
+}
+
+fn quoted_url(Profile { peer_url, .. }: &Profile) -> String {
+    if peer_url.contains('[') { format!("'{peer_url}'") } else { peer_url.clone() }
 }

@@ -1,22 +1,22 @@
 //! Leaves one writer when two [histories](quorra_core::history) meet.
 //!
-//! Each peer handshake carries both members' *profiles*. A member that meets another history decides
-//! which of the two *yields* (module `decision`), stores that *verdict* in its [`Record`], and passes it
-//! on to its own peers and to the other side. Verdicts are ordered, and every member keeps the greatest
-//! one for a pair of histories. So both sides agree in the end, even if their members knew different
-//! things, and an operator overrules a verdict by making a greater one. No quorum and no replicated state
-//! is needed.
+//! Each peer handshake carries an *announcement* of both members. A member that hears another history
+//! serves on, pauses or stops (module `decision`).
 //!
-//! A member of a history that has yielded serves no clients, and as a leader it changes no data.
+//! - A *pause* is computed from what was heard in the last seconds, so it ends with its cause.
+//! - A stop needs a *verdict*: the proof of a forced start, or an operator's decision. The member stores it
+//!   in its [`Record`], and passes it on. Its history has then *yielded*. Verdicts are ordered, and every
+//!   member keeps the greatest for a pair of histories, so an operator overrules one by making a greater one.
+//!
+//! A member that has paused or stopped serves no clients, but still takes part in Raft.
 //!
 //! # Trust
 //!
-//! A profile is trusted if it was proved with the peer secret or the cluster key. Without a peer secret,
-//! a peer certificate is enough too, and so is a response from an address in the member list. Any other
-//! caller can only *suspend* a new history of one member, for as long as it keeps calling.
+//! An announcement is trusted if it was proved with the peer secret or the cluster key. Without a peer
+//! secret, a peer certificate is enough too, and so is a response from an address in the member list. Any
+//! other caller can only pause an unforced cluster of one member without a peer secret.
 
 mod arbiter;
-mod continuity;
 mod decision;
 mod explanation;
 mod profile;
@@ -31,7 +31,7 @@ pub(crate) use self::arbiter::Arbiter;
 pub use self::arbiter::explain;
 pub use self::explanation::Explanation;
 pub(crate) use self::explanation::Outcome;
-pub(crate) use self::profile::{Announcement, Profile};
+pub(crate) use self::profile::{Announcement, Evidence, Profile};
 pub use self::record::{CorruptRecord, DISPUTES_MAX, Record};
 
 /// What a start finds, and its flags.
@@ -44,7 +44,7 @@ pub struct Settings {
     pub was_removed: bool,
     /// `--force-new-cluster`
     pub has_force_flag: bool,
-    /// That flag has begun a new history in this start.
+    /// That flag has begun a new history, in this start or in one that was interrupted.
     pub is_forced: bool,
     /// `--overrule-history`
     pub overrule: Option<HistoryId>,
@@ -57,16 +57,16 @@ pub struct Settings {
 
 /// Where the [`Record`] is kept.
 pub trait RecordStore {
-    /// Replaces the stored record, without blocking. No response waits for it: a member that has lost a
-    /// verdict learns it again.
+    /// Replaces the stored record, without blocking. A member stops serving before its verdict is
+    /// durable, and learns it again if it crashes in between.
     fn store(&mut self, record: &Record);
 }
 
 /// How an announcement has arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
-    /// In the handshake of a caller.
-    Call,
+    /// In the handshake of a caller, which expects this member here.
+    Call(MemberId),
     /// From the address of this member, which is not connected from anywhere else.
     Address(MemberId),
     /// On another connection to or from a peer.

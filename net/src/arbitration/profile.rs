@@ -1,19 +1,21 @@
 //! What a member reports about its history.
 //!
-//! Times are in the wall clock of the member that holds the value. An [`Announcement`] carries its
-//! sender's clock, and the receiver shifts every time by the difference, so clocks need not agree.
+//! Version 0.4.0 reads a [`Profile`] from the network and from the disk, so its fields are fixed. Newer
+//! facts are in the [`Evidence`].
 
-use quorra_core::history::{Foundation, HistoryId, Stage, Standing};
+use quorra_core::history::{HistoryId, Stage, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::time::WallTime;
+use quorra_core::replica::Replica;
+use quorra_core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::continuity::Quorum;
 use super::record::{DISPUTES_MAX, Dispute};
 
+/// So many members are announced, and so many removed ones.
+pub(super) const MEMBERS_MAX: usize = 64;
 /// Longer names and URLs are cut.
 const TEXT_CHARS_MAX: usize = 256;
-const CLIENT_URLS_MAX: usize = 4;
+const URLS_MAX: usize = 4;
 
 /// Whether a member serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,28 +27,29 @@ pub(crate) enum Service {
     Yielded,
 }
 
-/// What the members of a history know about its past. They store it, and complete it for each other.
+/// Only version 0.4.0 uses these fields. Empty, they describe an established history of unknown age.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Past {
-    /// When it was bootstrapped, restored or forced. Versions before 0.4.0 did not record that.
-    pub(crate) began: Option<WallTime>,
-    /// The same, but a forced start keeps the parent's value.
-    pub(crate) root_began: Option<WallTime>,
-    /// It has been seen with data at an age of ten minutes. A clock that is set back does not undo that.
-    pub(crate) is_established: bool,
-    /// A client has written to it since it began.
-    pub(crate) is_written: bool,
-    /// It was forced by a flag that had been left on, so no operator has given up its parent.
-    pub(crate) is_unintended: bool,
+struct Past {
+    began: Option<i64>,
+    root_began: Option<i64>,
+    is_established: bool,
+    is_written: bool,
+    is_unintended: bool,
 }
 
-impl Past {
-    pub(super) fn merge(&mut self, other: Self) {
-        self.began = self.began.or(other.began);
-        self.root_began = self.root_began.or(other.root_began);
-        self.is_established |= other.is_established;
-        self.is_written |= other.is_written;
-        self.is_unintended |= other.is_unintended;
+/// A quorum of the voters is connected. The times are nanoseconds on the scale of [`Announcement::sent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Quorum {
+    since: i64,
+    heard: i64,
+    led: i64,
+}
+
+impl Quorum {
+    /// Version 0.4.0 ignores a forced history whose quorum is recent, so `since` is always long ago.
+    pub(super) fn heard(ago: Duration) -> Self {
+        let heard = -i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX);
+        Self { since: i64::MIN / 8, heard, led: heard }
     }
 }
 
@@ -63,24 +66,26 @@ pub(crate) struct Profile {
     pub(crate) client_urls: Vec<String>,
     pub(crate) voters: usize,
     pub(crate) has_data: bool,
-    pub(crate) past: Past,
-    /// The newest write of a client that this member knows of.
-    pub(crate) last_write: Option<WallTime>,
+    past: Past,
+    last_write: Option<i64>,
     pub(crate) quorum: Option<Quorum>,
     pub(crate) service: Service,
 }
 
 impl Profile {
-    /// What follows from a standing alone, which is all that version 0.3.0 sends. None if the member
-    /// does not know its history yet.
+    /// What follows from a standing alone, which is all that version 0.3.0 sends. The ID is zero unless the
+    /// standing is final.
     pub(crate) fn of_standing(
         standing: Standing,
         cluster: ClusterId,
         member: MemberId,
         peer_urls: &[String],
-    ) -> Option<Self> {
-        let Stage::Member { id: Some(id), .. } = standing.stage else { return None };
-        Some(Self {
+    ) -> Self {
+        let id = match standing.stage {
+            Stage::Member { id: Some(id), .. } => id,
+            _ => HistoryId(0),
+        };
+        Self {
             id,
             standing,
             parent: None,
@@ -95,7 +100,25 @@ impl Profile {
             last_write: None,
             quorum: None,
             service: Service::Serving,
-        })
+        }
+    }
+
+    /// What follows from the replica's state.
+    pub(super) fn of(replica: &Replica) -> Self {
+        let (state, membership, own) = (replica.state(), replica.membership(), replica.member());
+        let urls = own.map_or(&[][..], |own| &own.peer_urls);
+        let mut profile =
+            Self::of_standing(replica.standing(), membership.cluster, replica.id(), urls);
+        if let Some(own) = own.filter(|own| !own.name.is_empty()) {
+            profile.name.clone_from(&own.name);
+            profile.client_urls.clone_from(&own.client_urls);
+        }
+        profile.parent = state.history().and_then(|it| it.parent).map(|it| it.id);
+        profile.voters = membership.members.values().filter(|it| !it.is_learner).count();
+        profile.has_data =
+            replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
+        profile.sanitize();
+        profile
     }
 
     /// The history that drew the cluster key. A forced start keeps the key.
@@ -106,57 +129,106 @@ impl Profile {
         }
     }
 
-    /// Whether it was bootstrapped or restored less than ten minutes ago, or has had no data since.
-    pub(super) fn is_new(&self) -> bool {
-        self.past.root_began.is_some() && !self.past.is_established
+    pub(super) fn is_forced(&self) -> bool {
+        self.id != self.root()
     }
 
-    /// Whether it is new, and began empty.
-    pub(super) fn is_young(&self) -> bool {
-        self.is_new() && self.standing.foundation() == Some(Foundation::EMPTY)
-    }
-
-    /// Limits its texts, and makes them safe to print. The peer URL becomes part of a command.
-    pub(super) fn sanitized(mut self) -> Self {
+    /// Limits its texts, and makes them safe to print. Some become part of a command.
+    fn sanitize(&mut self) {
         let is_plain = |it: &char| it.is_alphanumeric() || "+-./:[]_%".contains(*it);
-        self.client_urls.truncate(CLIENT_URLS_MAX);
+        self.client_urls.truncate(URLS_MAX);
         for text in self.client_urls.iter_mut().chain([&mut self.name, &mut self.peer_url]) {
             *text = text.chars().filter(is_plain).take(TEXT_CHARS_MAX).collect();
         }
-        self
     }
+}
 
-    fn received(mut self, offset: i64) -> Self {
-        let quorum =
-            self.quorum.iter_mut().flat_map(|it| [&mut it.since, &mut it.heard, &mut it.led]);
-        let others = [&mut self.past.began, &mut self.past.root_began, &mut self.last_write];
-        for time in others.into_iter().flatten().chain(quorum) {
-            time.0 = time.0.saturating_add(offset);
+/// An entry of the sender's member list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Listed {
+    pub(super) id: MemberId,
+    /// Checksums of its peer URLs, which can be too long for a handshake.
+    pub(super) addresses: Vec<u32>,
+    /// It has published itself in this history.
+    pub(super) has_started: bool,
+    /// It is the sender, or connected to it.
+    pub(super) is_running: bool,
+}
+
+impl Listed {
+    pub(super) fn new(id: MemberId, urls: &[String], has_started: bool, is_running: bool) -> Self {
+        let addresses = urls.iter().take(URLS_MAX).map(|url| crc32c::crc32c(url.as_bytes()));
+        Self { id, addresses: addresses.collect(), has_started, is_running }
+    }
+}
+
+/// The facts that decisions need besides a [`Profile`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    pub(super) members: Vec<Listed>,
+    /// The members that the sender has heard of in another history come first.
+    pub(crate) removed: Vec<MemberId>,
+    /// Of both APIs.
+    pub(super) writes: u64,
+    pub(super) holds_keys: bool,
+    /// See [`Record::successors`](super::Record::successors).
+    pub(super) successors: Vec<HistoryId>,
+}
+
+impl Evidence {
+    /// As much as the profile of an earlier version shows.
+    pub(crate) fn of(profile: &Profile) -> Self {
+        let urls = std::slice::from_ref(&profile.peer_url);
+        Self {
+            members: vec![Listed::new(profile.member, urls, true, true)],
+            writes: u64::try_from(profile.standing.revision.saturating_sub(1)).unwrap_or(0),
+            holds_keys: profile.has_data,
+            ..Self::default()
         }
-        self.sanitized()
     }
 }
 
 /// What a member sends in each handshake, and to its own peers from time to time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Announcement {
-    pub(crate) sent: WallTime,
+    /// The sender's present time. Only differences count, so this version sends zero.
+    pub(super) sent: i64,
     pub(crate) profile: Profile,
-    pub(crate) disputes: Vec<Dispute>,
+    pub(super) disputes: Vec<Dispute>,
+    /// It is sent as a field of its own after the others, because version 0.4.0 has none.
+    #[serde(skip)]
+    pub(crate) evidence: Evidence,
 }
 
 impl Announcement {
-    /// Converts it to the receiver's clock, and applies the limits.
-    pub(super) fn received(self, now: WallTime) -> Self {
-        let offset = now.0.saturating_sub(self.sent.0);
-        let disputes = self.disputes.into_iter().take(DISPUTES_MAX);
-        let disputes = disputes.map(|it| Dispute { rival: it.rival.received(offset), ..it });
-        Self { sent: now, profile: self.profile.received(offset), disputes: disputes.collect() }
+    /// Applies the limits.
+    pub(super) fn sanitize(&mut self) {
+        self.disputes.truncate(DISPUTES_MAX);
+        self.evidence.members.truncate(MEMBERS_MAX);
+        self.evidence.members.iter_mut().for_each(|it| it.addresses.truncate(URLS_MAX));
+        self.evidence.removed.truncate(MEMBERS_MAX);
+        self.evidence.successors.truncate(DISPUTES_MAX);
+        self.disputes.iter_mut().for_each(|it| it.rival.sanitize());
+        self.profile.sanitize();
+    }
+
+    /// How long ago the sender had heard a quorum of its voters, if one is connected.
+    pub(super) fn quorum_silence(&self) -> Option<Duration> {
+        let ago = self.sent.saturating_sub(self.profile.quorum?.heard);
+        Some(Duration::from_nanos(u64::try_from(ago).unwrap_or(0)))
+    }
+
+    pub(super) fn dispute_with(&self, rival: HistoryId) -> Option<&Dispute> {
+        self.disputes.iter().find(|it| it.rival.id == rival)
+    }
+
+    pub(super) fn listed(&self, id: MemberId) -> Option<&Listed> {
+        self.evidence.members.iter().find(|it| it.id == id)
     }
 }
 
 impl From<Profile> for Announcement {
     fn from(profile: Profile) -> Self {
-        Self { sent: WallTime(0), profile, disputes: Vec::new() }
+        Self { sent: 0, evidence: Evidence::of(&profile), profile, disputes: Vec::new() }
     }
 }

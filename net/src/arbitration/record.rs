@@ -9,11 +9,38 @@ use quorra_core::history::HistoryId;
 use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
 
-use super::decision::Verdict;
-use super::profile::{Past, Profile};
+use super::profile::Profile;
 
 /// How many other histories a member keeps track of.
 pub const DISPUTES_MAX: usize = 8;
+
+/// Why a history has yielded. Version 0.4.0 guessed the first four. Its guesses bind only the member that
+/// has stored them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Reason {
+    FewerVoters,
+    Young,
+    /// The other history was forced from it. That is proved if it is among [`Record::successors`].
+    Succeeded,
+    Outlasted,
+    /// An operator's decision, with its number.
+    Overruled(u32),
+}
+
+/// The decision between two histories. Of two verdicts, every member keeps the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Verdict {
+    pub(super) reason: Reason,
+    pub(super) winner: HistoryId,
+    /// They have the same cluster ID. Otherwise version 0.4.0 does not accept the verdict from its winner.
+    is_related: bool,
+}
+
+impl Verdict {
+    pub(super) fn is_operators(self) -> bool {
+        matches!(self.reason, Reason::Overruled(_))
+    }
+}
 
 /// Another history, as it was when the verdict was reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +61,12 @@ impl Dispute {
 pub struct Record {
     /// The history that the other fields describe.
     pub(super) history: Option<HistoryId>,
-    pub(super) past: Past,
     /// The oldest first.
-    pub(super) disputes: Vec<Dispute>,
-    /// It was suspended within its last ten minutes of running, so it does not become established.
+    pub(crate) disputes: Vec<Dispute>,
+    /// Those of them that were proved to have been forced from this history.
+    pub(super) successors: Vec<HistoryId>,
+    /// The member is paused. That decides nothing: the next start only listens for a moment before it
+    /// serves, and accepts `--join-history`.
     pub(super) was_suspended: bool,
     /// The `--overrule-history` that has taken effect. A flag that is left on does so only once.
     pub(super) overruled: Option<HistoryId>,
@@ -137,9 +166,30 @@ impl Record {
         }
     }
 
-    /// Begins the record of another history.
-    pub(super) fn begin(&mut self, history: HistoryId, past: Past) {
-        let (overruled, had_force_flag) = (self.overruled, self.had_force_flag);
-        *self = Self { history: Some(history), past, overruled, had_force_flag, ..Self::default() };
+    /// Keeps the proof that `rival` was forced from this history.
+    pub(super) fn add_successor(&mut self, rival: &Profile) {
+        self.add(rival, Verdict { reason: Reason::Succeeded, winner: rival.id, is_related: true });
+        let is_proved = |id: &HistoryId| *id == rival.id || self.successors.contains(id);
+        self.successors = self.disputes.iter().map(|it| it.rival.id).filter(is_proved).collect();
+    }
+
+    /// Keeps the operator's decision for this history. `offered` is the verdict that the rival holds.
+    pub(super) fn overrule(&mut self, ours: &Profile, rival: &Profile, offered: Option<Verdict>) {
+        let reason = match self.verdict(rival.id).max(offered).map(|it| it.reason) {
+            Some(Reason::Overruled(number)) => Reason::Overruled(number.saturating_add(1)),
+            _ => Reason::Overruled(1),
+        };
+        self.add(
+            rival,
+            Verdict { reason, winner: ours.id, is_related: ours.cluster == rival.cluster },
+        );
+    }
+
+    /// Begins the record of this history, unless it describes that one.
+    pub(super) fn describe(&mut self, history: HistoryId) {
+        if self.history != Some(history) {
+            let (overruled, had_force_flag) = (self.overruled, self.had_force_flag);
+            *self = Self { history: Some(history), overruled, had_force_flag, ..Self::default() };
+        }
     }
 }

@@ -2,186 +2,137 @@ use quorra_core::history::{Foundation, HistoryId, Root, Stage, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::PeerKey;
 use quorra_core::raft::Term;
-use quorra_core::time::{Duration, WallTime};
+use quorra_core::time::Duration;
 
-use super::continuity::{Continuity, Quorum};
-use super::decision::Reason::{FewerVoters, Outlasted, Succeeded, Young};
-use super::decision::{Contact, Decision, Reason, Verdict, binds, decide, review};
-use super::profile::{Announcement, Past, Profile, Service};
-use super::{DISPUTES_MAX, Record};
+use super::decision::Cause::{self, FewerWrites, KeysOnInitialMember};
+use super::decision::Decision::{self, Pause, Serve, Stop};
+use super::decision::decide;
+use super::profile::{Announcement, Listed, Profile, Quorum, Service};
+use super::{DISPUTES_MAX, Record, Route};
 
-const NOW: WallTime = WallTime(1_800_000_000_000_000_000);
-const DAY: u64 = 86_400;
-const REPLACED: Contact = Contact::Replaced { has_same_name: true };
-
-fn ago(seconds: u64) -> WallTime {
-    NOW - Duration::from_secs(seconds)
-}
-
-/// Three voters with data, a quorum since the beginning, and a write just now.
-fn history(key: &str, foundation: Foundation, age: u64) -> Profile {
-    let root = Root::of(&Root::stamp(&PeerKey::of_text(key.as_bytes()), foundation, Term(2)));
-    let standing = Standing::new(Stage::Member { root, id: Some(root.id()) }, 5, 9);
-    let bare =
-        Profile::of_standing(standing, ClusterId(1), MemberId(1), &[]).expect("it has a history");
-    let began = Some(ago(age));
-    let past = Past {
-        began,
-        root_began: began,
-        is_established: age > 600,
-        is_written: true,
-        is_unintended: false,
+/// A side that began empty, with the member 1. The first of its running members speaks for it.
+fn side(key: &str, listed: &[u64], running: &[u64], writes: u64) -> Announcement {
+    let root =
+        Root::of(&Root::stamp(&PeerKey::of_text(key.as_bytes()), Foundation::EMPTY, Term(2)));
+    let standing = Standing::new(Stage::Member { root, id: Some(root.id()) }, 1, 9);
+    let cluster = ClusterId::of(&[MemberId(1)]);
+    let mut it =
+        Announcement::from(Profile::of_standing(standing, cluster, MemberId(running[0]), &[]));
+    let member = |id: &u64| {
+        Listed::new(MemberId(*id), &[id.to_string()], running.contains(id), running.contains(id))
     };
-    running_for(age, &Profile { voters: 3, past, last_write: Some(NOW), ..bare })
+    it.evidence.members = listed.iter().map(member).collect();
+    (it.evidence.writes, it.evidence.holds_keys, it.profile.voters) =
+        (writes, writes > 0, listed.len());
+    it.profile.quorum = (2 * running.len() > listed.len()).then(|| Quorum::heard(Duration::ZERO));
+    it
 }
 
-fn running_for(seconds: u64, it: &Profile) -> Profile {
-    Profile { quorum: Some(Quorum { since: ago(seconds), heard: NOW, led: NOW }), ..it.clone() }
+/// Below format level 3, where it names no parent.
+fn forced(mut side: Announcement, id: u128, removed: &[u64]) -> Announcement {
+    (side.profile.id, side.evidence.removed) =
+        (HistoryId(id), removed.iter().copied().map(MemberId).collect());
+    side
 }
 
-fn forced(parent: &Profile, age: u64) -> Profile {
-    let past = Past { began: Some(ago(age)), ..parent.past };
-    running_for(age, &Profile { id: HistoryId(7), voters: 1, past, ..parent.clone() })
-}
-
-fn idle(it: &Profile) -> Profile {
-    Profile { last_write: Some(ago(DAY)), ..it.clone() }
-}
-
-fn without_quorum(it: &Profile) -> Profile {
-    Profile { quorum: None, ..it.clone() }
-}
-
-fn won_by(winner: &Profile, reason: Reason) -> Verdict {
-    Verdict { reason, winner: winner.id, is_related: true }
+/// What each does that finds the other at a listed address.
+fn meet(one: &Announcement, other: &Announcement) -> [Decision; 2] {
+    [(one, other), (other, one)]
+        .map(|(ours, theirs)| decide(ours, theirs, Route::Address(theirs.profile.member)))
 }
 
 #[test]
-fn both_sides_reach_the_verdict_in_the_manual() {
-    let old = history("old", Foundation::EMPTY, 9 * DAY);
-    let wiped = history("wiped", Foundation::EMPTY, 5);
-    let restored = history("restored", Foundation::restored(4), 60);
-    let ageless = Profile { past: Past::default(), ..without_quorum(&old) };
-    let single = Profile { voters: 1, ..history("single", Foundation::EMPTY, DAY) };
-    let mut unused = forced(&old, 60);
-    unused.past.is_written = false;
-    let mut abandoned = running_for(1, &forced(&old, DAY));
-    abandoned.standing.revision -= 1;
-    let mut unintended = unused.clone();
-    unintended.past.is_unintended = true;
+fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
+    let root = side("key", &[1, 2, 3], &[2, 3], 900);
+    let first = forced(side("key", &[1, 4, 5], &[4, 5], 50), 1, &[2, 3]);
+    let second = forced(side("key", &[1], &[1], 5), 2, &[2, 3, 4, 5]);
+    for (ancestor, successor) in [(&root, &first), (&root, &second), (&first, &second)] {
+        assert_eq!(meet(ancestor, successor), [Stop, Serve]);
+        assert_eq!(decide(ancestor, successor, Route::Call(MemberId(77))), Serve);
+        assert_eq!(decide(successor, ancestor, Route::Call(successor.profile.member)), Serve);
+    }
+    let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
+    assert_eq!(meet(&first, &sibling), [Serve, Serve]);
+
+    let (mut overruled, mut record) = (second, Record::default());
+    record.add_successor(&root.profile);
+    (overruled.disputes, overruled.profile.service) = (record.disputes, Service::Yielded);
+    assert_eq!(meet(&root, &overruled), [Serve, Serve]);
+}
+
+#[test]
+fn of_two_sides_with_one_cluster_id_one_pauses() {
     let rows = [
-        (running_for(3, &old), abandoned, Outlasted),
-        (running_for(3, &old), unintended, Outlasted),
-        (running_for(1, &forced(&old, DAY)), running_for(3, &old), Succeeded),
-        (without_quorum(&old), wiped.clone(), Young),
-        (ageless.clone(), wiped.clone(), Young),
-        (forced(&old, 1), wiped, Young),
-        (forced(&old, 60), without_quorum(&old), Succeeded),
-        (forced(&old, 60), running_for(30, &old), Succeeded),
-        (forced(&old, 60), idle(&old), Succeeded),
-        (restored.clone(), ageless, Succeeded),
-        (old.clone(), forced(&old, 60), Outlasted),
-        (idle(&old), restored, Outlasted),
-        (idle(&old), unused, Outlasted),
-        (running_for(DAY, &old), running_for(3, &forced(&old, 2 * DAY)), Outlasted),
-        (single.clone(), running_for(3, &old), Outlasted),
-        (running_for(3, &old), running_for(3, &single), FewerVoters),
+        (side("a", &[1, 2, 3], &[2, 3], 5), side("b", &[1], &[1], 900), Cause::Quorum),
+        (side("a", &[2, 3, 4], &[2, 3], 5), side("b", &[1], &[1], 900), Cause::Quorum),
+        (side("a", &[1, 2, 3], &[3], 6), side("b", &[1, 2, 3], &[1, 2], 5), FewerWrites),
+        (side("a", &[1, 2, 3], &[1, 2], 5), side("b", &[1, 2, 3], &[3], 5), Cause::Quorum),
+        (
+            side("a", &[1, 2, 3, 4, 5], &[4, 3, 5], 5),
+            side("b", &[1, 2, 3], &[1, 2], 9),
+            Cause::Quorum,
+        ),
+        (
+            forced(side("a", &[3], &[3], 5), 1, &[1, 2]),
+            side("b", &[1, 2, 3], &[1, 2], 9),
+            Cause::Quorum,
+        ),
     ];
-    for (row, (winner, loser, reason)) in rows.iter().enumerate() {
-        let expected = Decision::Verdict(won_by(winner, *reason));
-        assert_eq!(decide(winner, loser, REPLACED, NOW), expected, "row {row}");
-        assert_eq!(decide(loser, winner, REPLACED, NOW), expected, "row {row}");
+    for (row, (mut serving, pausing, cause)) in rows.into_iter().enumerate() {
+        assert_eq!(meet(&serving, &pausing), [Serve, Pause(cause)], "row {row}");
+        serving.profile.service = Service::Yielded;
+        assert_eq!(meet(&pausing, &serving)[0], Serve, "row {row}");
     }
-}
-
-#[test]
-fn an_established_cluster_never_yields_at_an_address_that_may_be_mistyped() {
-    let production = history("production", Foundation::EMPTY, 9 * DAY);
-    let other = Profile {
-        cluster: ClusterId(2),
-        voters: 5,
-        ..history("other", Foundation::EMPTY, 90 * DAY)
-    };
-    let drill =
-        Profile { parent: Some(production.id), ..history("drill", Foundation::restored(4), 60) };
-    for ours in [idle(&production), without_quorum(&production), running_for(1, &production)] {
-        for theirs in [&other, &drill, &forced(&production, 60)] {
-            for contact in [Contact::Incidental, Contact::Unstarted { has_same_id: false }] {
-                assert_eq!(decide(&ours, theirs, contact, NOW), Decision::Open);
-                let reverse = decide(theirs, &ours, contact, NOW);
-                assert!(!matches!(reverse, Decision::Verdict(it) if it.winner != ours.id));
-            }
-        }
-        assert_eq!(decide(&ours, &other, REPLACED, NOW), Decision::Open);
-    }
-    let overruled = Verdict { is_related: false, ..won_by(&production, Young) }.overruled(other.id);
-    assert!(!binds(overruled, &production, &other));
-    assert!(!binds(won_by(&other, Young), &production, &other));
-}
-
-#[test]
-fn one_host_of_an_abandoned_restore_only_suspends_itself() {
-    let old = running_for(3, &history("old", Foundation::EMPTY, DAY));
-    let host = without_quorum(&history("restored", Foundation::restored(4), 60));
-    assert_eq!(decide(&old, &host, REPLACED, NOW), Decision::Open);
-    assert_eq!(decide(&host, &old, REPLACED, NOW), Decision::Suspend);
-}
-
-#[test]
-fn a_leader_that_has_not_noticed_its_lost_quorum_does_not_outlast_a_successor() {
-    let mut old = history("old", Foundation::EMPTY, DAY);
-    old.quorum = Some(Quorum { since: ago(DAY), heard: ago(4), led: NOW });
-    assert_eq!(decide(&old, &forced(&old, 1), REPLACED, NOW), Decision::Open);
-    let successor = forced(&old, 3);
+    let (one, other) = (side("a", &[1, 2, 3], &[3, 4], 5), side("b", &[1, 2, 3], &[1, 2], 5));
     assert_eq!(
-        decide(&old, &successor, REPLACED, NOW),
-        Decision::Verdict(won_by(&successor, Succeeded))
+        meet(&one, &other).map(|it| it == Serve),
+        [one.profile.id > other.profile.id, other.profile.id > one.profile.id]
     );
-    let yielded = Profile { service: Service::Yielded, ..successor };
-    assert_eq!(decide(&old, &yielded, REPLACED, NOW), Decision::Open);
 }
 
 #[test]
-fn a_member_that_knows_more_corrects_the_verdict_of_one_that_has_just_started() {
-    let old = history("old", Foundation::EMPTY, DAY);
-    let successor = forced(&old, 60);
-    let hasty = won_by(&successor, Succeeded);
-    let mut record = Record::default();
-    for verdict in [hasty, review(hasty, &old, &successor, NOW), hasty] {
-        record.add(&successor, verdict);
-    }
-    assert_eq!(record.verdict(successor.id), Some(won_by(&old, Outlasted)));
+fn another_cluster_pauses_only_an_unused_one_that_awaits_it() {
+    let new = |listed: &[u64], writes| {
+        let mut it = side("new", listed, &[2, 3], writes);
+        it.profile.cluster = ClusterId::of(&[1, 2, 3].map(MemberId));
+        it
+    };
+    let [with_keys, without] = [5, 0].map(|writes| side("old", &[1], &[1], writes));
+    assert_eq!(meet(&new(&[1, 2, 3], 0), &with_keys), [Pause(KeysOnInitialMember), Serve]);
+    assert_eq!(meet(&new(&[1, 2, 3], 0), &without), [Serve, Serve]);
+    assert_eq!(meet(&new(&[1, 2, 3], 1), &with_keys), [Serve, Serve]);
+    assert_eq!(decide(&new(&[1, 2, 3, 4], 0), &with_keys, Route::Address(MemberId(4))), Serve);
+    assert_eq!(decide(&new(&[1, 2, 3], 0), &with_keys, Route::Call(MemberId(2))), Serve);
 }
 
 #[test]
-fn a_quorum_survives_an_election_but_not_an_outage() {
-    let (mut continuity, timeout) = (Continuity::default(), Duration::from_secs(1));
-    let steps = [(30, true, 30), (28, false, 30), (26, true, 30), (10, true, 10)];
-    for (time, has_leader, since) in steps {
-        continuity.observe(ago(time), Some(ago(time)), has_leader, timeout);
-        assert_eq!(continuity.quorum().map(|it| it.since), Some(ago(since)));
-    }
-}
-
-#[test]
-fn an_announcement_is_moved_to_the_receivers_clock_and_made_safe_to_print() {
-    let profile =
-        Profile { peer_url: "http://h:1; $(rm)\x1b".into(), ..history("a", Foundation::EMPTY, 60) };
-    let received =
-        Announcement { sent: NOW, profile, disputes: Vec::new() }.received(ago(DAY)).profile;
-    assert_eq!((received.past.began, &*received.peer_url), (Some(ago(DAY + 60)), "http://h:1rm"));
+fn an_announcement_is_made_safe_to_print() {
+    let mut it = side("key", &[1], &[1], 0);
+    it.profile.peer_url = "http://h:1; $(rm)\x1b".into();
+    it.sanitize();
+    assert_eq!(it.profile.peer_url, "http://h:1rm");
 }
 
 #[test]
 fn a_record_keeps_its_defeat_at_the_limit_and_notices_damage() {
-    let [ours, winner] = ["ours", "winner"].map(|key| history(key, Foundation::EMPTY, 60));
+    let profile = |key: &str| side(key, &[1], &[1], 0).profile;
     let mut record = Record::default();
-    record.add(&winner, won_by(&winner, Young));
-    for key in 0..2 * DISPUTES_MAX {
-        record.add(&history(&key.to_string(), Foundation::EMPTY, 1), won_by(&ours, Young));
-    }
-    assert!(record.has_yielded_to(winner.id) && record.disputes.len() == DISPUTES_MAX);
+    record.add_successor(&profile("winner"));
+    (0..2 * DISPUTES_MAX)
+        .for_each(|key| record.overrule(&profile("ours"), &profile(&key.to_string()), None));
+    assert!(record.has_yielded_to(profile("winner").id) && record.disputes.len() == DISPUTES_MAX);
     let text = record.encode();
     assert_eq!(Record::decode(text.as_bytes()), Ok(record));
     assert!(Record::decode(text.replacen("true", "false", 1).as_bytes()).is_err());
+}
+
+impl Record {
+    /// The record of this history while it serves, is paused, and has yielded.
+    pub(crate) fn examples(history: HistoryId) -> [Self; 3] {
+        let serving = Self { history: Some(history), ..Self::default() };
+        let (paused, mut yielded) =
+            (Self { was_suspended: true, ..serving.clone() }, serving.clone());
+        yielded.add_successor(&side("winner", &[1], &[1], 0).profile);
+        [serving, paused, yielded]
+    }
 }

@@ -33,6 +33,7 @@ impl Host {
         now: Now,
     ) -> Self {
         self.update_standing(now);
+        self.links.set_received_foundation(self.replica.received_foundation());
         match settings.join {
             Some(history) if settings.record.awaits_confirmation => {
                 self.links.confirm_history(now.monotonic, history);
@@ -46,29 +47,36 @@ impl Host {
         }
         // A removal by a forced start lasts only as long as the verdict does.
         self.statistics.split.was_removed = settings.was_removed && !settings.record.has_yielded();
-        self.arbiter = Arbiter::new(settings, Some(store), &self.replica, now);
+        self.arbiter = Arbiter::new(settings, Some(store), &self.replica, now.monotonic);
         self.arbitrate(now);
         self
+    }
+
+    /// Whether this member serves no clients because of another history.
+    #[must_use]
+    pub fn is_withdrawn(&self) -> bool {
+        self.arbiter.is_withdrawn()
     }
 
     /// Lets the arbiter decide, logs its news, and stops or resumes serving clients.
     pub(super) fn arbitrate(&mut self, now: Now) {
         self.update_standing(now);
-        self.arbiter.advance(now, &self.replica, &mut self.links);
+        self.arbiter.advance(now.monotonic, &self.replica, &mut self.links);
         let (split, is_withdrawn) = (&mut self.statistics.split, self.arbiter.is_withdrawn());
-        let explanations = self.arbiter.explanations(now.monotonic, &self.replica);
+        let explanations = self.arbiter.explanations(now.monotonic);
         for (id, it) in &explanations {
             let is_known = split
                 .explanations
                 .iter()
-                .any(|(known, old)| known == id && old.outcome == it.outcome);
+                .any(|(known, old)| known == id && old.summary == it.summary);
             if !is_known && self.complaints.tells(now.monotonic, "other histories") {
                 let line = format!("{}. {} {}", it.summary, it.evidence, it.advice);
                 self.actions.push_back(Action::Log(Level::Error, line));
             }
         }
+        split.earlier_history = self.links.earlier_history();
         (split.explanations, split.refusal) = (explanations, self.arbiter.refusal());
-        self.replica.freeze(is_withdrawn);
+        self.replica.freeze(self.arbiter.is_frozen());
         match (std::mem::replace(&mut split.is_withdrawn, is_withdrawn), is_withdrawn) {
             // That ends watches, keep-alives, and the requests that are under way.
             (false, true) => {
@@ -83,6 +91,14 @@ impl Host {
             _ => {}
         }
         self.report_ready();
+    }
+
+    /// Whether its disk holds what the member needs to return under its ID once it has published itself.
+    /// A restored member that has no key then would count as restored for a second time.
+    pub(super) fn may_publish(&self) -> bool {
+        let replica = &self.replica;
+        replica.has_log()
+            && (replica.state().cluster_key().is_some() || !replica.standing().is_restored())
     }
 
     /// Reports that the member is ready, once it is published and serves clients.

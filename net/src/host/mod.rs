@@ -189,7 +189,7 @@ impl Host {
                 leader_since: now.wall,
                 ..Statistics::default()
             },
-            arbiter: Arbiter::new(arbitration::Settings::default(), None, &replica, now),
+            arbiter: Arbiter::new(arbitration::Settings::default(), None, &replica, now.monotonic),
             is_ready_due: false,
             options,
             replica,
@@ -507,7 +507,7 @@ impl Host {
         self.expire_calls(now);
         self.expire_connections(now);
         let has_leader = self.replica.raft().leader().is_some();
-        if self.publish.is_due(now.monotonic, has_leader, self.replica.has_log()) {
+        if self.publish.is_due(now.monotonic, has_leader, self.may_publish()) {
             self.publish = Publish::Asked;
             self.ask(now, Owner::Publish, publish::request(&self.options));
         }

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Buf, Bytes, BytesMut};
 use quorra_core::codec::DecodeError;
 use quorra_core::format;
-use quorra_core::history::Standing;
+use quorra_core::history::{HistoryId, Standing};
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::limits;
 use quorra_core::peer_key::PeerKey;
@@ -80,6 +80,10 @@ pub struct Links {
     keys: Keys,
     versions: Versions,
     standing: Standing,
+    /// What the peer held that has begun to fill this member's log.
+    log_source: Option<Standing>,
+    /// The history in which this member ran before it was restored.
+    earlier_history: Option<HistoryId>,
     announcements: Announcements,
     /// When these links began.
     began: Option<Instant>,
@@ -137,6 +141,8 @@ impl Links {
             keys: Keys::default(),
             versions: Versions::default(),
             standing: Standing::default(),
+            log_source: None,
+            earlier_history: None,
             announcements: Announcements::default(),
             began: None,
         }
@@ -441,8 +447,11 @@ impl Links {
                 }
                 (Role::Incoming(..), _) if self.is_muted(connection) => {}
                 (Role::Incoming(id, _), _) => {
-                    self.read_announcement(connection, &frame)?;
+                    self.read_announcement(now, connection, &frame)?;
                     self.tops.extend(TopMessage::decode(&frame)?.map(|top| (id, top)));
+                    if matches!(frame.kind, Kind::Append | Kind::Chunk) {
+                        self.follow(now, connection);
+                    }
                     let message = message::decode(frame)?;
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
@@ -450,7 +459,7 @@ impl Links {
                     self.greet(now, connection, frame.content, mark)?;
                 }
                 (Role::Outgoing(..), Kind::Control) => {
-                    self.read_announcement(connection, &frame)?;
+                    self.read_announcement(now, connection, &frame)?;
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
                     self.welcomed(now, id, lane, connection, &Signed::get(&frame)?)?;

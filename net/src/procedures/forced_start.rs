@@ -118,8 +118,10 @@ impl ForcedStart {
                 return Found::Forcing;
             }
             (_, Some(running)) if history.is_some() && history != former.history => {
-                let is_forced = answer.history(ROOT) == former.root;
-                let is_successor = is_forced || running.was_restored && self.is_left_on();
+                let is_forced = answer.history(ROOT) == former.root && history != former.root;
+                let is_restored =
+                    running.was_restored && running.cluster == former.membership.cluster;
+                let is_successor = is_forced || is_restored && self.is_left_on();
                 return if is_successor { Found::Successor } else { Found::Other };
             }
             _ if history.is_some() => history == former.history,

@@ -1,7 +1,7 @@
 //! `--join-history`: a member whose history has yielded joins the one that serves.
 //!
 //! Its flags may not list that cluster, so the operator names one of its peer URLs. Once a member has
-//! responded there with the named history, the driver sets the old data aside, and the rest is a rejoin.
+//! responded there with the named history, the rest is a rejoin.
 
 use std::collections::BTreeMap;
 

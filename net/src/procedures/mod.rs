@@ -1,4 +1,4 @@
-//! The procedures that decide about a member's data and about membership: [`first_start`],
+//! The procedures that decide about a member's data and about membership: [`start`], [`first_start`],
 //! [`may_restore`], [`ForcedStart`], [`promote`], [`replace`] and [`retire`].
 //!
 //! Each is sequential `async` code over an [`Environment`], which makes the calls and keeps the time.
@@ -19,6 +19,7 @@ mod rejoin;
 mod replace;
 mod restore;
 mod retire;
+pub mod start;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -40,7 +41,7 @@ pub use self::peers::{Answer, HttpAnswer, Running, empty_answer};
 pub use self::plan::{Plan, Step};
 pub use self::rejoin::{first_start, promote};
 pub use self::replace::{Progress, replace};
-pub use self::restore::may_restore;
+pub use self::restore::{RunningCluster, may_restore, may_restore_if_new};
 pub use self::retire::{Retirement, retire};
 pub use self::trust::Trust;
 

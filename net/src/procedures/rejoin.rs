@@ -197,7 +197,10 @@ fn advising(error: Error, is_withheld: bool) -> Error {
         }
         false => "Give root's password in --rejoin-password-file",
     };
-    Error::Unauthorized(format!("{text}. {advice}, or use \"quorractl member replace\""))
+    Error::Unauthorized(format!(
+        "{text}. {advice}, or use \"quorractl member replace\". If the cluster does not list this host, \
+         run \"quorractl member add NAME --learner --peer-urls=URL\" instead, and start it again"
+    ))
 }
 
 /// Makes room for this member in a running cluster.

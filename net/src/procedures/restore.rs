@@ -1,13 +1,82 @@
-//! Whether `restore --if-new` may fill an empty data directory.
+//! Whether a restore may fill an empty data directory, given what the other members hold.
 //!
-//! That command runs before every start, so it also runs after a volume is lost. Two such members would
+//! `restore --if-new` runs before every start, so it also runs after a volume is lost. Two such members would
 //! form a cluster with old data beside the member that has the current data.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorra_core::history::Fork;
+use quorra_core::identity::ClusterId;
 
 use super::peers::has_published;
 use super::rejoin::{PAUSE, TIMEOUT, WaitLog, ask};
-use super::{Answer, Environment, Newcomer, Running};
+use super::{Answer, Environment, Newcomer, Running, restored_id};
+
+/// The other members are usually down during a restore, so they get little time.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a restore learns from the members that are already running.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RunningCluster {
+    /// Its cluster ID.
+    pub id: ClusterId,
+    /// It was restored with this member, which has never started.
+    pub awaits_member: bool,
+    /// This member has run in it, and so may have voted and acknowledged writes.
+    pub has_run_member: bool,
+    /// The point that it was restored to, if it knows that.
+    pub parent: Option<Fork>,
+}
+
+impl RunningCluster {
+    /// The cluster of the other members in `--initial-cluster`. One that waits for this member is preferred.
+    pub async fn find(environment: &impl Environment, newcomer: &Newcomer) -> Option<Self> {
+        let answers = ask(environment, newcomer, LOOK_TIMEOUT).await.answers;
+        let clusters = Vec::from_iter(answers.values().filter_map(|it| Self::of(newcomer, it)));
+        // A member that lags may not know yet that this one has started.
+        let is_outdated =
+            |it: &Self| !it.has_run_member && clusters.iter().any(|other| other.forbids(it.id));
+        clusters.iter().copied().filter(|it| !is_outdated(it)).min_by_key(|it| !it.awaits_member)
+    }
+
+    /// Whether a restore under this cluster ID would bring the member back without its votes and its log.
+    #[must_use]
+    pub fn forbids(&self, restored: ClusterId) -> bool {
+        self.has_run_member && self.id == restored
+    }
+
+    fn of(newcomer: &Newcomer, answer: &Answer) -> Option<Self> {
+        if let Answer::Behind(id) = *answer {
+            return Some(Self { id, awaits_member: false, has_run_member: false, parent: None });
+        }
+        let running = answer.running()?;
+        let own = || {
+            running
+                .members
+                .iter()
+                .filter(|it| it.peer_urls.iter().any(|url| newcomer.peer_urls.contains(url)))
+        };
+        Some(Self {
+            id: running.cluster,
+            awaits_member: newcomer.is_restored(running)
+                && own().any(|it| !it.is_learner && !has_published(it)),
+            has_run_member: own().any(has_published),
+            parent: running.parent,
+        })
+    }
+}
+
+/// Whether `restore --if-new` restores. Otherwise the member starts empty, and rejoins.
+pub async fn may_restore_if_new(environment: &impl Environment, newcomer: &Newcomer) -> bool {
+    if newcomer.requires_all_members {
+        return may_restore(environment, newcomer).await;
+    }
+    let is_own = |it: RunningCluster| it.forbids(restored_id(it.id, &newcomer.token));
+    !(newcomer.rejoin_wiped
+        && RunningCluster::find(environment, newcomer).await.is_some_and(is_own))
+}
 
 /// Decides from one round of answers. False if the member has to join a running cluster instead.
 ///

@@ -19,10 +19,12 @@ pub struct Split {
     pub(crate) explanations: Vec<(HistoryId, Explanation)>,
     /// Why this member serves no clients because of them, if so.
     pub(crate) refusal: Option<&'static str>,
-    /// Its history has yielded, or is suspended.
+    /// Its history has yielded, or the member is paused.
     pub(crate) is_withdrawn: bool,
     /// An earlier start has learned that this member was removed.
     pub(crate) was_removed: bool,
+    /// The history in which this member ran before it was restored.
+    pub(crate) earlier_history: Option<HistoryId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +102,11 @@ impl Split {
         let is_origin_unknown =
             apart.iter().filter_map(|(_, it)| it.holds).any(|it| may_be_late(ours, it));
         let advice = match running.filter(|_| is_waiting) {
+            Some(id) if self.earlier_history == Some(id) => format!(
+                "This member has already run in history {id}, so that history is from before this \
+                 restore. Restore the other hosts too. To return to it instead, move this member's data \
+                 directory aside, and start it with --rejoin-wiped."
+            ),
             Some(id) => format!(
                 "Start the other members. If history {id} began with this restore, confirm that: restart \
                  the host with the restored state with \"quorra --join-history={id}\". Only if that \

@@ -250,7 +250,7 @@ impl Member {
         check_unused(config)?;
         let raise = |except| Raise::of(revisions, (&wanted.source, access), config, except);
         // Members that were restored before this one may have started, and written backups of their own.
-        let running = bootstrap::running_cluster(config);
+        let running = bootstrap::running_cluster(config)?;
         if let Some(running) = &running {
             let mut request = wanted.request();
             request.except = Some(running.id);
@@ -262,13 +262,10 @@ impl Member {
             }
             let point = wanted.read(&request, access);
             match point.and_then(|it| Self::of(it, config, raise(request.except).as_ref())) {
-                Ok(member) if member.bootstrap.cluster == running.id => {
-                    return if running.has_run_member {
-                        Err(repeated(running.id))
-                    } else {
-                        Ok(member)
-                    };
+                Ok(member) if running.forbids(member.bootstrap.cluster) => {
+                    return Err(repeated(running.id));
                 }
+                Ok(member) if member.bootstrap.cluster == running.id => return Ok(member),
                 _ if !running.awaits_member => {}
                 Ok(_) => return Err(mismatch(running.id, theirs)),
                 Err(reason) => return Err(format!("{}: {reason}", wanted.source)),

@@ -6,7 +6,6 @@
 
 mod discovered;
 mod discovery;
-pub(crate) mod histories;
 mod initial_cluster;
 mod newcomer;
 mod running;
@@ -14,17 +13,18 @@ mod v3_discovery;
 
 use std::time::Duration;
 
-use quorra_core::history::Fork;
-use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::identity::ClusterId;
 use quorra_core::replica::Bootstrap;
-use quorra_net::procedures::{self, Answer};
+use quorra_net::procedures::start::Promotion;
+use quorra_net::procedures::{self, RunningCluster};
 
 use crate::flags::{Config, InitialState};
 use crate::network::MemberTls;
 use crate::tls::{ClientTls, Settings};
 use crate::urls::{self, Url};
 use initial_cluster::InitialCluster;
-use newcomer::Procedures;
+pub(crate) use newcomer::{Procedures, answering, run, sockets};
+pub(crate) use running::check_not_etcd;
 
 /// How long peers may take to say which cluster they belong to.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,17 +42,14 @@ pub enum Start {
 /// What this start becomes, or why the flags and the other members allow nothing. `tls` is how the
 /// other members are asked.
 pub fn checked(config: &Config, tls: Option<&ClientTls>) -> Result<Start, String> {
-    begin(config, tls, None)
-}
-
-/// The same for a member that starts now. It may rejoin, and it answers on its ports while it waits.
-pub(crate) fn first_start(config: &Config, tls: &MemberTls) -> Result<Start, String> {
-    let Some(id) = config.histories.join else {
-        return begin(config, tls.dialing.as_ref(), Some(tls));
-    };
-    Procedures::new(config, tls.dialing.as_ref(), Some(tls))?
-        .join(config, tls, id)
-        .map(Start::Member)
+    if let Some(start) = discover(config)? {
+        return Ok(start);
+    }
+    let mut listed = Procedures::new(config, tls, None)?;
+    let identify = listed.check(config)?;
+    let first = run(procedures::first_start(&listed.sockets, &listed.newcomer, identify))?;
+    let first = first.map_err(|error| advising(config, error.to_string()))?;
+    check_not_etcd(config, &first, &listed.newcomer.peers(), tls).map(|()| Start::Member(first))
 }
 
 /// Whether `restore --if-new` may fill this member's empty data directory. With
@@ -62,52 +59,52 @@ pub(crate) fn first_start(config: &Config, tls: &MemberTls) -> Result<Start, Str
 /// If the flags are wrong, or the member's ports are in use.
 pub fn may_restore(config: &Config) -> Result<bool, String> {
     if !config.bootstrap_requires_all_members {
-        let is_own = |it: RunningCluster| {
-            it.has_run_member && procedures::restored_id(it.id, &config.token) == it.id
-        };
-        return Ok(!(config.rejoin_wiped && running_cluster(config).is_some_and(is_own)));
+        let Some(it) = before_restore(config) else { return Ok(true) };
+        return run(procedures::may_restore_if_new(&it.sockets, &it.newcomer));
     }
     check_lists_members(config)?;
     let tls = MemberTls::read(config, &config.data_dir)?;
-    Procedures::new(config, tls.dialing.as_ref(), None)?.may_restore(config, &tls)
+    Procedures::before_restore(config, tls.dialing.as_ref())?.may_restore(config, &tls)
 }
 
-fn begin(
-    config: &Config,
-    tls: Option<&ClientTls>,
-    own: Option<&MemberTls>,
-) -> Result<Start, String> {
+/// Registers with the discovery service, if the flags name one.
+pub(crate) fn discover(config: &Config) -> Result<Option<Start>, String> {
     check_lists_members(config)?;
     match (&config.discovery, &config.v3_discovery) {
-        (Some(discovery), _) => discovered::at_service(config, discovery),
-        (None, Some(discovery)) => v3_discovery::joined(config, discovery).map(Start::Member),
-        (None, None) => {
-            let first = Procedures::new(config, tls, own)?.first_start(config, tls, own);
-            // An import's settings are often copied from a member of etcd that has joined later.
-            let may_be_copied =
-                config.import.is_some() && config.initial_state != InitialState::New;
-            let advice = ". To begin an import, set --initial-cluster-state=new";
-            first.map(Start::Member).map_err(|why| if may_be_copied { why + advice } else { why })
+        (Some(discovery), _) => discovered::at_service(config, discovery).map(Some),
+        (None, Some(discovery)) => {
+            Ok(Some(Start::Member(v3_discovery::joined(config, discovery)?)))
         }
+        (None, None) => Ok(None),
     }
 }
 
-/// With `--rejoin-wiped` or `--join-history`, prepares the request for a learner's promotion.
-/// Calling the result starts it.
+/// Adds advice to the reason for which a first start fails. An import's settings are often copied from a
+/// member of etcd that has joined later.
+pub(crate) fn advising(config: &Config, reason: String) -> String {
+    match config.import.is_some() && config.initial_state != InitialState::New {
+        true => reason + ". To begin an import, set --initial-cluster-state=new",
+        false => reason,
+    }
+}
+
+/// The peer URLs at which `--join-history` looks for its history.
+pub(crate) fn contacts(config: &Config) -> Vec<String> {
+    let listed = initial_cluster(config).map(|it| it.others(&config.name)).unwrap_or_default();
+    config.histories.join_at.iter().chain(&listed).map(ToString::to_string).collect()
+}
+
+/// Prepares the request for a learner's promotion. Calling the result starts it.
 pub(crate) fn promotion(
     config: &Config,
     tls: &MemberTls,
-    cluster: ClusterId,
-    id: MemberId,
-) -> Result<Option<impl FnOnce() -> std::io::Result<()> + use<>>, String> {
-    let joined = config.histories.join.map(|id| (id, histories::contacts(config)));
-    match joined {
-        None if !config.rejoin_wiped => return Ok(None),
-        None => check_lists_members(config)?,
-        Some(_) => {}
+    promotion: Promotion,
+) -> Result<impl FnOnce() -> std::io::Result<()> + use<>, String> {
+    if config.histories.join.is_none() {
+        check_lists_members(config)?;
     }
     let procedures = Procedures::new(config, tls.dialing.as_ref(), Some(tls))?;
-    Ok(Some(move || procedures.promote_later(cluster, id, joined)))
+    Ok(move || procedures.promote_later(promotion))
 }
 
 fn check_lists_members(config: &Config) -> Result<(), String> {
@@ -165,46 +162,18 @@ pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String>
     Ok(Bootstrap { cluster: procedures::restored_id(first.cluster, &config.token), ..first })
 }
 
-/// What a restore learns from a member that is already running.
-pub(crate) struct RunningCluster {
-    pub(crate) id: ClusterId,
-    /// It was restored with this member, which has never started.
-    pub(crate) awaits_member: bool,
-    /// This member has run in it, and so may have voted and acknowledged writes.
-    pub(crate) has_run_member: bool,
-    /// The point that it was restored to, if it knows that.
-    pub(crate) parent: Option<Fork>,
+/// The cluster of the other members in `--initial-cluster`, if any of them runs.
+pub(crate) fn running_cluster(config: &Config) -> Result<Option<RunningCluster>, String> {
+    let Some(it) = before_restore(config) else { return Ok(None) };
+    run(RunningCluster::find(&it.sockets, &it.newcomer))
 }
 
-/// The cluster of the other members in `--initial-cluster`. One that waits for this member is preferred.
-pub(crate) fn running_cluster(config: &Config) -> Option<RunningCluster> {
-    let listed = InitialCluster::parse(&config.initial_cluster).ok()?;
-    let (own, others) =
-        (urls::strings(listed.urls_of(&config.name).ok()?), listed.others(&config.name));
+/// A way to the other members that writes no certificates. None if the flags list no members, which the
+/// restore reports.
+fn before_restore(config: &Config) -> Option<Procedures> {
     let self_signed = config.security.peer_auto_tls;
     let tls = ClientTls::of_peers(&Settings { self_signed, ..config.security.peers.clone() }).ok();
-    let answers = running::answers(&others, tls.as_ref(), PEER_TIMEOUT);
-    let clusters = answers.into_iter().filter_map(|answer| match answer {
-        Answer::Member(running) => {
-            let (id, parent) = (running.cluster, running.parent);
-            let mut unstarted =
-                running.members.iter().filter(|it| it.client_urls.is_empty() && !it.is_learner);
-            let awaits_member = procedures::restored_id(id, &config.token) == id
-                && unstarted.any(|it| it.peer_urls.iter().any(|url| own.contains(url)));
-            let mut started = running.members.iter().filter(|it| !it.client_urls.is_empty());
-            let has_run_member = started.any(|it| it.peer_urls.iter().any(|url| own.contains(url)));
-            Some(RunningCluster { id, awaits_member, has_run_member, parent })
-        }
-        Answer::Behind(id) => {
-            Some(RunningCluster { id, awaits_member: false, has_run_member: false, parent: None })
-        }
-        _ => None,
-    });
-    let mut clusters = Vec::from_iter(clusters);
-    // A member that lags may not know yet that this one has started.
-    let known = Vec::from_iter(clusters.iter().filter(|it| it.has_run_member).map(|it| it.id));
-    clusters.retain(|it| it.has_run_member || !known.contains(&it.id));
-    clusters.into_iter().min_by_key(|cluster| !cluster.awaits_member)
+    Procedures::before_restore(config, tls.as_ref()).ok()
 }
 
 /// The cluster that the flags would found, if they list its members. Nobody is asked.

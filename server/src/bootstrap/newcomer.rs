@@ -1,12 +1,10 @@
-//! Runs [`procedures::first_start`] and [`procedures::promote`] for a member's flags.
+//! Turns a member's initial flags into what the [`procedures`] take, and runs those.
 
 use std::time::Duration;
 
-use quorra_core::history::HistoryId;
-use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::replica::Bootstrap;
 use quorra_net::host::Listener;
-use quorra_net::procedures::{self, Newcomer, Running, Trust, empty_answer};
+use quorra_net::procedures::start::{Identify, Probes, Promotion};
+use quorra_net::procedures::{self, Newcomer, Running, Trust};
 
 use super::initial_cluster::InitialCluster;
 use super::running;
@@ -14,7 +12,7 @@ use crate::entropy::Entropy;
 use crate::flags::{Config, InitialState};
 use crate::grpc::{Dialer, Failover, Settings};
 use crate::network::MemberTls;
-use crate::reactor::EarlyProbes;
+use crate::reactor::{EarlyProbes, Listening};
 use crate::replacement::Sockets;
 use crate::threads;
 use crate::tls::ClientTls;
@@ -24,15 +22,15 @@ use crate::{password_file, peer_secret};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member's flags as the procedures take them, and its ways to the other members.
-pub(super) struct Procedures {
+pub(crate) struct Procedures {
     cluster: InitialCluster,
-    newcomer: Newcomer,
-    sockets: Sockets,
+    pub(crate) newcomer: Newcomer,
+    pub(crate) sockets: Sockets,
 }
 
 impl Procedures {
     /// `own` has the certificates with which `--rejoin-wiped` reaches client ports.
-    pub(super) fn new(
+    pub(crate) fn new(
         config: &Config,
         peer_tls: Option<&ClientTls>,
         own: Option<&MemberTls>,
@@ -62,14 +60,8 @@ impl Procedures {
         Ok(Self { cluster, newcomer, sockets })
     }
 
-    /// Checks the flags, in etcd's order. Then it asks the other members until it is clear what this one
-    /// starts as.
-    pub(super) fn first_start(
-        mut self,
-        config: &Config,
-        peer_tls: Option<&ClientTls>,
-        own: Option<&MemberTls>,
-    ) -> Result<Bootstrap, String> {
+    /// Checks the flags, in etcd's order.
+    pub(crate) fn check(&mut self, config: &Config) -> Result<Identify, String> {
         let (cluster, newcomer) = (&self.cluster, &mut self.newcomer);
         let listed = urls::strings(cluster.urls_of(&config.name)?);
         if !newcomer.is_existing || newcomer.rejoin_wiped {
@@ -79,67 +71,36 @@ impl Procedures {
         let members = cluster.members(&config.token)?;
         // The advertised URLs may spell the same addresses differently.
         newcomer.peer_urls = listed;
-        let identify = |running: &Running| {
+        let name = config.name.clone();
+        Ok(Box::new(move |running: &Running| {
             let matched = running::match_members(running, &members)
                 .map_err(|reason| format!("error validating peerURLs {running}: {reason}"))?;
-            let own = matched.iter().find(|member| member.name == config.name);
+            let own = matched.iter().find(|member| member.name == name);
             Ok(own.expect("each member of the list was matched, this one among them").id)
-        };
-        let newcomer = &*newcomer;
-        let decide = || {
-            let first = run(procedures::first_start(&self.sockets, newcomer, identify))?;
-            first.map_err(|error| error.to_string())
-        };
-        let first = match own.filter(|_| newcomer.rejoin_wiped || newcomer.requires_all_members) {
-            Some(own) => answering(config, own, newcomer, decide)?,
-            None => decide()?,
-        };
-        let others = cluster.others(&config.name);
-        if first.members.is_empty() && running::is_etcds(&others, config.local_address, peer_tls) {
-            let text = "incompatible with current running cluster: its members run etcd, and etcd and \
-                        Quorra members cannot be in one cluster. To migrate, restore a snapshot on all \
-                        members";
-            return Err(text.into());
-        }
-        Ok(first)
+        }))
     }
 
-    /// The first start of a member with `--join-history`.
-    pub(super) fn join(
-        mut self,
+    /// For a restore, which reaches only peer ports.
+    pub(super) fn before_restore(
         config: &Config,
-        own: &MemberTls,
-        id: HistoryId,
-    ) -> Result<Bootstrap, String> {
-        self.newcomer.is_existing = true;
-        let (sockets, urls) = (&self.sockets, super::histories::contacts(config));
-        let join = || run(procedures::join_history(sockets, &self.newcomer, id, &urls));
-        answering(config, own, &self.newcomer, join)?.map_err(|error| error.to_string())
+        peer_tls: Option<&ClientTls>,
+    ) -> Result<Self, String> {
+        let mut this = Self::new(config, peer_tls, None)?;
+        this.newcomer.peer_urls = urls::strings(this.cluster.urls_of(&config.name)?);
+        this.newcomer.rejoin_wiped = config.rejoin_wiped;
+        Ok(this)
     }
 
-    /// Runs [`procedures::may_restore`].
-    pub(super) fn may_restore(mut self, config: &Config, own: &MemberTls) -> Result<bool, String> {
-        self.newcomer.peer_urls = urls::strings(self.cluster.urls_of(&config.name)?);
-        let decide = || run(procedures::may_restore(&self.sockets, &self.newcomer));
-        answering(config, own, &self.newcomer, decide)
+    /// Runs [`procedures::may_restore_if_new`], and tells the peers meanwhile that this member is empty.
+    pub(super) fn may_restore(self, config: &Config, own: &MemberTls) -> Result<bool, String> {
+        let decide = procedures::may_restore_if_new(&self.sockets, &self.newcomer);
+        answering(config, own, None, Probes::of_newcomer(&self.newcomer), decide)
     }
 
-    /// Asks for this member's promotion in the background, until it votes. `joined` is the history of
-    /// `--join-history`, and where to find it.
-    pub(super) fn promote_later(
-        self,
-        cluster: ClusterId,
-        id: MemberId,
-        joined: Option<(HistoryId, Vec<String>)>,
-    ) -> std::io::Result<()> {
+    /// Asks for this member's promotion in the background, until it votes.
+    pub(super) fn promote_later(self, promotion: Promotion) -> std::io::Result<()> {
         let promote = move || {
-            let Self { sockets, mut newcomer, .. } = self;
-            let promoted = run(threads::unless_ended(async {
-                if let Some((history, urls)) = joined {
-                    newcomer = newcomer.rejoining(&sockets, history, &urls).await;
-                }
-                procedures::promote(&sockets, &newcomer, cluster, id).await;
-            }));
+            let promoted = run(threads::unless_ended(promotion.run(&self.sockets, self.newcomer)));
             if let Err(error) = promoted {
                 log::warn!("cannot complete the rejoin: {error}");
             }
@@ -149,7 +110,7 @@ impl Procedures {
 }
 
 /// `tls` and `user` are for client ports.
-pub(super) fn sockets(
+pub(crate) fn sockets(
     config: &Config,
     peer_tls: Option<&ClientTls>,
     tls: Option<ClientTls>,
@@ -168,24 +129,31 @@ pub(super) fn sockets(
     Sockets::new(client, config.local_address, peer_tls.cloned())
 }
 
-/// Tells peers that this member is empty, and answers liveness probes, while `decide` runs.
-fn answering<T>(
+/// Answers probes while a procedure runs. If no listeners are `open`, it opens its own for that time. The
+/// client ports then stay closed, so that clients fail over at once.
+pub(crate) fn answering<T>(
     config: &Config,
     own: &MemberTls,
-    newcomer: &Newcomer,
-    decide: impl FnOnce() -> Result<T, String>,
+    open: Option<&mut [Listening]>,
+    probes: Probes,
+    procedure: impl Future<Output = T>,
 ) -> Result<T, String> {
-    // Client ports stay closed, so that clients fail over at once.
-    let mut listeners = own.listen(config, Listener::Peer)?;
-    listeners.extend(own.listen(config, Listener::Metrics)?);
-    let Bootstrap { cluster, member, .. } = newcomer.intended();
-    let empty = (!newcomer.is_existing).then(|| empty_answer(cluster, member));
-    EarlyProbes::serving(&mut listeners, empty)
-        .during("this member has no data, and waits for the other members", decide)?
+    let mut temporary = Vec::new();
+    if open.is_none() {
+        temporary = own.listen(config, Listener::Peer)?;
+        temporary.extend(own.listen(config, Listener::Metrics)?);
+    }
+    let listeners = open.unwrap_or(&mut temporary);
+    let is_served = |it: &&mut Listening| matches!(it.kind(), Listener::Peer | Listener::Metrics);
+    let early = match probes.serves_peers {
+        true => EarlyProbes::serving(listeners.iter_mut().filter(is_served), probes.members),
+        false => EarlyProbes::new(listeners),
+    };
+    early.during(probes.reason, || run(procedure))?
 }
 
 /// Runs a procedure on a runtime of its own, whose descriptors are closed afterwards.
-pub(super) fn run<T>(procedure: impl Future<Output = T>) -> Result<T, String> {
+pub(crate) fn run<T>(procedure: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     Ok(runtime.map_err(|error| format!("a system call failed: {error}"))?.block_on(procedure))
 }

@@ -1,33 +1,33 @@
 //! Compares a running cluster with `--initial-cluster`. That may need host names resolved.
 
-use std::net::IpAddr;
-use std::time::Duration;
-
+use quorra_core::replica::Bootstrap;
 use quorra_core::store::membership::Member;
-use quorra_net::procedures::{Answer, Running};
+use quorra_net::procedures::Running;
 
 use super::PEER_TIMEOUT;
 use super::initial_cluster::same_addresses;
 use crate::client::Request;
+use crate::flags::Config;
 use crate::replacement::ask_peers;
 use crate::tls::ClientTls;
-use crate::urls::{self, Url};
+use crate::urls::Url;
 
-fn get(path: &str) -> Request<'_> {
-    Request { method: "GET", path, content_type: "", body: b"" }
-}
-
-/// What these peers say about their data.
-pub(super) fn answers(peers: &[Url], tls: Option<&ClientTls>, timeout: Duration) -> Vec<Answer> {
-    let results = ask_peers(&urls::strings(peers), &get("/members"), None, tls, timeout);
-    results.iter().map(Answer::read).collect()
-}
-
-/// Whether one of these peers runs etcd. Only etcd's members answer its probe with success.
-pub(super) fn is_etcds(peers: &[Url], source: Option<IpAddr>, tls: Option<&ClientTls>) -> bool {
-    let results =
-        ask_peers(&urls::strings(peers), &get("/raft/probing"), source, tls, PEER_TIMEOUT);
-    results.iter().flatten().any(|answer| answer.status == 200)
+/// Refuses to join these peers if one of them runs etcd. Only etcd's members answer its probe with success.
+pub(crate) fn check_not_etcd(
+    config: &Config,
+    first: &Bootstrap,
+    peers: &[String],
+    tls: Option<&ClientTls>,
+) -> Result<(), String> {
+    let probe = Request { method: "GET", path: "/raft/probing", content_type: "", body: b"" };
+    let ask = || ask_peers(peers, &probe, config.local_address, tls, PEER_TIMEOUT);
+    if first.members.is_empty() && ask().iter().flatten().any(|answer| answer.status == 200) {
+        let text = "incompatible with current running cluster: its members run etcd, and etcd and \
+                    Quorra members cannot be in one cluster. To migrate, restore a snapshot on all \
+                    members";
+        return Err(super::advising(config, text.into()));
+    }
+    Ok(())
 }
 
 /// Pairs each running member with a listed one by their peer URLs: the running one's id, the
@@ -85,7 +85,7 @@ fn same_members(left: &Member, right: &Member) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use quorra_core::identity::MemberId;
-    use quorra_net::procedures::HttpAnswer;
+    use quorra_net::procedures::{Answer, HttpAnswer};
 
     use super::*;
 

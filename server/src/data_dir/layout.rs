@@ -9,18 +9,16 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use quorra_net::procedures::start::RecordFile;
+use quorra_net::procedures::start::records::{LAYOUT_VERSION, YIELDED_LAYOUT_VERSION};
 use serde_json::{Value, json};
 
 use super::durable;
 use super::error::{DataDirError, at, shell_word};
 use super::paths::{ETCD_GUARD, Paths, has_etcd_segments, has_segments, is_same};
 
-pub(super) const LAYOUT: &str = "layout";
+pub(super) const LAYOUT: &str = RecordFile::Layout.name();
 pub(super) const OWNER: &str = "owner";
-/// Version 1 is the flat directory of 0.1.0, which has no such file.
-const VERSION: u64 = 2;
-/// The same layout, with a history that has yielded.
-const YIELDED_VERSION: u64 = 3;
 
 /// The content of a `layout` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,13 +70,13 @@ impl Layout {
         };
         let fields: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let problem = match (fields["version"].as_u64(), fields["id"].as_str()) {
-            (Some(version @ (VERSION | YIELDED_VERSION)), Some(id)) => {
-                let has_yielded = version == YIELDED_VERSION;
+            (Some(version @ (LAYOUT_VERSION | YIELDED_LAYOUT_VERSION)), Some(id)) => {
+                let has_yielded = version == YIELDED_LAYOUT_VERSION;
                 let wal_dir = fields["wal_dir"].as_str().map(PathBuf::from);
                 let began_with_data = fields["began_with_data"] == true;
                 return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data, has_yielded }));
             }
-            (Some(version), _) if version > YIELDED_VERSION => {
+            (Some(version), _) if version > YIELDED_LAYOUT_VERSION => {
                 "was written by a newer version of Quorra. Start that version, or restore a snapshot"
             }
             _ if substitute.is_some() => return Ok(substitute),
@@ -92,7 +90,7 @@ impl Layout {
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), DataDirError> {
         let wal_dir = self.wal_dir.as_ref().map(|path| path.to_string_lossy());
-        let version = if self.has_yielded { YIELDED_VERSION } else { VERSION };
+        let version = if self.has_yielded { YIELDED_LAYOUT_VERSION } else { LAYOUT_VERSION };
         let fields = json!({
             "version": version, "id": self.id, "wal_dir": wal_dir, "began_with_data": self.began_with_data,
         });

@@ -12,7 +12,7 @@
 //!     mark           the newest WAL record that is known to be durable
 //!     repair         exists while a self-repair sets the damaged files aside
 //!     set-aside/     1/ 2/ ...                    states that repairs have replaced
-//!     history        the age of the member's history, and its verdicts against others
+//!     history        the verdicts between the member's history and others
 //!     removed        the cluster has removed this member
 //!     etcd/          etcd's files after a takeover, unchanged
 //!   yielded/         a data directory with the member that --join-history has replaced
@@ -33,19 +33,17 @@ pub(crate) mod install;
 mod layout;
 mod lock;
 mod paths;
+mod record_files;
 mod set_aside;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorra_core::disk::{DiskFailure, DiskOp, DiskRead, File};
-use quorra_core::identity::Incarnation;
-use quorra_core::time::WallTime;
-use quorra_core::wal::{Found, Identity};
+use quorra_core::wal::Found;
 
 pub use self::contents::Contents;
 pub(crate) use self::contents::choice;
@@ -55,14 +53,12 @@ use self::error::at;
 pub use self::error::{DataDirError, shell_word};
 use self::layout::Layout;
 pub(crate) use self::lock::{Access, Lock};
-use self::paths::INCARNATION;
 pub use self::paths::Paths;
 pub(crate) use self::paths::has_etcd_segments;
 pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
 use crate::threads;
 
-const REMOVED: &str = "removed";
 /// So many abandoned files are freed in the background of a start. Each takes a file descriptor.
 const DEFERRED_FILES_MAX: usize = 256;
 
@@ -304,7 +300,7 @@ impl DataDir {
     }
 
     /// Creates the directories that the member writes to, if they do not exist yet.
-    fn establish(&self) -> Result<(), DataDirError> {
+    pub(crate) fn establish(&self) -> Result<(), DataDirError> {
         if self.contents == Contents::Flat {
             return make(&self.paths.wal).and_then(|()| make(&self.paths.snap()));
         }
@@ -342,84 +338,6 @@ impl DataDir {
     /// The operating system's.
     pub fn read(&self, wanted: DiskRead) -> Result<Bytes, DataDirError> {
         at(&self.paths.of(wanted.file), crate::disk::read_at(&self.paths, wanted))
-    }
-
-    /// Whether a start was counted here.
-    #[must_use]
-    pub fn has_run(&self) -> bool {
-        self.paths.member.join(INCARNATION).exists()
-    }
-
-    /// Refuses what is left of a restored directory, which could otherwise be taken for a new one.
-    pub(crate) fn check_restore(&self, found: &[Found]) -> Result<(), DataDirError> {
-        let names_member = found.iter().any(|it| !matches!(it.file, File::Checkpoint(_)));
-        if names_member || self.has_run() {
-            return Ok(());
-        }
-        match Layout::read(&self.paths.member)? {
-            Some(layout) if layout.began_with_data => Err(DataDirError::Conflict(format!(
-                "{} with the restored data cannot be used: files are missing. Copy the data \
-                 directory again, or move it away and repeat the restore",
-                self.paths.member.display()
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// The number for this start: above every one that was counted here.
-    ///
-    /// # Errors
-    /// The operating system's, or a damaged file.
-    pub fn next_incarnation(&self, now: WallTime) -> Result<Incarnation, DataDirError> {
-        let path = self.paths.member.join(INCARNATION);
-        let previous = match fs::read(&path) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse().ok().or_else(|| {
-                let previous = self.incarnation_of_wal()?;
-                log::warn!("{} is corrupt, and is restored from the WAL", path.display());
-                Some(previous.0)
-            }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0_u64),
-            Err(error) => return Err(DataDirError::Io(path, error)),
-        };
-        let next = previous.and_then(|previous| Incarnation::following(Incarnation(previous), now));
-        next.ok_or(DataDirError::Incarnation(path))
-    }
-
-    /// The start that created the newest WAL segment. Every start creates one before it votes or
-    /// proposes anything.
-    fn incarnation_of_wal(&self) -> Option<Incarnation> {
-        let files = self.paths.list().ok()?.into_iter().map(|found| found.file);
-        let file = files.filter(|file| matches!(file, File::Segment(_))).max()?;
-        let header =
-            self.read(DiskRead { file, offset: 0, length: Identity::HEADER_BYTES }).ok()?;
-        Identity::of_segment(&header).map(|identity| identity.incarnation)
-    }
-
-    /// Counts a start. That is durable when this returns, and so are the places for data.
-    ///
-    /// # Errors
-    /// The operating system's.
-    pub fn count(&self, start: Incarnation) -> Result<(), DataDirError> {
-        self.establish()?;
-        let path = self.paths.member.join(INCARNATION);
-        at(&path, replace(&path, &format!("{}\n", start.0)))?;
-        sync_directory(&self.paths.member)
-    }
-
-    /// Whether the cluster has told this member that it was removed. A member that was down at the
-    /// time never receives the log entry.
-    #[must_use]
-    pub fn is_removed(&self) -> bool {
-        self.paths.member.join(REMOVED).exists()
-    }
-
-    /// Records or clears that.
-    pub(crate) fn set_removed(&self, is_removed: bool) -> Result<(), DataDirError> {
-        let path = self.paths.member.join(REMOVED);
-        match is_removed {
-            true => durable::write(&path, "The cluster has removed this member.\n"),
-            false => durable::remove(&path),
-        }
     }
 
     /// The command that deletes the member's data.
@@ -464,19 +382,5 @@ fn make_dirty(directory: &Path) -> Result<(), DataDirError> {
     match fs::write(&path, []).and_then(|()| fs::remove_file(&path)) {
         Err(error) if failure_of(&error) != DiskFailure::Full => at(&path, Err(error)),
         _ => Ok(()),
-    }
-}
-
-/// Gives a file of a few bytes others that are no fewer. On a full disk they are written over the old
-/// ones: their block is there already, and so few reach it as a whole or not at all.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    match write_synced(&temporary, text) {
-        Err(error) if failure_of(&error) == DiskFailure::Full && path.exists() => {
-            let mut file = OpenOptions::new().write(true).open(path)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        }
-        written => written.and_then(|()| fs::rename(&temporary, path)),
     }
 }

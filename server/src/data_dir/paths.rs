@@ -12,7 +12,7 @@ pub(crate) use crate::disk::ETCD_GUARD;
 pub use crate::disk::Paths;
 
 /// Counts the member's starts.
-pub(super) const INCARNATION: &str = "incarnation";
+pub(super) const INCARNATION: &str = quorra_net::procedures::start::RecordFile::Incarnation.name();
 /// The extension of the files that a self-repair has set aside.
 pub(crate) const DAMAGED: &str = "damaged";
 

@@ -8,6 +8,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use quorra_core::disk::File;
 
+use quorra_core::identity::Incarnation;
+use quorra_core::time::WallTime;
+
+use super::paths::INCARNATION;
 use super::*;
 
 thread_local! {
@@ -19,7 +23,7 @@ thread_local! {
 pub(super) fn crash_point(path: &Path) -> Result<(), DataDirError> {
     let left = SYNCS_LEFT.get().checked_sub(1);
     SYNCS_LEFT.set(left.unwrap_or(0));
-    left.map(drop).ok_or_else(|| DataDirError::Io(path.into(), io::Error::other("power cut")))
+    left.map(drop).ok_or_else(|| DataDirError::Io(path.into(), std::io::Error::other("power cut")))
 }
 
 /// A directory of one test, removed with it.

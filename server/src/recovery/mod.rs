@@ -54,7 +54,7 @@ impl Loading {
 
     /// Runs a recovery to its end.
     pub(crate) fn recover(
-        self,
+        &self,
         recovery: Recovery,
         data_dir: &DataDir,
         listeners: &mut [Listening],

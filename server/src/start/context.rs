@@ -38,6 +38,12 @@ impl From<String> for StartError {
     }
 }
 
+impl From<io::Error> for StartError {
+    fn from(error: io::Error) -> Self {
+        Self::Other(format!("a system call failed: {error}"))
+    }
+}
+
 impl Context<'_> {
     pub(super) fn may_exit(self) -> bool {
         matches!(self, Self::Process(_))

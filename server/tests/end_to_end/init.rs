@@ -240,3 +240,47 @@ fn a_refused_command_changes_nothing() {
         assert!(files(directory.path()) == before, "{arguments}");
     }
 }
+
+#[test]
+fn a_lost_host_keeps_its_data_in_place_until_the_secure_cluster_accepts_it() {
+    let directory = Directory::new("init-join-history");
+    let planned = ["a", "b"].map(|name| (name, three_ports_in_a_row()));
+    let list = planned.each_ref().map(|(name, urls)| format!("{name}={}", urls[0].address));
+    let steps = shell(&directory, &format!("ctl init {}", list.join(" "))).expect("it is valid");
+    let start = |member: &mut Member, setting: &str| {
+        let own = directory.path().join("cluster/members").join(&member.name);
+        let usual = fs::read_to_string(own.join("quorra.yaml")).expect("init has written it");
+        fs::write(own.join("now.yaml"), usual + setting).expect("it can be written");
+        member.spawn(
+            Command::new(binaries::quorra()).current_dir(own),
+            &["--config-file=now.yaml".into()],
+        );
+    };
+    let admin = |script: &str| {
+        wait_for(script, || shell(&directory, &format!(". cluster/admin.env; {script}")).ok())
+    };
+    let [mut survivor, mut lost] = planned
+        .each_ref()
+        .map(|(name, urls)| Member::new(directory.path(), name, &urls[0], &urls[1]));
+    [&mut survivor, &mut lost].into_iter().for_each(|it| start(it, ""));
+    admin("ctl endpoint health");
+    admin(&advised_command(&steps));
+    [&mut survivor, &mut lost].into_iter().for_each(Member::kill);
+    start(&mut survivor, "force-new-cluster: true");
+    admin("ctl put key new");
+    start(&mut lost, "");
+    // It exits once the verdict is stored.
+    lost.wait_for_end();
+    let log = lost.log();
+    let after = |start| {
+        log.split_once(start).and_then(|it| it.1.split('\\').next()).expect("it is advised")
+    };
+    let setting = format!("join-history: '{}'", after("--join-history="));
+
+    start(&mut lost, &setting);
+    assert_eq!(lost.wait_for_end().code(), Some(1));
+    assert_eq!(admin("find cluster -name 'yielded*'"), "");
+    admin(&format!("ctl member add {}", after("quorractl member add ")));
+    start(&mut lost, &setting);
+    lost.wait_for_line(&["has rejoined"]);
+}

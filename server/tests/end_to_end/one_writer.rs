@@ -18,14 +18,14 @@ fn advised(member: &Member, flag: &str) -> String {
     })
 }
 
-fn restart_as_advised(member: &mut Member, flag: &str) {
+pub(crate) fn restart_as_advised(member: &mut Member, flag: &str) {
     let flag = advised(member, flag);
     member.terminate();
     member.add_flags(&[flag]);
     member.start();
 }
 
-fn wait_until_withdrawn(member: &Member) {
+pub(crate) fn wait_until_withdrawn(member: &Member) {
     let body = |path| String::from_utf8(member.get(path).ok()?.body).ok();
     wait_for("it to yield", || {
         body("/metrics")?.contains("\nquorra_history_yielded 1").then_some(())
@@ -103,7 +103,7 @@ fn a_wiped_first_member_serves_nothing_and_rejoins_with_its_data_set_aside() {
 }
 
 #[test]
-fn a_wiped_quorum_yields_until_the_operator_overrules_that() {
+fn a_wiped_quorum_pauses_until_the_operator_overrules_that() {
     let mut cluster = started("overruled");
     let (keeper, wiped) = cluster.members.split_first_mut().expect("there are three");
     keeper.terminate();
@@ -112,22 +112,15 @@ fn a_wiped_quorum_yields_until_the_operator_overrules_that() {
     wiped.iter().for_each(|it| put(it, "new"));
     keeper.start();
     wiped.iter().for_each(wait_until_withdrawn);
-    keeper.terminate();
-
-    wiped.iter_mut().for_each(|it| assert!(it.terminate().success()));
-    let layout = wiped[0].data_dir.join("member/layout");
-    let has_version = |version| {
-        fs::read_to_string(&layout).is_ok_and(|it| it.contains(&format!("\"version\":{version}")))
-    };
-    assert!(has_version(3), "earlier releases must refuse the directory");
-    let report = doctor(&["--data-dir", &wiped[0].data_dir.display().to_string()]);
-    assert_eq!(report["findings"][0]["id"], "history-yielded");
-    wiped.iter_mut().for_each(Member::start);
-    wiped.iter().for_each(wait_until_withdrawn);
 
     restart_as_advised(&mut wiped[0], "overrule-history");
     assert_eq!(local_value(&wiped[1]), "new");
-    wait_for("the old layout", || has_version(2).then_some(()));
+    keeper.wait_for_line(&["An operator has decided that"]);
+    keeper.terminate();
+    let layout = fs::read_to_string(keeper.data_dir.join("member/layout")).expect("it is there");
+    assert!(layout.contains("\"version\":3"), "earlier releases must refuse the directory");
+    let report = doctor(&["--data-dir", &keeper.data_dir.display().to_string()]);
+    assert_eq!(report["findings"][0]["id"], "history-yielded");
     keeper.start();
     wait_until_withdrawn(keeper);
     restart_as_advised(keeper, "join-history");
@@ -165,6 +158,15 @@ fn lost_hosts_that_return_before_the_forced_survivor_yield_to_it() {
     lost.iter().for_each(|it| put(it, "unnoticed"));
     survivor.start();
     lost.iter().for_each(wait_until_withdrawn);
+    let finding = wait_for("doctor to name both", || {
+        let report = doctor(&["--endpoints", &survivor.client.to_string()]);
+        Some(report["findings"][0].to_string()).filter(|it| it.contains("Each of infra"))
+    });
+    assert!(
+        lost.iter().all(|it| finding.contains(&it.peer.to_string()))
+            && !finding.contains("member's host"),
+        "{finding}"
+    );
     assert_eq!(local_value(survivor), "recovered");
     restart_as_advised(&mut lost[0], "join-history");
     assert_eq!(local_value(&lost[0]), "recovered");

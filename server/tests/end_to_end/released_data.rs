@@ -100,6 +100,25 @@ fn a_directory_of_4c7f1df_opens_whole() {
     opens_whole("4c7f1df");
 }
 
+#[test]
+fn a_directory_of_489f653b_opens_whole() {
+    opens_whole("489f653b");
+}
+
+#[test]
+fn a_directory_that_yielded_under_489f653b_stays_so_until_that_is_overruled() {
+    let mut cluster = unpack("released-yielded", "489f653b-yielded");
+    let reads = recorded_reads(&cluster);
+    let member = &mut cluster.members[0];
+    member.start();
+    crate::one_writer::wait_until_withdrawn(member);
+    crate::one_writer::restart_as_advised(member, "overrule-history");
+    member.wait_until_healthy();
+    assert_serves_recorded(member, &reads);
+    let layout = member.data_dir.join("member/layout");
+    wait_for("the old layout", || fs::read_to_string(&layout).ok()?.find("\"version\":2"));
+}
+
 fn upgrade(member: &Member, subcommand: &str) -> Value {
     let endpoints = format!("--endpoints={}", member.client);
     let report =
@@ -109,9 +128,13 @@ fn upgrade(member: &Member, subcommand: &str) -> Value {
 
 #[test]
 fn backups_restore_whole_and_stay_at_their_level_until_finalized() {
-    for (fixture, level) in
-        [("104d61e", 2), ("104d61e-encrypted", 2), ("4c7f1df", 3), ("4c7f1df-encrypted", 3)]
-    {
+    for (fixture, level) in [
+        ("104d61e", 2),
+        ("104d61e-encrypted", 2),
+        ("4c7f1df", 3),
+        ("4c7f1df-encrypted", 3),
+        ("489f653b", 4),
+    ] {
         let mut cluster = unpack(&format!("released-backup-{fixture}"), fixture);
         let (reads, key) = (recorded_reads(&cluster), cluster.path().join("key"));
         let source = format!("file://{}", cluster.path().join("backup").display());
@@ -138,7 +161,7 @@ fn backups_restore_whole_and_stay_at_their_level_until_finalized() {
 
 #[test]
 fn a_backup_restores_at_every_point_and_is_continued() {
-    for fixture in ["104d61e", "104d61e-encrypted", "4c7f1df"] {
+    for fixture in ["104d61e", "104d61e-encrypted", "4c7f1df", "489f653b"] {
         let mut cluster = unpack(&format!("released-points-{fixture}"), fixture);
         let (source, key) = (cluster.path().join("backup"), cluster.path().join("key"));
         let source = source.to_str().expect("it is text");

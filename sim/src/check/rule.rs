@@ -222,10 +222,10 @@ impl Rule {
             Self::Counted => "Metrics and statistics count what has happened.",
             Self::OneHistory => "Members of different histories never exchange entries or state.",
             Self::OneStore => {
-                "Five seconds after two histories meet, a client of both sees one store."
+                "Five seconds after two histories of a cluster meet, a client of both sees one store."
             }
             Self::RightSide => {
-                "An empty cluster, a copy or a lost host never stops the cluster with the data."
+                "A cluster with a quorum of intact members, which the operator has not replaced, serves."
             }
             Self::LastCopy => {
                 "No automatic procedure destroys the last intact copy of a committed state."

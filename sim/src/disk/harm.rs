@@ -168,6 +168,7 @@ impl Disk {
     /// While nobody runs, the files of another disk take the place of its own.
     pub fn put_back(&mut self, copy: Self) {
         (self.files, self.has_run, self.has_suffered) = (copy.files, copy.has_run, true);
+        self.record_files = copy.record_files;
         self.may_have_lost = true;
     }
 

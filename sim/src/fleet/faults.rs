@@ -78,7 +78,7 @@ impl Fleet {
             _ => return,
         };
         for seat in 0..self.machines.len() {
-            if self.machines[seat].deciding.is_some() && self.chance.per_mille(300) {
+            if self.machines[seat].starting.is_some() && self.chance.per_mille(300) {
                 self.crash(seat, how);
             }
         }

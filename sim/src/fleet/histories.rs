@@ -111,6 +111,7 @@ impl Fleet {
 
     /// Runs the common checks on a member that has started or taken its inputs.
     pub(super) fn observe(&mut self, seat: usize) -> Verdict {
+        self.begin_record(seat);
         if !self.histories.are_ignored
             && let Some(name) = self.machines[seat].replica().and_then(current_history)
         {

@@ -1,21 +1,42 @@
 //! How machines are deployed, started, ended, wiped and copied.
 
 use std::ops::Range;
+use std::task::Poll;
 
 use quorra_core::identity::ClusterId;
-use quorra_core::replica::{Bootstrap, PlacementPolicy};
-use quorra_net::arbitration::{RecordStore, Settings};
+use quorra_core::replica::{Bootstrap, PlacementPolicy, Recovery, Replica};
 use quorra_net::host::Host;
+use quorra_net::procedures::Environment;
+use quorra_net::procedures::start::{Flags, Initial, Promotion, Refusal, Started, Step};
 
 use super::machine::{host_options, peer_secret};
 use super::process::Process;
+use super::record_writer::RecordWriter;
+use super::starting::{Driver, MakeOptions, NoRequests, Starting};
 use super::{Fleet, MILLISECOND, News};
-use crate::check::Verdict;
+use crate::check::{Rule, Verdict, Violation};
 use crate::disk::{Crash, Disk};
-use crate::member::{Standing, identity};
+use crate::member::{self, Standing, StartError, identity};
 use crate::options::Plant;
 use crate::wires::Owner;
 use crate::world::{Planned, Shared, World, disks, processes};
+
+/// The progress of a start, for the workload that has given it its flags.
+#[derive(Debug)]
+pub(crate) enum Launch {
+    /// It waits, and may have made requests.
+    Waiting,
+    /// `--join-history` has moved this directory aside.
+    MovedAside(Box<Disk>),
+    /// It has taken this step, perhaps only in part. A new directory has these IDs.
+    Took(Step, Option<Bootstrap>),
+    /// The process exits, and its disk is not to blame.
+    Refused(Refusal<StartError>),
+    Running {
+        is_forced: bool,
+        promotion: Option<Promotion>,
+    },
+}
 
 impl Fleet {
     /// Makes these empty machines the initial members of a new cluster, and returns its history.
@@ -56,28 +77,125 @@ impl Fleet {
             return Ok(());
         }
         machine.incarnation += 1;
-        self.boot(seat, Settings::default())
+        let first =
+            member::bootstrap(machine.cluster, machine.identity.id, machine.founders.clone());
+        self.begin_start(seat, Flags::default(), NoRequests, Initial::Discovered(first))
     }
 
-    /// Recovers the replica and starts the host, unless the disk or the log forbids that.
-    pub(crate) fn boot(&mut self, seat: usize, mut settings: Settings) -> Verdict {
+    /// Starts a process, which runs the start procedure with these flags.
+    pub(crate) fn begin_start<E: Environment + Clone + 'static>(
+        &mut self,
+        seat: usize,
+        mut flags: Flags,
+        environment: E,
+        initial: Initial<E>,
+    ) -> Verdict {
         self.wires.power(seat, true);
-        self.close_connections(seat);
         let machine = &mut self.machines[seat];
-        (machine.deciding, settings.record) = (None, machine.record.read());
-        machine.disk.is_backed_up = self.backups.is_some();
-        if settings.is_forced {
-            (machine.history, self.histories.has_forked) = (None, true);
-        }
-        let (token_ttl, forgets_early) =
-            (machine.flags.token_ttl, self.plant == Some(Plant::ShortHistory));
-        let recovered = processes::recover_as(self, seat, settings.is_forced, |options| {
+        flags.has_backup = self.backups.is_some();
+        let (knobs, own, token_ttl) =
+            (self.swarm.knobs.clone(), machine.identity.id, machine.flags.token_ttl);
+        let forgets_early = self.plant == Some(Plant::ShortHistory);
+        let options: MakeOptions = Box::new(move |first, incarnation, seed| {
+            let mut options =
+                member::options(&knobs, first.map_or(own, |it| it.member), incarnation.0, seed);
             options.v2_history_events -= usize::from(forgets_early);
             options.token_ttl = token_ttl;
+            options
         });
-        let Some(mut replica) = recovered? else { return Ok(()) };
+        let (incarnation, chance, exchange) =
+            (machine.incarnation, self.chance.fork(), Default::default());
+        let driver =
+            Driver { environment, initial: Some(initial), options, incarnation, chance, exchange };
+        machine.starting = Some(Starting::new(driver, flags));
+        self.advance_start(seat)
+    }
 
+    /// Runs the start procedure until it waits or ends.
+    pub(super) fn advance_start(&mut self, seat: usize) -> Verdict {
         let machine = &mut self.machines[seat];
+        let Some(starting) = &mut machine.starting else { return Ok(()) };
+        let polled = starting.poll(&mut machine.disk, machine.clock.read(self.now));
+        let exchange = starting.exchange.clone();
+        if let Some(old) = machine.disk.moved_aside.take() {
+            self.forget(seat);
+            self.forget_member(seat);
+            self.report_launch(seat, Launch::MovedAside(old));
+        }
+        for line in exchange.borrow_mut().log.drain(..) {
+            self.trace.record(self.now, &format!("m{seat} logs: {line}").as_str());
+        }
+        if let Poll::Ready(outcome) = polled {
+            return match outcome {
+                Ok(_) if self.machines[seat].disk.has_lost_power => {
+                    self.on_refusal(seat, StartError::Disk.into())
+                }
+                Ok(started) => self.boot(seat, started),
+                Err(refusal) => self.on_refusal(seat, refusal),
+            };
+        }
+        let Some((step, recovery)) = exchange.borrow_mut().recovery.take() else {
+            self.report_launch(seat, Launch::Waiting);
+            return Ok(());
+        };
+        let first = exchange.borrow_mut().first.take();
+        match self.recover(seat, step, first, recovery)? {
+            Some(replica) => exchange.borrow_mut().recovered = Some(replica),
+            None => self.machines[seat].starting = None,
+        }
+        self.advance_start(seat)
+    }
+
+    fn report_launch(&mut self, seat: usize, launch: Launch) {
+        if self.machines[seat].flags.decides_start {
+            self.news.push_back(News::Launching(seat, launch));
+        }
+    }
+
+    /// Returns no replica if the disk or the log rightly ends the start.
+    fn recover(
+        &mut self,
+        seat: usize,
+        step: Step,
+        first: Option<Bootstrap>,
+        recovery: Recovery,
+    ) -> Result<Option<Box<Replica>>, Violation> {
+        self.close_connections(seat);
+        self.trace.coverage.start(format!("{step:?}"));
+        if let Some(first) = first.as_ref().filter(|_| self.machines[seat].flags.decides_start) {
+            self.assign(seat, first);
+        }
+        if step == Step::Force {
+            (self.machines[seat].history, self.histories.has_forked) = (None, true);
+        }
+        self.report_launch(seat, Launch::Took(step, first));
+        processes::check_recovery(self, seat, step == Step::Force, |disk| {
+            member::run_recovery(disk, recovery).inspect(|_| disk.establish(false))
+        })
+    }
+
+    fn on_refusal(&mut self, seat: usize, refusal: Refusal<StartError>) -> Verdict {
+        self.trace.coverage.start(refusal.kind().into());
+        if let Refusal::Driver(error) = refusal {
+            self.close_connections(seat);
+            self.machines[seat].starting = None;
+            return disks::on_refusal(self, seat, error);
+        }
+        Rule::Starts.require(self.machines[seat].flags.decides_start, || {
+            format!("m{seat} cannot start: {refusal}")
+        })?;
+        self.end_process(seat, Crash::Process);
+        self.report_launch(seat, Launch::Refused(refusal));
+        Ok(())
+    }
+
+    /// Starts the host.
+    fn boot(&mut self, seat: usize, started: Started) -> Verdict {
+        let Started { mut replica, incarnation, arbitration, promotion, .. } = started;
+        self.report_launch(seat, Launch::Running { is_forced: arbitration.is_forced, promotion });
+        let machine = &mut self.machines[seat];
+        assert_eq!(incarnation.0, machine.incarnation, "a directory has counted no later start");
+        (machine.starting, machine.record) = (None, RecordWriter::new(arbitration.record.clone()));
         let (flags, now) = (&machine.flags, machine.clock.read(self.now));
         flags.version.into_iter().for_each(|level| replica.limit_level(level));
         self.backups.iter().for_each(|backups| backups.enable(&mut replica));
@@ -96,7 +214,7 @@ impl Fleet {
         if self.swarm.knobs.has_peer_secret {
             host = host.with_peer_key(peer_secret());
         }
-        let host = host.with_arbitration(settings, Box::new(machine.record.clone()), now);
+        let host = host.with_arbitration(arbitration, Box::new(machine.record.clone()), now);
         machine.process = Some(Process::new(host));
         self.news.push_back(News::Started(seat));
         self.wake(seat, self.now);
@@ -110,7 +228,7 @@ impl Fleet {
             return;
         }
         machine.voters = machine.voters();
-        (machine.process, machine.deciding, self.is_disturbed) = (None, None, true);
+        (machine.process, machine.starting, self.is_disturbed) = (None, None, true);
         self.news.push_back(News::Ended(seat, machine.incarnation));
         if machine.flags.is_supervised {
             let pause = self.chance.between(100, 2_500) * MILLISECOND;
@@ -132,6 +250,10 @@ impl Fleet {
     pub(crate) fn wipe(&mut self, seat: usize) {
         self.end_process(seat, Crash::Process);
         disks::empty(self, seat);
+        self.forget_member(seat);
+    }
+
+    fn forget_member(&mut self, seat: usize) {
         let (stage, member) = self.at(seat);
         stage.shared.forget(member.id);
         member.disk.excuse_losses();
@@ -152,7 +274,7 @@ impl Fleet {
     /// Gives an empty machine a copy of what another one has synced.
     pub(crate) fn copy_disk(&mut self, from: usize, to: usize) {
         let original = &self.machines[from];
-        let (disk, record) = (original.disk.platter(), original.record.read());
+        let disk = original.disk.platter();
         let (cluster, member, members) =
             (original.cluster, original.identity.id, original.founders.clone());
         self.histories.has_forked = true;
@@ -160,6 +282,5 @@ impl Fleet {
         self.assign(to, &Bootstrap { cluster, member, members });
         let copy = &mut self.machines[to];
         (copy.disk, copy.as_copy) = (disk, Some(Shared::default()));
-        copy.record.store(&record);
     }
 }

@@ -1,8 +1,6 @@
 //! A machine: its flags, its disk, its clock, and the process that runs on it.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorra_core::disk::Lane;
@@ -12,16 +10,16 @@ use quorra_core::peer_key::PeerKey;
 use quorra_core::raft::Index;
 use quorra_core::replica::{Job, Replica};
 use quorra_core::store::membership::Member as Identity;
-use quorra_net::arbitration::{Record, RecordStore};
 use quorra_net::host::{AuditLevel, AuditQueue, Listener, Options, Ui, V3Options};
 
 use super::process::Process;
+use super::record_writer::RecordWriter;
+use super::starting::Starting;
 use crate::chance::Chance;
 use crate::clock::Clock;
 use crate::disk::{Condition, Disk};
 use crate::faults::{Knobs, Swarm};
 use crate::member::{Standing, identity};
-use crate::wires::{Read, WireId, Wires, Written};
 use crate::world::{Planned, Shared};
 
 /// Opens the audit log for a new process.
@@ -42,7 +40,7 @@ pub(crate) struct Flags {
     pub(crate) backup_target: usize,
     /// A supervisor restarts the process whenever it ends.
     pub(crate) is_supervised: bool,
-    /// The workload runs the production procedures before each start.
+    /// The workload gives each start its flags, and its way to the other members.
     pub(crate) decides_start: bool,
     /// The jobs that the workload performs.
     pub(crate) delegates: fn(&Job) -> bool,
@@ -61,7 +59,7 @@ pub(crate) struct Machine {
     /// The members that ran here before.
     pub(crate) retired: Vec<MemberId>,
     pub(crate) disk: Disk,
-    pub(crate) record: RecordFile,
+    pub(crate) record: RecordWriter,
     pub(crate) clock: Clock,
     /// See [`Histories`](super::Histories).
     pub(crate) history: Option<usize>,
@@ -70,7 +68,7 @@ pub(crate) struct Machine {
     /// How far its log went at the last start.
     pub(crate) recovered: Index,
     pub(crate) process: Option<Process>,
-    pub(crate) deciding: Option<Deciding>,
+    pub(crate) starting: Option<Starting>,
     /// It is not to be started for now.
     pub(crate) held_down: bool,
     /// The newest revision and v2 index that it has returned to any client.
@@ -107,13 +105,13 @@ impl Machine {
             standing: Standing::Spare,
             retired: Vec::new(),
             disk: Disk::new(Condition::good(swarm.disk_latency), chance.fork()),
-            record: RecordFile::default(),
+            record: RecordWriter::default(),
             clock: Clock::new(chance.between(slow, fast)),
             history: None,
             incarnation: 0,
             recovered: Index(0),
             process: None,
-            deciding: None,
+            starting: None,
             held_down: false,
             told: (0, 0),
             voters: BTreeSet::new(),
@@ -127,66 +125,13 @@ impl Machine {
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
-        self.process.is_none() && self.deciding.is_none()
+        self.process.is_none() && self.starting.is_none()
     }
 
     /// The voters that it knows, or will know when it runs again.
     pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
         self.replica()
             .map_or_else(|| self.voters.clone(), |it| it.membership().configuration().voters)
-    }
-}
-
-/// A process that has no host yet, because it first asks its peers how to start.
-pub(crate) struct Deciding {
-    /// The response to `GET /members` on the peer port. Without one, the port is closed.
-    pub(super) answer: Option<String>,
-    /// What each connection has sent so far.
-    heads: BTreeMap<WireId, Vec<u8>>,
-}
-
-impl Deciding {
-    pub(crate) fn new(answer: Option<String>) -> Self {
-        Self { answer, heads: BTreeMap::new() }
-    }
-
-    pub(super) fn serve(&mut self, wire: WireId, wires: &mut Wires) {
-        let Some(answer) = &self.answer else { return };
-        let head = self.heads.entry(wire).or_default();
-        match wires.read(wire, 1, usize::MAX) {
-            Read::Bytes(bytes) => head.extend_from_slice(&bytes),
-            Read::Nothing => return,
-            Read::End | Read::Broken => return wires.close(wire, 1),
-        }
-        if head.ends_with(b"\r\n\r\n") {
-            let mut rest = answer.as_bytes();
-            while let Written::Taken(count) = wires.write(wire, 1, rest) {
-                rest = &rest[count..];
-            }
-        } else if head.len() < 4 || head.starts_with(b"GET ") {
-            return;
-        }
-        wires.close(wire, 1);
-    }
-}
-
-/// A machine's file `member/history`.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RecordFile(Rc<RefCell<Record>>);
-
-impl RecordFile {
-    pub(crate) fn read(&self) -> Record {
-        self.0.borrow().clone()
-    }
-
-    pub(crate) fn has_yielded(&self) -> bool {
-        self.0.borrow().has_yielded()
-    }
-}
-
-impl RecordStore for RecordFile {
-    fn store(&mut self, record: &Record) {
-        self.0.replace(Record::decode(record.encode().as_bytes()).expect("a record can be read"));
     }
 }
 

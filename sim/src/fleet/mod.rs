@@ -7,6 +7,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `machine`, `lifecycle` | flags, disks and clocks; deploy, start, crash and wipe |
+//! | `starting`, `record_writer` | the production start procedure, and the files that steer it |
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
 //! | `faults` | the faults; [`crate::exclusions`] lists what each workload leaves out |
 //! | `histories`, `preconditions`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
@@ -22,7 +23,9 @@ mod lifecycle;
 pub(crate) mod machine;
 mod preconditions;
 mod process;
+mod record_writer;
 mod restores;
+mod starting;
 pub(crate) mod step;
 mod turn;
 #[cfg(madsim)]
@@ -53,6 +56,7 @@ pub(crate) use backups::BACKUP_PATIENCE;
 use backups::Backups;
 use calls::Calls;
 use histories::Histories;
+pub(crate) use lifecycle::Launch;
 use machine::Machine;
 use warnings::Cause;
 
@@ -71,6 +75,7 @@ enum Event {
     /// A fault that is aimed at an activity.
     Aimed(Fault),
     ReadDone(usize, u64, ReadId, DiskRead),
+    RecordDone(usize, u64),
     JobDone(usize, u64, JobId, Box<JobResult>),
     /// A task reaches the backup target. Its member had that history.
     Backup(usize, u64, Option<usize>, JobId, Box<Pending>),
@@ -91,6 +96,8 @@ pub(crate) enum News {
     Accepted(usize, WireId),
     /// A machine should start, and its flags leave the decision to the workload.
     Launch(usize),
+    /// What has become of such a start.
+    Launching(usize, Launch),
     Started(usize),
     /// A member has taken its inputs. None of the resulting actions is performed yet.
     Turn(usize),
@@ -248,6 +255,7 @@ impl Fleet {
                 let bytes = self.machines[seat].disk.read(read);
                 self.tell(seat, incarnation, Input::Read(id, bytes));
             }
+            Event::RecordDone(seat, incarnation) => self.on_record_done(seat, incarnation),
             Event::JobDone(seat, incarnation, id, result) => {
                 self.tell(seat, incarnation, Input::Job(id, *result));
             }
@@ -268,7 +276,9 @@ impl Fleet {
             }
             let wakes = self.wires.take_wakes();
             if wakes.is_empty() {
-                break;
+                let is_woken = |it: &Machine| it.starting.as_ref().is_some_and(|it| it.is_woken());
+                let Some(seat) = self.machines.iter().position(is_woken) else { break };
+                self.advance_start(seat)?;
             }
             wakes.into_iter().try_for_each(|wake| self.on_wake(wake))?;
         }
@@ -282,8 +292,8 @@ impl Fleet {
                 self.touch(seat, incarnation, |process, wires| process.opened(wire, wires));
             }
             Wake::Ready(wire, Owner::Member(seat, incarnation)) => {
-                if let Some(deciding) = &mut self.machines[seat].deciding {
-                    deciding.serve(wire, &mut self.wires);
+                if let Some(starting) = &mut self.machines[seat].starting {
+                    starting.serve(wire, &mut self.wires);
                 }
                 self.touch(seat, incarnation, |process, wires| process.ready(wire, wires));
             }

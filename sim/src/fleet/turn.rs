@@ -63,7 +63,7 @@ impl Fleet {
 
     pub(super) fn on_knock(&mut self, wire: WireId, listener: Listener, seat: usize) {
         let machine = &self.machines[seat];
-        let answers_peers = machine.deciding.as_ref().is_some_and(|it| it.answer.is_some());
+        let answers_peers = machine.starting.as_ref().is_some_and(|it| it.answers_peers());
         let listens = machine.process.is_some() || answers_peers && listener == Listener::Peer;
         let may_refuse = self.troubled && self.is_disturbed;
         if !listens || may_refuse && self.chance.per_mille(self.refused_per_mille) {
@@ -223,6 +223,7 @@ impl Fleet {
     }
 
     fn on_stop(&mut self, seat: usize, reason: StopReason) -> Verdict {
+        self.write_last_records(seat, reason == StopReason::Removed);
         match reason {
             StopReason::ImportTooLate => {
                 let text = format!("the cluster of m{seat} has accepted a write before its import");

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorra_core::identity::ClusterId;
+use quorra_core::replica::Bootstrap;
 use quorra_core::replica::{Job, JobResult};
 use quorra_core::store::live_import::Phase;
 
@@ -47,7 +48,12 @@ impl ImportWorld {
             if let Some(snapshot) = snapshot {
                 let first =
                     member::bootstrap(cluster, machine.identity.id, machine.founders.clone());
-                restore::onto(&mut machine.disk, snapshot.clone(), &first)?;
+                restore::onto(
+                    &mut machine.disk,
+                    snapshot.clone(),
+                    &first,
+                    Bootstrap::FOUNDED_BEHIND,
+                )?;
             }
             self.fleet.start_within(at, 200);
         }
@@ -145,7 +151,7 @@ impl Workload for ImportWorld {
                 self.trouble(2 * OUTAGE);
             }
             News::Struck(_) => self.trouble(OUTAGE),
-            News::Launch(_) | News::Logged(..) | News::Succession(_) => {}
+            News::Launch(_) | News::Launching(..) | News::Logged(..) | News::Succession(_) => {}
         }
         Ok(())
     }

@@ -100,7 +100,7 @@ impl OperatorWorld {
         let mut candidates: Vec<usize> = (0..CLONE).filter(has_own_address).collect();
         candidates.sort_by_key(|at| self.ledger.writes_held(*at));
         for best in candidates.into_iter().rev() {
-            self.force(best)?;
+            self.force(best).await?;
             if self.fleet.machines[best].replica().is_some() {
                 return (0..MACHINES).filter(|at| *at != best).try_for_each(|at| self.wipe(at));
             }
@@ -113,6 +113,24 @@ impl OperatorWorld {
             self.enable(at, 0);
         }
         self.wait_until(PATIENCE, |world| world.wanted.iter().all(|at| world.votes(*at))).await?;
+        Ok(())
+    }
+
+    /// Forces a new cluster on a member while all are stopped. It refuses if its log does not list it.
+    async fn force(&mut self, at: usize) -> Verdict {
+        // After a start without the flag, the next one does not count as left on.
+        for forces in [false, true] {
+            self.disable(at);
+            self.services[at].history_flags.forces = forces;
+            self.enable(at, 0);
+            self.wait_until(25 * SECOND, |world| world.fleet.machines[at].replica().is_some())
+                .await?;
+            self.wait(SECOND / 5).await?;
+        }
+        self.services[at].history_flags.forces = false;
+        if self.fleet.machines[at].replica().is_none() {
+            self.disable(at);
+        }
         Ok(())
     }
 

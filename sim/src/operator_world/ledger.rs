@@ -107,23 +107,6 @@ impl Ledger {
         self.directories[at].writes.len()
     }
 
-    pub(super) fn first_write(&self, at: usize) -> Option<WriteId> {
-        self.directories[at].writes.first().copied()
-    }
-
-    /// Whether another cluster applied its first write within a second of this machine's cluster.
-    /// Then either of them may be the older one.
-    pub(super) fn has_simultaneous_rival(&self, at: usize) -> bool {
-        let began = |at| Some(self.applied.get(&self.first_write(at)?)?.oldest?.0);
-        let rivals = (0..MACHINES).filter(|other| self.first_write(*other) != self.first_write(at));
-        began(at).is_some_and(|own| rivals.filter_map(began).any(|it| it.abs_diff(own) < SECOND))
-    }
-
-    /// Whether the machine holds the first write that any cluster has acknowledged.
-    pub(super) fn has_first_write(&self, at: usize) -> bool {
-        self.acknowledged.first().is_some_and(|it| self.directories[at].writes.contains(it))
-    }
-
     /// Whether each has applied a write that the other can never have.
     pub(super) fn are_split(&self, one: usize, other: usize) -> bool {
         let [one, other] = [one, other].map(|at| &self.directories[at].writes);

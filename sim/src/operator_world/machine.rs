@@ -1,17 +1,18 @@
-//! How the operator starts, stops and wipes a machine, and the procedures that precede a start.
+//! How the operator starts, stops and wipes a machine, and what the ledger learns from a start.
 
-use quorra_core::replica::{Bootstrap, Former, needs_bootstrap};
-use quorra_net::arbitration;
-use quorra_net::procedures::{ForcedStart, find_history};
+use quorra_core::replica::Bootstrap;
+use quorra_net::procedures::Newcomer;
+use quorra_net::procedures::start::{self, Initial, Refusal};
 
 use super::intent::Intent;
-use super::one_store::Protected;
-use super::settings::{Flags, Listing, Service};
-use super::{MILLISECOND, OperatorWorld, Report, procedures};
+use super::settings::{Listing, Service};
+use super::{MILLISECOND, OperatorWorld};
 use crate::check::{Rule, Verdict};
 use crate::coverage::Activity;
-use crate::disk::Crash;
-use crate::fleet::machine::{Deciding, address_of, peer_url};
+use crate::disk::{Crash, Disk};
+use crate::fleet::Launch;
+use crate::fleet::machine::{address_of, peer_secret, peer_url};
+use crate::fleet::waiting::Waiting;
 use crate::member::{self, StartError};
 use crate::story::Kind;
 use crate::world::{Planned, Step, World};
@@ -28,8 +29,9 @@ impl OperatorWorld {
         members.filter_map(|member| Some(address_of(&member.peer_urls[0])?.0)).collect()
     }
 
-    pub(super) fn flags(&self, at: usize) -> Flags {
-        let Service { listing, history_flags, .. } = &self.services[at];
+    /// The machine's initial flags.
+    pub(crate) fn newcomer(&self, at: usize) -> Newcomer {
+        let Service { listing, is_neighbor, .. } = &self.services[at];
         let with_own = |mut machines: Vec<usize>| {
             machines.extend((!machines.contains(&at)).then_some(at));
             self.named(&machines)
@@ -42,17 +44,21 @@ impl OperatorWorld {
         };
         let has_switched =
             self.deployment.switches_to_existing && self.ledger.newest_acknowledged().is_some();
-        Flags {
-            at,
-            name: self.fleet.machines[at].flags.name.clone(),
-            listed,
-            is_existing: has_switched && !matches!(listing, Listing::Alone)
-                || matches!(listing, Listing::Members),
-            rejoins_wiped: self.deployment.rejoins_wiped || matches!(listing, Listing::Copied(_)),
-            requires_all_members: self.deployment.requires_all_members,
-            has_peer_secret: self.fleet.swarm.knobs.has_peer_secret,
-            join: history_flags.join.clone(),
+        let mut newcomer = Newcomer::default();
+        newcomer.name.clone_from(&self.fleet.machines[at].flags.name);
+        newcomer.peer_urls = vec![peer_url(at)];
+        for (name, at) in listed {
+            newcomer.initial_cluster.entry(name).or_default().push(peer_url(at));
         }
+        newcomer.initial_cluster.values_mut().for_each(|urls| urls.sort());
+        newcomer.token = if *is_neighbor { "neighbor" } else { "simulated" }.into();
+        newcomer.is_existing = has_switched && !matches!(listing, Listing::Alone)
+            || matches!(listing, Listing::Members);
+        newcomer.rejoin_wiped =
+            self.deployment.rejoins_wiped || matches!(listing, Listing::Copied(_));
+        newcomer.requires_all_members = self.deployment.requires_all_members;
+        newcomer.trust.peer_key = self.fleet.swarm.knobs.has_peer_secret.then(peer_secret);
+        newcomer
     }
 
     /// Enables the service, which starts within this time.
@@ -77,185 +83,122 @@ impl OperatorWorld {
     /// Stops the service, and gives the machine an empty disk.
     pub(crate) fn wipe(&mut self, at: usize) -> Verdict {
         self.disable(at);
-        self.check_directory(at)?;
-        if self.services[at].id.take().is_some() {
+        self.forget_directory(at, self.fleet.machines[at].disk.platter())?;
+        self.fleet.wipe(at);
+        let service = &mut self.services[at];
+        (service.activity, service.history_flags, service.is_neighbor) = Default::default();
+        Ok(())
+    }
+
+    /// This directory is no longer the machine's.
+    fn forget_directory(&mut self, at: usize, old: Disk) -> Verdict {
+        self.check_export(at, old)?;
+        let service = &mut self.services[at];
+        if service.id.take().is_some() {
             self.fleet.trace.record(self.fleet.now, &Step::Wiped { seat: at });
         }
-        self.fleet.wipe(at);
-        let machine = &mut self.services[at];
-        (machine.activity, machine.history_flags, machine.advice) = Default::default();
+        (service.advice, service.history, service.is_damaged) = Default::default();
         self.meetings.forget(at);
-        if self.protected == Protected::Survivor(at) {
-            self.protected = Protected::None;
-        }
         self.ledger.wiped(at);
         Ok(())
     }
 
     /// Checks that an export of the directory would hold every write that it has applied.
     pub(super) fn check_directory(&self, at: usize) -> Verdict {
+        self.check_export(at, self.fleet.machines[at].disk.platter())
+    }
+
+    fn check_export(&self, at: usize, mut copy: Disk) -> Verdict {
         let machine = &self.services[at];
         let Some(id) = machine.id.filter(|_| self.ledger.writes_held(at) > 0) else {
             return Ok(());
         };
         let options = member::options(&self.fleet.swarm.knobs, id, self.incarnation + 1, 0);
         let now = self.fleet.machines[at].clock.read(self.fleet.now);
-        let (state, _) = member::recover(
-            &mut self.fleet.machines[at].disk.platter(),
-            options,
-            (None, false),
-            now,
-        )
-        .and_then(|replica| replica.into_final_state().map_err(StartError::Content))
-        .map_err(|error| Rule::LastCopy.broken(&format!("m{at} cannot be read: {error}")))?;
+        let (state, _) = member::recover(&mut copy, options, (None, false), now)
+            .and_then(|replica| replica.into_final_state().map_err(StartError::Content))
+            .map_err(|error| Rule::LastCopy.broken(&format!("m{at} cannot be read: {error}")))?;
         self.ledger.check_recovered(at, &state)
     }
 
-    fn begin_incarnation(&mut self, at: usize) -> u64 {
-        self.fleet.wires.power(at, true);
+    /// Starts the service with its present settings.
+    pub(super) fn launch(&mut self, at: usize) -> Verdict {
         self.incarnation = (self.incarnation + 1).max(self.fleet.now / MILLISECOND);
         self.fleet.machines[at].incarnation = self.incarnation;
-        self.incarnation
-    }
-
-    /// Starts the service . An empty directory needs the first-start decision.
-    pub(super) fn launch(&mut self, at: usize) -> Verdict {
-        let machine = &mut self.fleet.machines[at];
-        let is_empty = needs_bootstrap(&machine.disk.open(), machine.disk.has_run, false);
-        let incarnation = self.begin_incarnation(at);
-        if !is_empty {
-            return self.launch_with_data(at, incarnation);
+        let (newcomer, service) = (self.newcomer(at), &mut self.services[at]);
+        let (mut flags, given) = (start::Flags::default(), service.history_flags.clone());
+        flags.peer_urls.clone_from(&newcomer.peer_urls);
+        (flags.force_new_cluster, flags.overrule) = (given.forces, given.overrule);
+        flags.join = given.join.map(|(history, url)| (history, vec![url]));
+        flags.rejoin_wiped = newcomer.rejoin_wiped;
+        flags.requires_all_members = newcomer.requires_all_members;
+        if service.id.is_none() {
+            let listed = newcomer.peers().into_iter().filter_map(|url| Some(address_of(&url)?.0));
+            self.ledger
+                .deciding(at, &Vec::from_iter(listed.filter(|_| flags.requires_all_members)));
+            self.fleet
+                .trace
+                .record(self.fleet.now, &format!("m{at} starts empty: {newcomer:?}").as_str());
+            let rejoins = flags.rejoin_wiped && self.ledger.newest_acknowledged().is_some();
+            service.activity = rejoins.then_some(Activity::Rejoin);
         }
-        let flags = self.flags(at);
-        let guarded = flags.listed.iter().map(|(_, at)| *at).filter(|_| flags.requires_all_members);
-        self.ledger.deciding(at, &guarded.collect::<Vec<_>>());
-        self.fleet.trace.record(self.fleet.now, &format!("m{at} starts empty: {flags:?}").as_str());
         let link = self.mailbox.link(at, Intent::Rejoin(at));
-        self.fleet.machines[at].deciding =
-            Some(Deciding::new(procedures::answer_while_deciding(&flags)));
-        let rejoins = flags.rejoins_wiped && self.ledger.newest_acknowledged().is_some();
-        self.services[at].activity = rejoins.then_some(Activity::Rejoin);
-        self.nodes[at].spawn(move || async move {
-            let decision = procedures::first_start(&link, &flags).await;
-            link.report(Report::Decided(at, incarnation, decision));
-        });
-        Ok(())
+        self.fleet.begin_start(
+            at,
+            flags,
+            link.clone(),
+            Initial::Listed(link, Box::new(newcomer), None),
+        )
     }
 
-    /// Starts a member that has data. Its flags may make it ask its peers first.
-    fn launch_with_data(&mut self, at: usize, incarnation: u64) -> Verdict {
-        let (link, machine) =
-            (self.mailbox.link(at, Intent::Nothing), &mut self.fleet.machines[at]);
-        let (record, flags) = (machine.record.read(), &self.services[at].history_flags);
-        if let Some((id, url)) = flags.join.clone().filter(|(id, _)| record.may_leave_for(*id)) {
-            machine.deciding = Some(Deciding::new(None));
-            self.nodes[at].spawn(move || async move {
-                let is_found = find_history(&link, id, &[url]).await.is_some();
-                link.report(Report::FoundHistory(at, incarnation, is_found));
-            });
-            return Ok(());
-        }
-        if !flags.forces {
-            return self.boot(at, None, false);
-        }
-        let options = member::options(&self.fleet.swarm.knobs, machine.identity.id, incarnation, 0);
-        let (found, now) = (machine.disk.open(), machine.clock.read(self.fleet.now));
-        let Some(former) = Former::read(&options, &found, now, |it| machine.disk.read(it).ok())
-        else {
-            return self.boot(at, None, true);
-        };
-        let start = ForcedStart::new(former, record, vec![peer_url(at)], self.fleet.chance.bits());
-        machine.deciding = Some(Deciding::new(Some(start.answer())));
-        self.nodes[at].spawn(move || async move {
-            let is_forced = start.may_force(&link).await;
-            link.report(Report::Forces(at, incarnation, is_forced));
-        });
-        Ok(())
-    }
-
-    /// `--join-history` sets the data aside, or exits if it has not found its history.
-    pub(super) fn leave_history(&mut self, at: usize, is_found: bool) -> Verdict {
-        self.kill(at, Crash::Process);
-        if is_found {
-            let join = self.services[at].history_flags.join.take();
-            self.wipe(at)?;
-            self.services[at].history_flags.join = join;
-            self.enable(at, 0);
-        }
-        Ok(())
-    }
-
-    pub(super) fn on_decision(
-        &mut self,
-        at: usize,
-        decision: Result<Bootstrap, String>,
-    ) -> Verdict {
-        let first = match decision {
-            Ok(first) => first,
-            Err(reason) => {
-                self.fleet.trace.count("first starts refused");
-                self.note(Kind::Member(at), format!("m{at} does not start: {reason}"));
-                self.kill(at, Crash::Process);
-                return Ok(());
+    pub(super) fn on_launch(&mut self, at: usize, launch: Launch) -> Verdict {
+        match launch {
+            Launch::Waiting => {}
+            Launch::MovedAside(old) => self.forget_directory(at, *old)?,
+            Launch::Took(_, Some(first)) => self.on_new_directory(at, &first),
+            Launch::Took(start::Step::Force, _) => {
+                self.note(Kind::Member(at), format!("m{at} forces a new cluster"));
+                self.fleet.trace.count("forced starts");
+                self.meetings.forget(at);
             }
-        };
+            Launch::Took(..) => {}
+            Launch::Refused(refusal) => {
+                self.note(Kind::Member(at), format!("m{at} does not start: {refusal}"));
+                let is_by_peers =
+                    matches!(refusal, Refusal::NotAccepted(_) | Refusal::HistoryNotFound(..));
+                Rule::Starts.require(is_by_peers || self.services[at].is_damaged, || {
+                    format!("m{at} cannot start: {refusal}")
+                })?;
+            }
+            Launch::Running { is_forced, promotion } => {
+                let service = &mut self.services[at];
+                service.seen = 0;
+                let history = self.fleet.machines[at].replica().and_then(|it| it.state().history());
+                // A member that crashes before it has stored its record counts as forced again.
+                if is_forced && (history.is_none() || history.map(|it| it.id) != service.history) {
+                    self.ledger.branched(at, self.fleet.now);
+                    self.availability.forced(history.map(|it| it.id), service.history);
+                }
+                if let Some(promotion) = promotion {
+                    let (link, newcomer) =
+                        (self.mailbox.link(at, Intent::Rejoin(at)), self.newcomer(at));
+                    self.nodes[at]
+                        .spawn(move || async move { promotion.run(&link, newcomer).await });
+                }
+                self.observe(at)?;
+            }
+        }
+        self.take_mail()
+    }
+
+    fn on_new_directory(&mut self, at: usize, first: &Bootstrap) {
         let verb = if first.members.is_empty() { "joins" } else { "bootstraps" };
         self.fleet.trace.count(verb);
         self.note(Kind::Member(at), format!("m{at} {verb} with ID {:x}", first.member.0));
-        self.fleet.assign(at, &first);
-        self.boot(at, Some(&first), false)?;
         // A disk fault can leave the directory empty.
-        let machine = &self.fleet.machines[at];
-        if machine.process.is_some() || !machine.disk.clone().open().is_empty() {
-            self.ledger.decided(&first);
+        if !self.fleet.machines[at].disk.clone().open().is_empty() {
+            self.ledger.decided(first);
             self.services[at].id = Some(first.member);
         }
-        Ok(())
-    }
-
-    /// Forces a new cluster on a member while all are stopped. It refuses if its log does not list it.
-    pub(super) fn force(&mut self, at: usize) -> Verdict {
-        self.begin_incarnation(at);
-        self.fleet.machines[at].held_down = false;
-        self.boot(at, None, true)
-    }
-
-    /// Starts the host, and the procedure that promotes it.
-    pub(super) fn boot(
-        &mut self,
-        at: usize,
-        first: Option<&Bootstrap>,
-        is_forced: bool,
-    ) -> Verdict {
-        if is_forced {
-            self.note(Kind::Member(at), format!("m{at} forces a new cluster"));
-            self.fleet.trace.count("forced starts");
-            self.meetings.forget(at);
-            self.protected = Protected::None;
-        }
-        let (flags, given) = (self.flags(at), &self.services[at].history_flags);
-        let mut settings = arbitration::Settings::default();
-        (settings.is_forced, settings.has_force_flag) = (is_forced, given.forces);
-        settings.overrule = given.overrule;
-        settings.may_be_wiped =
-            first.is_some() && (flags.rejoins_wiped || flags.requires_all_members);
-        let record = self.fleet.machines[at].record.read();
-        self.fleet.boot(at, settings)?;
-        let Some(replica) = self.fleet.machines[at].replica() else { return Ok(()) };
-        // An earlier forced start may have failed after its entries were durable.
-        if is_forced || record.predates_forced_start(replica) {
-            self.ledger.branched(at, self.fleet.now);
-        }
-        let (cluster, id) = (replica.status().cluster, replica.id());
-        let may_be_learner = !replica.membership().removed.contains(&replica.id())
-            && replica.member().is_none_or(|own| own.is_learner);
-        self.services[at].seen = 0;
-        if (flags.rejoins_wiped || flags.join.is_some()) && may_be_learner {
-            let link = self.mailbox.link(at, Intent::Rejoin(at));
-            self.nodes[at].spawn(move || async move {
-                procedures::promote(&link, &flags, cluster, id).await;
-            });
-        }
-        self.observe(at)
     }
 }

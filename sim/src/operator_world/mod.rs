@@ -4,13 +4,14 @@
 //! forced and restored, so several histories can exist at once. The `ledger` follows them by the
 //! writes that each data directory has applied, and never by an ID that the product reports.
 //!
-//! The first-start decision, rejoin, replace
-//! and retire are `quorra_net::procedures`. They run as madsim tasks, on a node for each machine and
-//! for each command, and reach the members through a `link`. So do the clients.
+//! Start, rejoin, replace and retire are `quorra_net::procedures`, and reach the members through a `link`,
+//! as the clients do. The fleet runs the starts. The others are madsim tasks, on a node for each machine and
+//! for each command.
 //!
 //! A run has two phases. First the `operator` acts carelessly while faults strike. Then the faults end,
 //! and the `finale` follows the runbooks, which must lead to a complete cluster.
 
+mod availability;
 mod clients;
 mod commands;
 mod finale;
@@ -18,9 +19,11 @@ pub(crate) mod intent;
 mod ledger;
 mod link;
 mod machine;
+mod neighbors;
 mod one_store;
 mod operator;
 mod procedures;
+mod restores;
 pub(crate) mod settings;
 mod splits;
 mod upgrades;
@@ -29,7 +32,7 @@ use std::time::Duration;
 
 use quorra_core::format::Level;
 use quorra_core::raft::RoleName;
-use quorra_core::replica::{AutoCompaction, Bootstrap, Replica};
+use quorra_core::replica::{AutoCompaction, Replica};
 
 use crate::api_world::generated::Generated;
 use crate::case::Case;
@@ -46,11 +49,12 @@ use crate::options::World;
 use crate::story::Kind;
 use crate::tasks::{Node, Scheduler};
 use crate::trace::Trace;
+use availability::Availability;
 use commands::Run;
 use intent::Command;
 use ledger::Ledger;
 use link::Mailbox;
-use one_store::{Meetings, Protected};
+use one_store::Meetings;
 use settings::Service;
 
 /// Up to five members, two machines to move a member to, and one for clones.
@@ -70,12 +74,6 @@ const FIRST_ENTRIES: u64 = 20;
 /// What a task tells the world.
 #[derive(Debug)]
 enum Report {
-    /// The first-start decision of a machine, in an incarnation.
-    Decided(usize, u64, Result<Bootstrap, String>),
-    /// Whether its `--force-new-cluster` forces anything.
-    Forces(usize, u64, bool),
-    /// Whether it has found the history of its `--join-history`.
-    FoundHistory(usize, u64, bool),
     /// A command has exited.
     Exited(usize, Result<(), String>),
     /// A line of a procedure's log.
@@ -114,7 +112,7 @@ pub(crate) struct OperatorWorld {
     pub(crate) runs: Vec<Run>,
     ledger: Ledger,
     meetings: Meetings,
-    protected: Protected,
+    availability: Availability,
     /// The operator has used `--overrule-history`.
     has_overruled: bool,
     /// The newest snapshot that a client has saved.
@@ -182,7 +180,7 @@ impl OperatorWorld {
             runs: Vec::new(),
             ledger: Ledger::default(),
             meetings: Meetings::default(),
-            protected: Protected::All,
+            availability: Availability::default(),
             has_overruled: false,
             snapshot: None,
             incarnation: 0,
@@ -210,17 +208,6 @@ impl OperatorWorld {
 
     fn on_report(&mut self, report: Report) -> Verdict {
         match report {
-            Report::Decided(at, incarnation, _)
-            | Report::Forces(at, incarnation, _)
-            | Report::FoundHistory(at, incarnation, _)
-                if self.fleet.machines[at].deciding.is_none()
-                    || self.fleet.machines[at].incarnation != incarnation =>
-            {
-                Ok(())
-            }
-            Report::Decided(at, _, decision) => self.on_decision(at, decision),
-            Report::Forces(at, _, is_forced) => self.boot(at, None, is_forced),
-            Report::FoundHistory(at, _, is_found) => self.leave_history(at, is_found),
             Report::Exited(run, result) => self.on_exit(run, result),
             Report::Logged(place, line) => {
                 let who = if place == CONSOLE { "quorractl".into() } else { format!("m{place}") };
@@ -258,11 +245,11 @@ impl OperatorWorld {
         {
             service.activity = None;
         }
+        service.history = replica.state().history().map(|it| it.id).or(service.history);
         self.ledger.note_members(replica.state(), service.seen);
         if self.follows_writes {
             self.ledger.observe(self.fleet.now, at, replica.state(), &mut service.seen)?;
         }
-        self.check_right_side(at)?;
         self.check_level(at, replica.state().level())?;
         self.limit_commands_to(at);
         Ok(())
@@ -295,6 +282,7 @@ impl Workload for OperatorWorld {
         match news {
             News::Tick => {
                 self.follow_meetings();
+                self.check_availability()?;
                 self.report_activities();
                 if let Some(generated) = &mut self.generated {
                     generated.tick(&mut self.fleet)?;
@@ -302,6 +290,7 @@ impl Workload for OperatorWorld {
             }
             News::Timer(run, _) => self.interrupt(run),
             News::Launch(at) => self.launch(at)?,
+            News::Launching(at, launch) => self.on_launch(at, launch)?,
             News::Turn(at) => self.observe(at)?,
             News::Logged(at, line) => self.read_log(at, &line),
             News::Ended(at, incarnation) if incarnation == self.fleet.machines[at].incarnation => {

@@ -2,13 +2,13 @@
 //!
 //! Two machines are *split* if each has applied a write that the other lacks. A client that is served by
 //! one, then by the other and then by the first again has seen something that no linearizable store does.
-//! That is excused only until the two have been in contact for five seconds, and where stopping either
-//! would let a mistyped address or an unauthenticated caller stop a cluster. An operator who overrules a
-//! decision, forces, restores or wipes starts the five seconds again.
+//! That is excused only until the two have been in contact for five seconds, and where the manual lets both
+//! serve. An operator who overrules a decision, forces, restores or wipes starts the five seconds again.
 
 use std::collections::BTreeMap;
 
-use quorra_core::store::membership::Member;
+use quorra_core::history::HistoryId;
+use quorra_core::replica::Replica;
 
 use super::{MACHINES, OperatorWorld, SECOND, TICK};
 use crate::check::{Rule, Verdict};
@@ -42,22 +42,12 @@ impl Meetings {
     }
 }
 
-/// Which of the machines that hold the first write must not yield.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protected {
-    /// Nothing was forced, restored or overruled.
-    All,
-    /// The last of these was a forced start here, while all other machines were stopped.
-    Survivor(usize),
-    None,
-}
-
 /// What the manual promises about two split machines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Promise {
     Nothing,
-    /// One is suspended while the other keeps calling.
-    WhileCalled,
+    /// One pauses while it hears the other.
+    WhileHeard,
     Lasting,
 }
 
@@ -103,67 +93,54 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Only a forced start, a restore or the operator may stop the cluster that has the first data.
-    pub(super) fn check_right_side(&self, at: usize) -> Verdict {
-        let is_protected = || {
-            [Protected::All, Protected::Survivor(at)].contains(&self.protected)
-                && self.ledger.has_first_write(at)
-                && !self.ledger.has_simultaneous_rival(at)
+    fn is_in_reach(&self, one: usize, other: usize) -> bool {
+        let works = |at: usize| {
+            self.fleet.machines[at].replica().is_some_and(|it| it.has_joined())
+                && !self.fleet.is_paused(at)
+                && !self.fleet.shared.is_stopping(at)
         };
-        let is_wrong = self.fleet.machines[at].record.has_yielded()
-            && (is_protected() || !self.ledger.has_split);
-        Rule::RightSide.require(!is_wrong, || format!("m{at} yields, although it should serve"))
+        works(one)
+            && works(other)
+            && self.fleet.wires.network.is_whole(one, other)
+            && self.fleet.now >= self.delayed_until
     }
 
     fn promise(&self, [one, other]: [usize; 2]) -> Promise {
-        let replica = |at: usize| self.fleet.machines[at].replica().filter(|it| it.has_joined());
-        let is_in_reach = self.fleet.wires.network.is_whole(one, other)
-            && self.fleet.now >= self.delayed_until
-            && [one, other]
-                .iter()
-                .all(|at| !self.fleet.is_paused(*at) && !self.fleet.shared.is_stopping(*at));
-        if !(is_in_reach
-            && replica(one).zip(replica(other)).is_some()
-            && self.ledger.are_split(one, other))
-        {
-            return Promise::Nothing;
-        }
-        let listed = |by: usize, at: usize| -> Option<&Member> {
-            // A copy of a disk lists its original's address as its own, and never calls that.
-            let (url, by) = (peer_url(at), replica(by)?);
-            by.membership()
-                .members
-                .values()
-                .find(|it| it.id != by.id() && it.peer_urls.contains(&url))
+        let have_met = self.ledger.are_split(one, other) && self.is_in_reach(one, other);
+        let promise = have_met.then(|| self.gives_way(one, other).max(self.gives_way(other, one)));
+        promise.flatten().unwrap_or(Promise::Nothing)
+    }
+
+    /// What makes `loser` give way to `winner`, if anything does.
+    fn gives_way(&self, loser: usize, winner: usize) -> Option<Promise> {
+        let (ours, theirs) =
+            (self.fleet.machines[loser].replica()?, self.fleet.machines[winner].replica()?);
+        let (own, other) = (self.services[loser].history?, self.services[winner].history?);
+        // A copy of a disk lists its original's address as its own, and never calls that.
+        let listed = |by: &Replica, at: usize| {
+            let mut peers = by.membership().members.values().filter(|it| it.id != by.id());
+            peers.find(|it| it.peer_urls.contains(&peer_url(at))).map(|it| it.id)
         };
-        let is_restored = |at| replica(at).is_some_and(|it| it.standing().is_restored());
-        // What holds if `loser` must stop. A call proves nothing without a common key.
-        let stops = |loser: usize, winner: usize, shares_key: bool| {
-            let is_alone = replica(loser).is_some_and(|it| it.membership().members.len() == 1);
-            match (listed(loser, winner), listed(winner, loser)) {
-                (Some(_), _) => Promise::Lasting,
-                (_, Some(_)) if shares_key || self.fleet.swarm.knobs.has_peer_secret => {
-                    Promise::Lasting
-                }
-                // Nor does it prove that an operator has overruled the decision.
-                (_, Some(_)) if is_alone && !self.has_overruled => Promise::WhileCalled,
-                _ => Promise::Nothing,
-            }
-        };
-        let [first, second] = [one, other].map(|at| self.ledger.first_write(at));
-        if first != second {
-            let (older, younger) = if first < second { (one, other) } else { (other, one) };
-            // A restored history is not young, and its own age says nothing about that of its data.
-            let is_clear = !is_restored(younger) && !is_restored(older);
-            return if is_clear { stops(younger, older, false) } else { Promise::Nothing };
+        let key = ours.state().cluster_key()?;
+        if Some(key) == theirs.state().cluster_key() {
+            return listed(ours, winner)
+                .filter(|_| self.availability.descends(other, own))
+                .map(|_| Promise::Lasting);
         }
-        // An address at which no member has started may be mistyped.
-        let has_run = |by, at| listed(by, at).is_some_and(|it| !it.client_urls.is_empty());
-        let shares_key = !is_restored(one) && !is_restored(other);
-        match (has_run(one, other), has_run(other, one)) {
-            (true, _) => stops(other, one, shares_key),
-            (_, true) => stops(one, other, shares_key),
-            _ => Promise::Nothing,
-        }
+        // A call proves nothing without a common key, and so cannot report an operator's decision.
+        let believes_callers = ours.membership().members.len() == 1
+            && own == HistoryId::of_key(key)
+            && !self.has_overruled;
+        let hears = listed(ours, winner).is_some()
+            || self.fleet.swarm.knobs.has_peer_secret
+            || believes_callers;
+        let has_more = !ours.standing().is_restored()
+            && !theirs.standing().is_restored()
+            && self.ledger.writes_held(winner) > self.ledger.writes_held(loser) + 1;
+        let is_counted = ours.membership().cluster == theirs.membership().cluster
+            && listed(theirs, loser) == Some(ours.id());
+        let has_claim =
+            has_more || self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
+        (hears && is_counted && has_claim).then_some(Promise::WhileHeard)
     }
 }

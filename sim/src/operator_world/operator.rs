@@ -1,16 +1,13 @@
 //! What the operator does while faults strike. The next action often begins before the last has ended.
 
-use bytes::Bytes;
+use quorra_net::procedures::start::RecordFile;
 
 use super::intent::{Command, Naming};
-use super::one_store::Protected;
 use super::settings::Listing;
-use super::{CLONE, MACHINES, MILLISECOND, OperatorWorld, SECOND, procedures};
+use super::{CLONE, MACHINES, MILLISECOND, OperatorWorld, SECOND};
 use crate::chance::nanos;
 use crate::check::Verdict;
-use crate::coverage::Activity;
 use crate::fleet::waiting::Waiting;
-use crate::restore;
 use crate::story::Kind;
 
 #[derive(Clone, Copy, Debug)]
@@ -28,10 +25,14 @@ enum Action {
     ResetFirst,
     Restore,
     ChangeVersion,
+    DamageFile,
+    RecycleAddress,
+    AddNeighbor,
 }
 
 /// These keep one history, unless the flags allow a second bootstrap.
-const ROUTINE: [Action; 6] = [
+const ROUTINE: [Action; 7] = [
+    Action::DamageFile,
     Action::WipeOne,
     Action::Move,
     Action::Mistype,
@@ -39,7 +40,10 @@ const ROUTINE: [Action; 6] = [
     Action::ScaleUp,
     Action::ScaleDown,
 ];
-const DRASTIC: [Action; 6] = [
+const DRASTIC: [Action; 9] = [
+    Action::RecycleAddress,
+    Action::AddNeighbor,
+    Action::Force,
     Action::WipeMajority,
     Action::WipeMajority,
     Action::CopyDisk,
@@ -77,6 +81,9 @@ impl OperatorWorld {
         while self.fleet.now < end {
             let action = first.take().unwrap_or_else(|| self.fleet.chance.pick(&actions));
             self.note(Kind::Phase, format!("operator: {action:?}, with {:?}", self.wanted));
+            if self.fleet.chance.per_mille(100) {
+                self.age();
+            }
             self.act(action).await?;
             let longest = self.fleet.chance.pick(&[300 * MILLISECOND, 3 * SECOND, 8 * SECOND]);
             self.pause(longest).await?;
@@ -100,6 +107,16 @@ impl OperatorWorld {
             Action::ResetFirst => self.reset_first().await,
             Action::Restore => self.restore().await,
             Action::ChangeVersion => self.change_version().await,
+            Action::DamageFile => match self.fleet.chance.index(3) {
+                0 => self.start_incomplete_restore().await,
+                1 => self.start_with_damage(victim, RecordFile::Incarnation, "garbage").await,
+                _ => {
+                    self.start_with_damage(victim, RecordFile::Incarnation, "18446744073709551615")
+                        .await
+                }
+            },
+            Action::RecycleAddress => self.recycle_address(victim).await,
+            Action::AddNeighbor => self.add_neighbor().await,
         }
     }
 
@@ -123,6 +140,9 @@ impl OperatorWorld {
         {
             return self.deploy_with_late_joiner().await;
         }
+        if count > 2 && self.fleet.chance.per_mille(80) {
+            return self.deploy_with_stale_directory().await;
+        }
         let may_wait = !self.deployment.requires_all_members && self.fleet.chance.per_mille(400);
         let unstarted = if may_wait { self.fleet.chance.index(count / 2 + 1) } else { 0 };
         (0..count - unstarted).for_each(|at| self.enable(at, SECOND));
@@ -136,7 +156,7 @@ impl OperatorWorld {
     /// cut off as soon as it has that entry, by which it is the only voter.
     async fn deploy_with_late_joiner(&mut self) -> Verdict {
         let mut others = self.wanted.clone();
-        others.sort_by_key(|at| procedures::initial_member(&self.flags(*at)).member);
+        others.sort_by_key(|at| self.newcomer(*at).intended().member);
         let late = others.remove(0);
         others.iter().for_each(|at| self.enable(*at, SECOND));
         self.wait_until(15 * SECOND, |world| world.ledger.writes_held(others[0]) > 2).await?;
@@ -155,7 +175,7 @@ impl OperatorWorld {
     }
 
     /// The machines that are neither wanted nor known as members.
-    fn free_machines(&self) -> Vec<usize> {
+    pub(super) fn free_machines(&self) -> Vec<usize> {
         let is_member = |at| self.ledger.current_members().any(|(_, it)| it.machine == at);
         (0..CLONE).filter(|at| !self.wanted.contains(at) && !is_member(*at)).collect()
     }
@@ -175,7 +195,7 @@ impl OperatorWorld {
         Ok(())
     }
 
-    async fn wipe_one(&mut self, at: usize) -> Verdict {
+    pub(super) async fn wipe_one(&mut self, at: usize) -> Verdict {
         self.wipe(at)?;
         self.services[at].listing = Listing::Wanted;
         if self.deployment.rejoins_wiped && self.fleet.chance.per_mille(800) {
@@ -262,7 +282,8 @@ impl OperatorWorld {
         let listing = Listing::Copied(self.named(&self.wanted));
         self.provision(CLONE, self.fleet.machines[original].flags.name.clone(), listing)?;
         self.fleet.copy_disk(original, CLONE);
-        self.services[CLONE].id = Some(id);
+        (self.services[CLONE].id, self.services[CLONE].history) =
+            (Some(id), self.services[original].history);
         self.ledger.copied(original, CLONE);
         self.pause(3 * SECOND).await?;
         self.enable(CLONE, 0);
@@ -313,42 +334,6 @@ impl OperatorWorld {
         self.wait_until(5 * SECOND, |world| world.runs[run].result.is_some()).await?;
         if self.runs[run].result == Some(Ok(())) {
             leaving.into_iter().for_each(|at| self.disable(at));
-        }
-        Ok(())
-    }
-
-    /// Fills an empty directory, in a restore that began at this time.
-    pub(crate) fn restore_onto(&mut self, at: usize, file: Bytes, began: u64) -> Verdict {
-        self.note(Kind::Member(at), format!("m{at} is restored from a snapshot"));
-        let first = procedures::initial_member(&self.flags(at));
-        let (_, state) = restore::onto(&mut self.fleet.machines[at].disk, file, &first)?;
-        (self.services[at].id, self.protected) = (Some(first.member), Protected::None);
-        self.services[at].activity = Some(Activity::Restore);
-        self.fleet.histories.has_forked = true;
-        self.fleet.assign(at, &first);
-        self.ledger.restored(at, began, &state);
-        Ok(())
-    }
-
-    /// Restores a snapshot on one machine after the other. One may be missed, and keep its old data.
-    async fn restore(&mut self) -> Verdict {
-        let Some(file) = self.snapshot.clone() else { return Ok(()) };
-        self.fleet.trace.count("restores");
-        let mut machines = self.wanted.clone();
-        self.fleet.chance.shuffle(&mut machines);
-        let missed = usize::from(machines.len() > 1 && self.fleet.chance.per_mille(600));
-        if self.fleet.chance.per_mille(600) {
-            (0..MACHINES).for_each(|at| self.disable(at));
-        }
-        let began = self.fleet.now;
-        machines[..missed].iter().for_each(|at| self.enable(*at, 4 * SECOND));
-        for at in machines.into_iter().skip(missed) {
-            self.wipe(at)?;
-            self.services[at].listing = Listing::Wanted;
-            self.restore_onto(at, file.clone(), began)?;
-            self.enable(at, SECOND);
-            let longest = self.fleet.chance.pick(&[100 * MILLISECOND, 5 * SECOND]);
-            self.pause(longest).await?;
         }
         Ok(())
     }

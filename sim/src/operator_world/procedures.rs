@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use prost::Message;
-use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::{
-    self, CallError, Cluster, Endpoint, Environment, HttpAnswer, Level, Newcomer, Plan, Retirement,
-    Step,
+    self, CallError, Cluster, Endpoint, Environment, HttpAnswer, Level, Plan, Retirement, Step,
 };
 use quorra_net::proto::admin::UpgradeRequest;
 use quorra_net::proto::{MemberAddRequest, MemberAddResponse};
@@ -15,9 +12,8 @@ use quorra_net::proto::{MemberAddRequest, MemberAddResponse};
 use super::Report;
 use super::intent::{Command, Naming};
 use super::link::Link;
-use super::settings::Flags;
 use crate::fleet::calls::{Failure, Response};
-use crate::fleet::machine::{peer_secret, peer_url};
+use crate::fleet::machine::peer_url;
 use crate::tasks;
 
 /// The default of `--command-timeout`.
@@ -69,54 +65,6 @@ impl Environment for Link {
 fn http_answer(Response { status, fields, body }: Response) -> HttpAnswer {
     let headers = fields.into_iter().map(|(name, it)| (name, String::from_utf8_lossy(&it).into()));
     HttpAnswer { status, headers: headers.collect(), body: body.into() }
-}
-
-fn newcomer(flags: &Flags) -> Newcomer {
-    let mut newcomer = Newcomer::default();
-    newcomer.name.clone_from(&flags.name);
-    newcomer.peer_urls = vec![peer_url(flags.at)];
-    for (name, at) in &flags.listed {
-        newcomer.initial_cluster.entry(name.clone()).or_default().push(peer_url(*at));
-    }
-    newcomer.initial_cluster.values_mut().for_each(|urls| urls.sort());
-    newcomer.token = "simulated".into();
-    newcomer.is_existing = flags.is_existing;
-    newcomer.rejoin_wiped = flags.rejoins_wiped;
-    newcomer.requires_all_members = flags.requires_all_members;
-    newcomer.trust.peer_key = flags.has_peer_secret.then(peer_secret);
-    newcomer
-}
-
-/// The IDs that follow from these flags, for a bootstrap and for `snapshot restore`.
-pub(super) fn initial_member(flags: &Flags) -> Bootstrap {
-    newcomer(flags).intended()
-}
-
-/// The response of an empty member to `GET /members` while it decides. None if it gives none.
-pub(super) fn answer_while_deciding(flags: &Flags) -> Option<String> {
-    let Bootstrap { cluster, member, .. } = initial_member(flags);
-    let listens = flags.rejoins_wiped || flags.requires_all_members;
-    (listens && !flags.is_existing && flags.join.is_none())
-        .then(|| procedures::empty_answer(cluster, member))
-}
-
-pub(super) async fn first_start(link: &Link, flags: &Flags) -> Result<Bootstrap, String> {
-    let newcomer = newcomer(flags);
-    let first = match flags.join.clone() {
-        Some((id, url)) => procedures::join_history(link, &newcomer, id, &[url]).await,
-        None => {
-            procedures::first_start(link, &newcomer, |running| newcomer.identify(running)).await
-        }
-    };
-    first.map_err(|error| error.to_string())
-}
-
-pub(super) async fn promote(link: &Link, flags: &Flags, cluster: ClusterId, id: MemberId) {
-    let newcomer = match flags.join.clone() {
-        Some((history, url)) => newcomer(flags).rejoining(link, history, &[url]).await,
-        None => newcomer(flags),
-    };
-    procedures::promote(link, &newcomer, cluster, id).await;
 }
 
 /// Runs a command of `quorractl`.

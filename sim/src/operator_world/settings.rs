@@ -5,22 +5,6 @@ use quorra_core::identity::MemberId;
 
 use crate::coverage::Activity;
 
-/// The flags that decide a first start.
-#[derive(Clone, Debug)]
-pub(super) struct Flags {
-    pub(super) at: usize,
-    pub(super) name: String,
-    /// `--initial-cluster`: names and machines.
-    pub(super) listed: Vec<(String, usize)>,
-    /// `--initial-cluster-state=existing`
-    pub(super) is_existing: bool,
-    pub(super) rejoins_wiped: bool,
-    pub(super) requires_all_members: bool,
-    pub(super) has_peer_secret: bool,
-    /// `--join-history`
-    pub(super) join: Option<(HistoryId, String)>,
-}
-
 /// Where a machine's `--initial-cluster` comes from.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Listing {
@@ -47,11 +31,17 @@ pub(crate) struct HistoryFlags {
 #[derive(Default)]
 pub(crate) struct Service {
     pub(crate) listing: Listing,
+    /// It has another `--initial-cluster-token`, and so belongs to an unrelated cluster.
+    pub(crate) is_neighbor: bool,
+    /// Its directory was damaged on purpose, so it may refuse to start.
+    pub(crate) is_damaged: bool,
     pub(crate) history_flags: HistoryFlags,
     /// The last line of its log that advises to restart it.
-    pub(super) advice: Option<String>,
+    pub(crate) advice: Option<String>,
     /// The member that the directory belongs to.
     pub(super) id: Option<MemberId>,
+    /// The history that its last process had.
+    pub(super) history: Option<HistoryId>,
     /// How many writes the process has shown.
     pub(super) seen: usize,
     /// The rejoin or restore that lasts until it is a voter with a leader.

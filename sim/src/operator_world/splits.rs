@@ -1,9 +1,10 @@
 //! What an operator does that gives two histories, and how the operator follows the members' advice.
 
 use quorra_core::history::HistoryId;
+use quorra_net::procedures::start::RecordFile;
 
 use super::intent::Command;
-use super::one_store::{Meetings, Protected};
+use super::one_store::Meetings;
 use super::settings::Listing;
 use super::{CLONE, MACHINES, OperatorWorld, SECOND};
 use crate::check::Verdict;
@@ -12,7 +13,7 @@ use crate::fleet::waiting::Waiting;
 use crate::story::Kind;
 
 /// Long enough for the client's rule to judge.
-const OBSERVATION: u64 = 11 * SECOND;
+pub(super) const OBSERVATION: u64 = 11 * SECOND;
 
 /// The value of a flag in the command that a log line advises.
 fn advised<'a>(line: &'a str, flag: &str) -> Option<&'a str> {
@@ -56,15 +57,10 @@ impl OperatorWorld {
     /// Starts a member with `--force-new-cluster`, and waits until it runs.
     async fn start_forced(&mut self, at: usize, leaves_flag: bool) -> Verdict {
         self.disable(at);
-        let is_by_runbook =
-            self.protected == Protected::All && self.fleet.machines.iter().all(|it| it.held_down);
         self.services[at].history_flags.forces = true;
         self.enable(at, 0);
         self.wait_until(5 * SECOND, |world| world.fleet.machines[at].replica().is_some()).await?;
         self.services[at].history_flags.forces = leaves_flag;
-        if is_by_runbook && self.fleet.machines[at].replica().is_some() {
-            self.protected = Protected::Survivor(at);
-        }
         Ok(())
     }
 
@@ -105,27 +101,69 @@ impl OperatorWorld {
     /// Waits, and then may restart one member that serves no clients with a flag that its log names.
     async fn observe_and_follow_advice(&mut self) -> Verdict {
         self.wait(OBSERVATION).await?;
-        let advice = (0..CLONE).find_map(|at| Some((at, self.services[at].advice.take()?)));
-        let Some((at, line)) = advice.filter(|_| self.fleet.chance.per_mille(600)) else {
+        let Some(at) = (0..CLONE).find(|at| self.services[*at].advice.is_some()) else {
             return Ok(());
         };
+        if self.fleet.chance.per_mille(300) {
+            self.start_with_damage(at, RecordFile::History, "garbage").await?;
+        }
+        if self.fleet.chance.per_mille(400) {
+            return Ok(());
+        }
+        let joins = self.fleet.chance.per_mille(500);
+        self.follow_advice(at, joins);
+        if joins && self.fleet.chance.per_mille(400) {
+            // The first attempt does not reach the other history.
+            self.fleet.wires.network.isolate(at, None, MACHINES);
+            self.wait(6 * SECOND).await?;
+            self.fleet.wires.network.heal();
+        }
+        self.wait(OBSERVATION).await
+    }
+
+    /// Restarts a member with the `--join-history` or the `--overrule-history` that it has logged last.
+    pub(crate) fn follow_advice(&mut self, at: usize, joins: bool) {
+        let Some(line) = self.services[at].advice.take() else { return };
         self.disable(at);
         let flags = &mut self.services[at].history_flags;
-        if self.fleet.chance.per_mille(500) {
+        if joins {
             let (id, url) =
                 advised(&line, "join-history").and_then(|it| it.split_once('@')).unzip();
             (flags.join, flags.overrule) = (id.map(history_id).zip(url.map(String::from)), None);
         } else {
             (flags.join, flags.overrule) =
                 (None, advised(&line, "overrule-history").map(history_id));
-            (self.meetings, self.protected) = (Meetings::default(), Protected::None);
-            self.has_overruled = true;
+            (self.meetings, self.has_overruled) = (Meetings::default(), true);
         }
         let text = format!("m{at} is restarted as advised: {flags:?}");
         self.note(Kind::Member(at), text);
         self.fleet.trace.count("advice followed");
         self.enable(at, 0);
-        self.wait(OBSERVATION).await
+    }
+
+    /// Restarts a member with this content in one of its small files. If it does not write the file again,
+    /// the operator puts the old one back.
+    pub(super) async fn start_with_damage(
+        &mut self,
+        at: usize,
+        file: RecordFile,
+        text: &'static str,
+    ) -> Verdict {
+        self.disable(at);
+        self.enable(at, 0);
+        let Some(content) = self.fleet.machines[at].disk.record_files.get_mut(&file) else {
+            return Ok(());
+        };
+        let intact = std::mem::replace(content, text.into());
+        self.note(Kind::Member(at), format!("the file {} of m{at} is damaged", file.name()));
+        self.services[at].is_damaged = true;
+        self.wait(SECOND).await?;
+        if let Some(content) =
+            self.fleet.machines[at].disk.record_files.get_mut(&file).filter(|it| **it == text)
+        {
+            *content = intact;
+        }
+        Ok(())
     }
 
     /// Keeps a log line that advises the operator to restart this machine.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorra_core::disk::Lane;
 
-use super::Scenario;
+use super::{Scenario, WriteFault};
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
 use crate::operator_world::MACHINES;
@@ -104,6 +104,33 @@ impl Scenario {
         self.harm_disk(at, Fault::FullDisk);
     }
 
+    /// Lets a fault strike after so many more writes of a start or of its small files.
+    pub fn plan_write_fault(&mut self, at: usize, writes: usize, fault: WriteFault) {
+        let fleet = self.step(&format!("{fault:?} awaits m{at} after {writes} writes"));
+        fleet.machines[at].disk.planned_fault = Some((writes, fault));
+        fleet.trace.strike(if fault == WriteFault::FullDisk {
+            Fault::FullDisk
+        } else {
+            Fault::PowerCut
+        });
+        // Together, these two can tear the file with a verdict.
+        self.world.services[at].is_damaged =
+            fault == WriteFault::PowerCut && fleet.machines[at].disk.condition.full;
+    }
+
+    /// Whether that fault has yet to strike.
+    #[must_use]
+    pub fn awaits_write_fault(&self, at: usize) -> bool {
+        self.world.fleet.machines[at].disk.planned_fault.is_some()
+    }
+
+    /// The machine's wall clock jumps forward or back.
+    pub fn shift_clock(&mut self, at: usize, seconds: i64) {
+        self.step(&format!("the clock of m{at} jumps by {seconds} s")).machines[at]
+            .clock
+            .jump(seconds * 1_000_000_000);
+    }
+
     /// The backup target cannot grow, and refuses to delete its first piece.
     pub fn fill_backup_target(&mut self) {
         self.step("the backup target is full").fill_backup_targets();
@@ -124,6 +151,7 @@ impl Scenario {
     pub fn heal_disk(&mut self, at: usize) {
         let fleet = self.step(&format!("the disk of m{at} works again"));
         fleet.machines[at].disk.condition = Condition::good(fleet.swarm.disk_latency);
+        fleet.machines[at].disk.planned_fault = None;
         fleet.set_disk_hung(at, &[]);
     }
 }

@@ -26,6 +26,7 @@ use quorra_core::replica::Replica;
 
 use crate::chance::{Chance, nanos};
 use crate::check::{Verdict, Violation};
+pub use crate::disk::directory::WriteFault;
 use crate::faults::{Knobs, Swarm};
 pub use crate::fleet::calls::Failure;
 use crate::fleet::waiting::Waiting;

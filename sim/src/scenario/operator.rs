@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::format::Level;
+use quorra_core::raft::Term;
 
 use super::Scenario;
 use crate::fleet::waiting::Waiting;
@@ -27,6 +28,10 @@ pub enum Flag {
     Version(Level),
     /// `--leader-priority`
     LeaderPriority(u32),
+    /// `--initial-cluster` lists the initial members, as it does at first.
+    Initial,
+    /// Another `--initial-cluster-token`. A wipe removes it.
+    OtherToken,
 }
 
 impl Scenario {
@@ -39,6 +44,8 @@ impl Scenario {
             Flag::Name(name) => flags.name = name.into(),
             Flag::ForceNewCluster(forces) => service.history_flags.forces = forces,
             Flag::Alone => service.listing = Listing::Alone,
+            Flag::Initial => service.listing = Listing::Wanted,
+            Flag::OtherToken => service.is_neighbor = true,
             Flag::Existing => service.listing = Listing::Members,
             Flag::LeaderPriority(priority) => flags.leader_priority = priority,
             Flag::Version(level) => {
@@ -107,6 +114,44 @@ impl Scenario {
     pub fn restore(&mut self, at: usize, snapshot: &Bytes) {
         self.wipe(at);
         self.run(async |world| world.restore_onto(at, snapshot.clone(), world.fleet.now));
+    }
+
+    /// The same with `quorractl restore`, which gives another cluster ID. False if that refuses.
+    #[track_caller]
+    pub fn restore_guarded(&mut self, at: usize, snapshot: &Bytes) -> bool {
+        self.wipe(at);
+        self.run(async |world| {
+            world.restore_guarded(at, snapshot.clone(), world.fleet.now, false).await
+        })
+    }
+
+    /// Wipes a machine, and gives it the converted directory of an etcd with this state and this term.
+    #[track_caller]
+    pub fn take_over(&mut self, at: usize, snapshot: &Bytes, term: Term) {
+        self.wipe(at);
+        let first = self.world.newcomer(at).intended();
+        self.run(async |world| {
+            world.install_snapshot(at, &first, (snapshot.clone(), term), world.fleet.now)
+        });
+    }
+
+    /// Waits until a member logs that it serves no clients, and restarts it with that `--join-history`.
+    #[track_caller]
+    pub fn join_history(&mut self, at: usize) {
+        self.follow_advice(at, true);
+    }
+
+    /// The same with `--overrule-history`.
+    #[track_caller]
+    pub fn overrule_history(&mut self, at: usize) {
+        self.follow_advice(at, false);
+    }
+
+    #[track_caller]
+    fn follow_advice(&mut self, at: usize, joins: bool) {
+        self.until("the member logs its way out", |it| it.world.services[at].advice.is_some());
+        self.wait(Duration::from_secs(1));
+        self.runtime.block_on(async { self.world.follow_advice(at, joins) });
     }
 
     /// Whether the machine runs a voter, as both it and the leader know.

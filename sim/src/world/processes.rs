@@ -7,7 +7,7 @@ use super::idle::Activity;
 use super::{Planned, Signal, Step, World, applied, disks, moments};
 use crate::check::{Rule, Verdict, Violation, derived, salvage};
 use crate::coverage::Rare;
-use crate::disk::Crash;
+use crate::disk::{Crash, Disk};
 use crate::faults::Fault;
 use crate::member::{self, Standing, StartError};
 
@@ -35,23 +35,28 @@ pub(crate) fn recover(
     seat: usize,
     adapt: impl FnOnce(&mut Options),
 ) -> Result<Option<Box<Replica>>, Violation> {
-    recover_as(world, seat, false, adapt)
+    let (stage, member) = world.at(seat);
+    let mut options =
+        member::options(&stage.swarm.knobs, member.id, member.incarnation, stage.chance.bits());
+    adapt(&mut options);
+    let founders = if member.founder { stage.founders.to_vec() } else { Vec::new() };
+    let bootstrap = Some(member::bootstrap(stage.cluster, member.id, founders));
+    let now = member.clock.read(stage.now);
+    check_recovery(world, seat, false, |disk| {
+        member::recover(disk, options, (bootstrap, false), now)
+    })
 }
 
-/// The same, with or without `--force-new-cluster`.
-pub(crate) fn recover_as(
+/// Runs any recovery, with the checks before and after it.
+pub(crate) fn check_recovery(
     world: &mut impl World,
     seat: usize,
     is_forced: bool,
-    adapt: impl FnOnce(&mut Options),
+    recover: impl FnOnce(&mut Disk) -> Result<Box<Replica>, StartError>,
 ) -> Result<Option<Box<Replica>>, Violation> {
     let (stage, member) = world.at(seat);
     let (id, incarnation, disk) = (member.id, member.incarnation, member.disk);
     stage.trace.name(id, seat);
-    let mut options = member::options(&stage.swarm.knobs, id, incarnation, stage.chance.bits());
-    adapt(&mut options);
-    let founders = if member.founder { stage.founders.to_vec() } else { Vec::new() };
-    let bootstrap = Some(member::bootstrap(stage.cluster, id, founders));
     let may_fail = stage.troubled && stage.swarm.draws(Fault::FailedSync);
     disk.condition.failing |= may_fail && stage.chance.per_mille(100);
     if disk.is_repairing {
@@ -60,8 +65,7 @@ pub(crate) fn recover_as(
     let was_damaged = disk.is_damaged();
     let ledger = stage.consensus.ledger();
     let intact = was_damaged.then(|| salvage::before_start(seat, disk, ledger)).transpose()?;
-    let recovered =
-        member::recover(disk, options, (bootstrap, is_forced), member.clock.read(stage.now));
+    let recovered = recover(disk);
     intact.map_or(Ok(()), |intact| salvage::after_start(seat, disk, intact, ledger))?;
     let mut replica = match recovered {
         Ok(replica) => replica,

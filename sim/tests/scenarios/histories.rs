@@ -1,11 +1,12 @@
 //! Members that reach each other never serve as two clusters.
 
+use quorra_core::format::Level;
 use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
 
 /// Two of three members are lost, and the first one is forced.
-fn forced() -> Scenario {
+pub(crate) fn forced() -> Scenario {
     let mut s = Scenario::start(3);
     s.put(0, "key", "old");
     (0..3).for_each(|at| s.kill(at));
@@ -114,16 +115,114 @@ pub(crate) fn a_wiped_quorum_waits_for_the_member_with_the_data() {
     (0..2).for_each(|at| s.expect_unavailable(at));
 }
 
-#[test]
-fn a_wiped_quorum_that_has_bootstrapped_yields_to_the_member_with_the_data() {
-    let mut s = Scenario::start(3);
+/// Two members were wiped, and have taken one write. The third returns with two, of which one is in v2.
+fn wiped_quorum(has_peer_secret: bool) -> Scenario {
+    let mut s = Scenario::new(3);
+    s.knobs().has_peer_secret = has_peer_secret;
+    s.start_all();
+    s.set_v2(2, "key", "value");
     s.put(2, "key", "value");
     s.kill(2);
     (0..2).for_each(|at| s.wipe(at));
     (0..2).for_each(|at| s.restart(at));
-    s.put(0, "other", "young");
+    s.put(0, "key", "wiped");
     s.restart(2);
-    s.until("m2 runs", |s| s.replica(2).is_some());
     s.wait(seconds(5));
     (0..2).for_each(|at| s.expect_unavailable(at));
+    s
+}
+
+#[test]
+fn a_wiped_quorum_with_fewer_writes_pauses_only_while_it_hears_the_other_member() {
+    let mut s = wiped_quorum(false);
+    s.kill(2);
+    s.expect(0, "key", "wiped");
+}
+
+#[test]
+fn a_wiped_quorum_stays_paused_beside_the_forced_member_and_joins_it() {
+    let mut s = wiped_quorum(true);
+    s.set(2, Flag::ForceNewCluster(true));
+    s.restart(2);
+    s.wait(seconds(15));
+    s.expect(2, "key", "value");
+    s.expect_unavailable(0);
+    s.join_history(0);
+    s.expect(0, "key", "value");
+}
+
+#[test]
+fn an_operator_overrules_a_forced_start() {
+    let mut s = forced();
+    (1..3).for_each(|at| s.restart(at));
+    s.overrule_history(1);
+    (1..3).for_each(|at| s.expect(at, "key", "old"));
+    s.expect_unavailable(0);
+}
+
+#[test]
+fn lost_hosts_with_reset_clocks_yield() {
+    let mut s = forced();
+    (1..3).for_each(|at| s.shift_clock(at, -365 * 86_400));
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    (1..3).for_each(|at| s.expect_unavailable(at));
+    s.expect(0, "key", "forced");
+}
+
+#[test]
+fn a_site_that_was_given_up_yields_although_it_has_kept_writing() {
+    let mut s = Scenario::start(3);
+    s.isolate(0);
+    s.set(0, Flag::ForceNewCluster(true));
+    s.restart(0);
+    s.put(0, "key", "forced");
+    s.wait(seconds(5));
+    (0..5).for_each(|_| _ = s.put(1, "key", "given up"));
+    s.heal();
+    s.wait(seconds(15));
+    s.expect(0, "key", "forced");
+    (1..3).for_each(|at| s.expect_unavailable(at));
+}
+
+#[test]
+fn repeated_forced_starts_win_at_every_format_level() {
+    for level in [Level::Two, Level::CURRENT] {
+        let mut s = Scenario::new(1);
+        (0..3).for_each(|at| s.set(at, Flag::Version(level)));
+        s.start_all();
+        s.set(0, Flag::ForceNewCluster(true));
+        s.restart(0);
+        (1..3).for_each(|at| s.join(at));
+        s.kill(0);
+        (0..5).for_each(|_| _ = s.put(1, "key", "lost"));
+        (1..3).for_each(|at| s.kill(at));
+        for _ in 0..2 {
+            s.restart(0);
+            s.put(0, "key", "forced");
+        }
+        (1..3).for_each(|at| s.restart(at));
+        s.wait(seconds(10));
+        s.expect(0, "key", "forced");
+        (1..3).for_each(|at| s.expect_unavailable(at));
+    }
+}
+
+#[test]
+fn the_quorum_with_the_data_serves_beside_a_wiped_member_that_has_run_for_long() {
+    let mut s = Scenario::start(1);
+    (1..3).for_each(|at| s.join(at));
+    s.put(1, "key", "value");
+    (1..3).for_each(|at| s.kill(at));
+    s.wipe(0);
+    (0..3).for_each(|at| s.shift_clock(at, 86_400));
+    s.restart(0);
+    for _ in 0..11 {
+        s.wait(seconds(60));
+        s.put(0, "key", "wiped");
+    }
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    s.expect(1, "key", "value");
+    s.expect_unavailable(0);
 }

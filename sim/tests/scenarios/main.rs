@@ -7,10 +7,13 @@ mod failover;
 mod faults;
 mod histories;
 mod membership;
+mod neighbors;
 mod only_copy;
 #[cfg(feature = "plants")]
 mod plants;
 mod raft;
+mod restores;
+mod starts;
 mod store;
 mod upgrades;
 

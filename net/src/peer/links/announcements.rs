@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorra_core::codec::DecodeError;
 use quorra_core::history::{HistoryId, Standing};
-use quorra_core::identity::MemberId;
+use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::Proof;
 use quorra_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::Links;
 use super::attempt::Attempt;
 use super::channel::Role;
-use crate::arbitration::{Announcement, Encounter, Profile, Route};
+use crate::arbitration::{Announcement, Encounter, Evidence, Profile, Route};
 use crate::machine::ConnectionId;
 use crate::peer::codes::message::ANNOUNCEMENT;
 use crate::peer::control::{self, Fields};
@@ -57,19 +57,31 @@ pub(super) enum Announced {
 
 impl Links {
     /// Sets what the next handshakes say.
-    pub(crate) fn set_announcement(&mut self, announcement: &Announcement, has_yielded: bool) {
+    pub(crate) fn set_announcement(
+        &mut self,
+        now: Instant,
+        announcement: &Announcement,
+        has_yielded: bool,
+    ) {
         let mut content = BytesMut::new();
-        control::put(&mut content, announcement);
+        control::put(&mut content, &(announcement, &announcement.evidence));
         self.announcements.own = content.into();
-        self.announcements.history = Some(announcement.profile.id);
         self.announcements.has_yielded = has_yielded;
+        if self.announcements.history.replace(announcement.profile.id).is_none() {
+            // The hellos on these connections have named no history. It must precede any further message.
+            self.announce_on(now, &[Lane::Entries, Lane::Bulk]);
+        }
     }
 
     /// Sends it to the connected peers.
     pub(crate) fn announce(&mut self, now: Instant) {
+        self.announce_on(now, &[Lane::Control]);
+    }
+
+    fn announce_on(&mut self, now: Instant, lanes: &[Lane]) {
         let open = self.connections.iter().filter(|(_, it)| {
-            let is_control = matches!(it.role, Role::Outgoing(_, Lane::Control));
-            is_control && it.open && it.announced == Announced::Same
+            let is_chosen = matches!(it.role, Role::Outgoing(_, lane) if lanes.contains(&lane));
+            is_chosen && it.open && it.announced == Announced::Same
         });
         for connection in Vec::from_iter(open.map(|(id, _)| *id)) {
             self.put_announcement(now, connection);
@@ -87,6 +99,25 @@ impl Links {
     /// The caller on this connection has shown a valid peer certificate.
     pub(crate) fn certify(&mut self, connection: ConnectionId) {
         self.connections.entry(connection).and_modify(|it| it.is_certified = true);
+    }
+
+    /// Whether that is this member, or a connected peer.
+    pub(crate) fn is_running(&self, id: MemberId) -> bool {
+        id == self.me || self.peers.get(&id).is_some_and(|peer| peer.up)
+    }
+
+    /// Whether the operator has given a peer secret.
+    pub(crate) fn has_secret(&self) -> bool {
+        self.keys.is_given()
+    }
+
+    /// The peer that has just announced itself has removed this member. Version 0.4.0 says so only in its
+    /// refusal.
+    pub(super) fn note_removal(&mut self, by: MemberId) {
+        let last = self.announcements.received.back_mut();
+        if let Some(encounter) = last.filter(|it| it.route == Route::Address(by)) {
+            encounter.announcement.evidence.removed.insert(0, self.me);
+        }
     }
 
     /// The latest time since which a quorum of the voters has been heard, if one is connected.
@@ -170,17 +201,18 @@ impl Links {
         let mut fields = Fields(&found.hello);
         let Ok((_, standing)) = fields.take::<(Hello, Standing)>() else { return };
         let Ok(sealed) = fields.take::<Sealed>() else {
-            let profile = Profile::of_standing(standing, hello.cluster, hello.from, &hello.urls);
-            return self.report(profile.map(Into::into), Route::Call, is_trusted);
+            let implied = implied_by(standing, hello.cluster, hello.from, &hello.urls);
+            return self.report(implied, Route::Call(hello.to), is_trusted);
         };
         let is_trusted = is_trusted || self.is_proven(&sealed, CALL, &hello.to.0.to_le_bytes());
-        self.open_sealed(connection, sealed, Route::Call, is_trusted);
+        self.open_sealed(connection, sealed, Route::Call(hello.to), is_trusted);
         self.put_announcement(now, connection);
     }
 
     /// Takes an announcement, if that is what the frame carries.
     pub(super) fn read_announcement(
         &mut self,
+        now: Instant,
         connection: ConnectionId,
         frame: &Frame,
     ) -> Result<(), DecodeError> {
@@ -206,14 +238,15 @@ impl Links {
             _ => return Ok(()),
         };
         self.open_sealed(connection, sealed, route, is_trusted);
+        self.disconnect_foreign(now);
         Ok(())
     }
 
     /// A peer of version 0.3.0 has refused a connection, because it has this standing.
     pub(super) fn report_standing(&mut self, id: MemberId, theirs: Standing) {
         let Some(peer) = self.peers.get(&id) else { return };
-        let profile = Profile::of_standing(theirs, self.membership.cluster, id, &peer.urls);
-        self.report(profile.map(Into::into), self.route_to(id), true);
+        let implied = implied_by(theirs, self.membership.cluster, id, &peer.urls);
+        self.report(implied, self.route_to(id), true);
     }
 
     fn is_at_listed_address(&self, id: MemberId) -> bool {
@@ -233,12 +266,19 @@ impl Links {
         route: Route,
         is_trusted: bool,
     ) {
-        let announcement = control::get::<Announcement>(&Bytes::from(sealed.content)).ok();
+        let mut fields = Fields(&sealed.content);
+        let mut announcement = fields.take::<Announcement>().ok();
+        if let Some(it) = &mut announcement {
+            it.evidence = fields.take().unwrap_or_else(|_| Evidence::of(&it.profile));
+        }
         let histories =
             announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);
         let is_other = histories.is_some_and(|(theirs, ours)| theirs != ours);
         let announced = if is_other { Announced::Other } else { Announced::Same };
-        self.connections.entry(connection).and_modify(|it| it.announced = announced);
+        self.connections.entry(connection).and_modify(|it| {
+            it.announced = announced;
+            it.standing = announcement.as_ref().map(|it| it.profile.standing).or(it.standing);
+        });
         self.report(announcement, route, is_trusted);
     }
 
@@ -247,4 +287,14 @@ impl Links {
             announcement.map(|announcement| Encounter { announcement, route, is_trusted });
         self.announcements.received.extend(encounter);
     }
+}
+
+/// The announcement that a standing amounts to, once it names a history.
+fn implied_by(
+    standing: Standing,
+    cluster: ClusterId,
+    member: MemberId,
+    urls: &[String],
+) -> Option<Announcement> {
+    standing.is_final().then(|| Profile::of_standing(standing, cluster, member, urls).into())
 }

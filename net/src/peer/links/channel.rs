@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::format::Level;
+use quorra_core::history::Standing;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::peer_key::Proof;
 use quorra_core::time::{Duration, Instant};
@@ -49,6 +50,8 @@ pub(super) struct Connection {
     /// The caller has shown a valid peer certificate.
     pub(super) is_certified: bool,
     pub(super) announced: Announced,
+    /// What the other side holds, as it has said last on this connection.
+    pub(super) standing: Option<Standing>,
     /// When a caller must have shown who it is.
     pub(super) shows_by: Option<Instant>,
 }
@@ -93,6 +96,7 @@ impl Connection {
             proven: false,
             is_certified: false,
             announced: Announced::Nothing,
+            standing: None,
             shows_by: (role == Role::Stranger).then(|| now + GREETING_TIME),
         }
     }

@@ -64,7 +64,7 @@ impl Links {
     ) -> Result<(), DecodeError> {
         let hello = Hello::get(&content)?;
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
-        found.hello = content;
+        (found.standing, found.hello) = (Hello::standing(&content), content);
         let refusal = self.judge(now, connection, &hello, false).err();
         let may_belong = match refusal {
             // Members of different histories have a key in common only if an operator gave it.
@@ -254,6 +254,7 @@ impl Links {
         }
         self.introduce(now, connection);
         self.review(id);
+        self.disconnect_foreign(now);
         Ok(())
     }
 
@@ -293,6 +294,7 @@ impl Links {
         }
         peer.foreign = None;
         if refusal == Rejection::Removed && !accepts_removal {
+            self.note_removal(id);
             return self.leave_other_history(now, id, connection);
         }
         match refusal {

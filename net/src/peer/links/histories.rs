@@ -3,11 +3,15 @@
 //! From protocol version 2 on, a hello ends with its sender's standing, which 0.2.0 ignores. The
 //! accepting member compares it with its own, and refuses with its own standing. So each member learns
 //! what the others hold from the addresses that its log names, and never from an unknown caller.
+//!
+//! A member without a history can be connected to several. The first entries that it receives choose one,
+//! long before it has applied the cluster key. So all connections are checked again then, and whenever
+//! either side's standing changes.
 
 use std::collections::BTreeSet;
 
 use quorra_core::format::Level;
-use quorra_core::history::{Conflict, HistoryId, Stage, Standing};
+use quorra_core::history::{Conflict, Foundation, HistoryId, Stage, Standing};
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Position;
 use quorra_core::time::Instant;
@@ -16,7 +20,7 @@ use super::attempt::Attempt;
 use super::channel::Role;
 use super::{Links, Order};
 use crate::machine::ConnectionId;
-use crate::peer::handshake::{Hello, Rejection};
+use crate::peer::handshake::Rejection;
 
 impl Links {
     /// Sets what this member holds. Peers that turn out to have another history are disconnected.
@@ -34,15 +38,42 @@ impl Links {
         if standing.is_final() {
             self.peers.values_mut().for_each(|peer| peer.claimed_urls.clear());
         }
-        // What a peer said as an initial member may be outdated, but its data is kept for good.
-        let is_foreign = |connection: ConnectionId| {
-            let theirs = self.standing_of(connection);
-            theirs
-                .is_some_and(|it| matches!(it.stage, Stage::Member { .. } | Stage::Upgraded { .. }))
-                && matches!(self.conflict(connection), Some(Conflict::Separate | Conflict::Forked))
+        self.disconnect_foreign(now);
+    }
+
+    /// Says what the log begins with that an earlier start has received.
+    pub(crate) fn set_received_foundation(&mut self, received: Option<Foundation>) {
+        let stage = |foundation| Stage::Initial { foundation, proposed: None, confirmed: None };
+        self.log_source = received.map(|it| Standing::new(stage(it), 0, 0));
+    }
+
+    /// Entries or a snapshot have arrived on this connection.
+    pub(super) fn follow(&mut self, now: Instant, connection: ConnectionId) {
+        if !self.has_history() && !self.has_joined_history() {
+            let source = self.standing_of(connection).filter(|it| it.stage != Stage::Open);
+            self.log_source = source.or(self.log_source);
+            self.disconnect_foreign(now);
+        }
+    }
+
+    /// Whether this member's log comes from a history that had begun without it.
+    fn has_joined_history(&self) -> bool {
+        self.log_source.is_some_and(|it| matches!(it.stage, Stage::Member { .. }))
+    }
+
+    /// Disconnects the peers that a new handshake would refuse.
+    pub(super) fn disconnect_foreign(&mut self, now: Instant) {
+        // Restored members that begin a history together receive its key one after the other.
+        let is_foreign = |connection: ConnectionId| match self.conflict(connection) {
+            Some(Conflict::Unconfirmed) => {
+                self.has_joined_history()
+                    && self.standing_of(connection).is_some_and(|it| !it.is_final())
+            }
+            conflict => conflict.is_some(),
         };
         let foreign = self.connections.iter().filter_map(|(connection, found)| match found.role {
             Role::Incoming(id, _) if is_foreign(*connection) => Some(id),
+            Role::Outgoing(id, _) if found.open && is_foreign(*connection) => Some(id),
             _ => None,
         });
         for id in foreign.collect::<BTreeSet<_>>() {
@@ -67,12 +98,23 @@ impl Links {
     }
 
     fn standing_of(&self, connection: ConnectionId) -> Option<Standing> {
-        Hello::standing(&self.connections.get(&connection)?.hello)
+        self.connections.get(&connection)?.standing
     }
 
-    /// Why the member that opened this connection must not talk to this one, if so.
+    /// Why the member at the other end of this connection must not talk to this one, if so.
     pub(super) fn conflict(&self, connection: ConnectionId) -> Option<Conflict> {
-        self.standing.conflict(&self.standing_of(connection)?)
+        let theirs = self.standing_of(connection)?;
+        self.standing.conflict(&theirs).or_else(|| {
+            let source = self.log_source.filter(|_| !self.has_history())?;
+            let conflict = source.conflict(&theirs);
+            match source.stage {
+                // Only its foundation is certain: it may have taken any key since.
+                Stage::Initial { foundation, .. } => {
+                    conflict.filter(|_| theirs.foundation().is_some_and(|it| it != foundation))
+                }
+                _ => conflict,
+            }
+        })
     }
 
     /// Whether a peer may still hold the history that this one has replaced: it is not listed, or is a
@@ -92,9 +134,10 @@ impl Links {
     }
 
     /// Whether nothing may be sent to a peer until its own handshake is accepted. A version before 0.3.0
-    /// welcomes any history, and would append its entries.
+    /// welcomes any history, and would append its entries. And every peer welcomes a member that has no log yet.
     pub(super) fn is_unchecked(&self, id: MemberId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty()) && self.may_be_missed(id)
+        self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty())
+            && (self.may_be_missed(id) || self.log_source.is_some())
     }
 
     /// A caller that does not say what it holds cannot be told from a host that a restore missed. It
@@ -146,10 +189,27 @@ impl Links {
         has_one && self.standing.is_restored()
     }
 
+    /// See [`Self::reject_history`].
+    pub(crate) fn earlier_history(&self) -> Option<HistoryId> {
+        self.earlier_history
+    }
+
+    /// This restored member has run in the history with this root. To accept it would undo the restore,
+    /// and bring back a voter that has forgotten its log.
+    pub(crate) fn reject_history(&mut self, now: Instant, root: HistoryId) {
+        self.earlier_history = Some(root);
+        let Stage::Initial { confirmed, .. } = &mut self.standing.stage else { return };
+        if confirmed.take_if(|it| *it == root).is_some() {
+            for id in Vec::from_iter(self.peers.keys().copied()) {
+                self.disconnect(now, id, "the peer has another history");
+            }
+        }
+    }
+
     /// Lets a restored member accept the history with this root, if that began with the same state.
     pub(crate) fn confirm_history(&mut self, now: Instant, root: HistoryId) {
         let Stage::Initial { confirmed, .. } = &mut self.standing.stage else { return };
-        if confirmed.replace(root) == Some(root) {
+        if self.earlier_history == Some(root) || confirmed.replace(root) == Some(root) {
             return;
         }
         for outgoing in self.peers.values_mut().flat_map(|peer| peer.outgoing.values_mut()) {

@@ -205,11 +205,11 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
         "Act as with --force-new-cluster if this member has that --name, and has data. This is for \
          members that share their settings, such as the pods of a StatefulSet."),
     (CLUSTERING, "join-history", "ID[@URL]", Text, "",
-        "If this member's history has yielded, move its data aside, and join the history with this ID \
+        "If this member has paused or yielded, move its data aside, and join the history with this ID \
          at this peer URL. On a restored member that waits, confirm that history. The log and \
          'quorractl doctor' print the value."),
     (CLUSTERING, "overrule-history", "ID", Text, "",
-        "If this member's history has yielded to the one with this ID, reverse that decision, once."),
+        "If this member gives way to the history with this ID, reverse that decision, once."),
     (BACKUP, "backup-to", "URL", Text, "",
         "Back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
          az://CONTAINER/PREFIX. The leader does it, so give every member the same backup flags. A \

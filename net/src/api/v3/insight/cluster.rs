@@ -78,6 +78,13 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
         1 => "The cluster tolerates 1 failure.".to_owned(),
         failures => format!("The cluster tolerates {failures} failures."),
     };
+    if view.replica.disagreement().is_some() {
+        return (
+            "bad",
+            format!("Members have different data: the CORRUPT alarm is active. {reachable}."),
+            led,
+        );
+    }
     if let Some(alarm) = view.replica.alarms().first() {
         let cause = match view.replica.short_of_memory().next() {
             Some(member) => format!("{} has reached its memory limit", standing.name(member)),

@@ -87,6 +87,7 @@ fn findings(view: View<'_>) -> FindingsResponse {
     found.extend(progress::all(&standing, view));
     of_process(&standing, view, &mut found);
     found.extend(open_access(&standing, view));
+    found.extend(histories::disagreement(&standing, view));
     found.extend(self_repair(&standing, view));
     found.extend(snapshot_loading(&standing, view));
     found.extend(backup::all(&standing, view));

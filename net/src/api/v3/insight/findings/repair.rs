@@ -39,7 +39,8 @@ pub(super) fn self_repair(standing: &Standing<'_>, view: View<'_>) -> Option<Fin
             format!("{name} has repaired itself"),
             format!(
                 "Check its disk and memory. It keeps {} of at most {SET_ASIDE_STATES_MAX} states, \
-                 and at that limit it no longer repairs itself. The command below exports the \
+                 and at that limit it no longer repairs itself. Precautionary copies do not count \
+                 against it. The command below exports the \
                  newest. To delete them and clear this finding, run on its host: {deletion}",
                 states.len()
             ),

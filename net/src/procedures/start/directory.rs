@@ -1,0 +1,155 @@
+//! What a start needs from its driver: a data directory, and a process.
+
+use std::fmt;
+
+use bytes::Bytes;
+use quorra_core::disk::DiskRead;
+use quorra_core::identity::{Incarnation, MemberId};
+use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
+use quorra_core::time::{Now, WallTime};
+use quorra_core::wal::Found;
+
+use super::Step;
+use crate::procedures::{Environment, Level, Newcomer, Running};
+
+/// A small file in `member/` that steers a start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum RecordFile {
+    /// See [`Record`](crate::arbitration::Record).
+    History,
+    /// It exists if the cluster has removed this member.
+    Removed,
+    /// The version of the directory's layout, and whether the directory began with data.
+    Layout,
+    /// The number of the last start.
+    Incarnation,
+}
+
+impl RecordFile {
+    /// Its name in `member/`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::History => "history",
+            Self::Removed => "removed",
+            Self::Layout => "layout",
+            Self::Incarnation => "incarnation",
+        }
+    }
+}
+
+/// The small files of one member. A change is durable when it succeeds. If it fails, it may have been made.
+pub trait RecordFiles {
+    /// A failure of the disk.
+    type Error: fmt::Display;
+
+    /// None if the file does not exist.
+    fn read(&mut self, file: RecordFile) -> Result<Option<Vec<u8>>, Self::Error>;
+
+    /// Creates or replaces a file atomically, which needs free space.
+    fn replace(&mut self, file: RecordFile, text: &str) -> Result<(), Self::Error>;
+
+    /// Writes over the beginning of an existing file. That needs no space, but only one sector is atomic.
+    fn overwrite(&mut self, file: RecordFile, text: &str) -> Result<(), Self::Error>;
+
+    /// Deletes a file, if it exists.
+    fn remove(&mut self, file: RecordFile) -> Result<(), Self::Error>;
+
+    /// Its path, as one word of a shell command.
+    fn path(&self, file: RecordFile) -> String;
+}
+
+/// A locked data directory in the present layout.
+pub trait Directory {
+    /// A failure of the disk.
+    type Error: fmt::Display;
+
+    /// Its small files. A running member writes them too.
+    fn records(&self) -> impl RecordFiles<Error = Self::Error>;
+
+    /// The WAL segments, the checkpoints, `origin` and `mark`, after syncing each of them.
+    fn list(&mut self) -> Result<Vec<Found>, Self::Error>;
+
+    /// A part of one of those. None if it cannot be read.
+    fn read(&self, wanted: DiskRead) -> Option<Bytes>;
+
+    /// Moves the member to a data directory of its own in one atomic step, and leaves this one empty.
+    /// Returns its new path, as one word of a shell command.
+    fn move_aside(&mut self) -> Result<String, Self::Error>;
+}
+
+/// Checks a running cluster's member list against `--initial-cluster`, and finds this member in it.
+pub type Identify = Box<dyn Fn(&Running) -> Result<MemberId, String>>;
+
+/// Where the initial flags lead a member without data.
+#[non_exhaustive]
+pub enum Initial<E> {
+    /// A discovery service has named the members.
+    Discovered(Bootstrap),
+    /// The flags list them, and they are reached through this environment. Without [`Identify`], their URLs
+    /// are compared as text.
+    Listed(E, Box<Newcomer>, Option<Identify>),
+}
+
+/// What a member answers on its ports while it has no host yet.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Probes {
+    /// Why it is not ready.
+    pub reason: &'static str,
+    /// Whether it serves the peer ports, besides those for metrics.
+    pub serves_peers: bool,
+    /// The whole response to `GET /members` there.
+    pub members: Option<String>,
+}
+
+/// The process that starts on the directory `D`.
+#[expect(async_fn_in_trait, reason = "a start stays on one thread, so no future must be Send")]
+pub trait Process<D: Directory> {
+    /// Its way to the other members.
+    type Environment: Environment;
+    /// Why it cannot go on.
+    type Error: From<D::Error>;
+
+    /// Both clocks.
+    fn now(&self) -> Now;
+
+    /// The time from which the number of this start is derived.
+    fn start_time(&self) -> WallTime {
+        self.now().wall
+    }
+
+    /// A random number.
+    fn random(&mut self) -> Result<u64, Self::Error>;
+
+    /// Writes a line to the member's log.
+    fn log(&self, level: Level, text: &str);
+
+    /// The replica's flags.
+    fn options(&self, first: Option<&Bootstrap>, incarnation: Incarnation, seed: u64) -> Options;
+
+    /// Checks and interprets the initial flags. With `--join-history` they need not list any member.
+    fn initial(&mut self) -> Result<Initial<Self::Environment>, Self::Error>;
+
+    /// An environment that only has to reach peer ports.
+    fn peers(&self) -> Self::Environment;
+
+    /// Runs `work`, and answers these probes meanwhile. Every wait of a start goes through here.
+    async fn wait<T>(
+        &mut self,
+        probes: Option<Probes>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Self::Error>;
+
+    /// Opens the ports, and does whatever else can fail before the member's files are written.
+    fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), Self::Error>;
+
+    /// Runs the recovery that ends this step. Afterwards the directory has a [`RecordFile::Layout`].
+    async fn recover(
+        &mut self,
+        directory: &mut D,
+        step: Step,
+        recovery: Recovery,
+    ) -> Result<Box<Replica>, Self::Error>;
+}

@@ -1,0 +1,34 @@
+//! What a data directory says before its data is loaded.
+
+use quorra_core::wal::Found;
+
+use super::{Directory, RecordFile, RecordFiles, Refusal, records};
+use crate::arbitration::Record;
+
+/// Read once, at the beginning of a start. The default is an empty directory.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) found: Vec<Found>,
+    /// The content of `incarnation`, if a start was counted here.
+    pub(super) last_start: Option<Vec<u8>>,
+    /// A restore, a takeover or a migration has created the directory.
+    pub(super) began_with_data: bool,
+    pub(super) is_removed: bool,
+    pub(super) record: Record,
+}
+
+impl Facts {
+    pub(super) fn read<D: Directory>(
+        directory: &mut D,
+        warn: impl FnOnce(&str),
+    ) -> Result<Self, Refusal<D::Error>> {
+        Ok(Self {
+            found: directory.list()?,
+            last_start: directory.records().read(RecordFile::Incarnation)?,
+            began_with_data: records::read_layout(&mut directory.records())?["began_with_data"]
+                == true,
+            is_removed: directory.records().read(RecordFile::Removed)?.is_some(),
+            record: records::read_history(&mut directory.records(), warn)?,
+        })
+    }
+}

@@ -1,0 +1,221 @@
+//! How a member starts: the one procedure that decides which cluster it starts in. The server and the
+//! simulator both run it.
+//!
+//! | stored fact | file | durable | if it is lost |
+//! | --- | --- | --- | --- |
+//! | the IDs, and the initial members (`Origin`) | `origin` | before the first WAL record | Without a WAL, a directory that has run refuses to start. |
+//! | term, vote and log | `wal/`, `snap/` | before any message relies on them | The member repairs itself, or refuses to start. |
+//! | the end of the WAL, and the time on this version (`Tenure`, `Provenance`) | `mark` | within a second | One start cannot detect a truncated WAL, and the upgrade is finalized later. |
+//! | the cluster key (`Root`), its first state (`Foundation`) and a parent history (`Lineage`) | the log | like any entry; in a forced start, before the member runs | As for the log. |
+//! | the number of the last start | `incarnation` | after the recovery, before the member runs | It is taken from the WAL, or from the clock. |
+//! | a restore has made the directory | `layout` | with the restore | A directory that has lost all its files passes for new. |
+//! | verdicts, and the last start's flags ([`Record`](crate::arbitration::Record)) | `history` | in the background, also on a full disk | A verdict is learned again from a peer or the other history. |
+//! | the history has yielded | `layout` | before that verdict | The next start writes it again. Until then, a damaged `history` passes for empty. |
+//! | the member was removed | `removed` | when it exits for that | It serves until a peer reports the removal again. |
+//!
+//! The rest is derived from these. `Life` is the range of starts since the directory was created, and
+//! `Beginning` what the log began with, until there is a cluster key. `Former` is the cluster that a forced
+//! start would leave. Peers are sent a `Standing`, which says who may talk, and a `Profile`, which decides
+//! who serves.
+//!
+//! [`start`] reads the directory once (`facts`). A pure function (`plan`) then names the next request to the
+//! peers (`requests`), until it can choose a [`Step`]. Nothing is written before that.
+
+mod directory;
+mod facts;
+mod plan;
+pub mod records;
+mod refusal;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+use quorra_core::disk::File;
+use quorra_core::history::HistoryId;
+use quorra_core::identity::Incarnation;
+use quorra_core::replica::{Bootstrap, Recovery, Replica};
+
+pub use self::directory::{Directory, Identify, Initial, Probes, Process, RecordFile, RecordFiles};
+use self::facts::Facts;
+pub use self::plan::Step;
+use self::plan::{Next, Responses};
+pub use self::refusal::Refusal;
+pub use self::requests::Promotion;
+use super::Level;
+use crate::arbitration;
+
+/// The flags that steer every start. [`Process::initial`] has those of a first start.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Flags {
+    /// `--initial-advertise-peer-urls`
+    pub peer_urls: Vec<String>,
+    /// `--force-new-cluster`
+    pub force_new_cluster: bool,
+    /// `--join-history`, and the peer URLs at which to look for that history.
+    pub join: Option<(HistoryId, Vec<String>)>,
+    /// `--overrule-history`
+    pub overrule: Option<HistoryId>,
+    /// `--rejoin-wiped`
+    pub rejoin_wiped: bool,
+    /// `--bootstrap-requires-all-members`
+    pub requires_all_members: bool,
+    /// `--backup-to` is set.
+    pub has_backup: bool,
+}
+
+impl Flags {
+    /// Whether the operator expects that an empty directory may be a lost one.
+    fn expects_wipes(&self) -> bool {
+        self.rejoin_wiped || self.requires_all_members
+    }
+}
+
+/// A member that is ready for its host.
+#[non_exhaustive]
+pub struct Started {
+    /// Its data.
+    pub replica: Box<Replica>,
+    /// The number of this start, which is durable.
+    pub incarnation: Incarnation,
+    /// For [`Host::with_arbitration`](crate::host::Host::with_arbitration).
+    pub arbitration: arbitration::Settings,
+    /// Its directory or its log says that it was removed.
+    pub is_removed: bool,
+    /// What the driver has to run beside the host.
+    pub promotion: Option<Promotion>,
+}
+
+/// Starts a member. It may be interrupted at any point, and repeated.
+///
+/// # Errors
+/// If the member must not start, or cannot.
+pub async fn start<D: Directory, P: Process<D>>(
+    process: &mut P,
+    directory: &mut D,
+    flags: &Flags,
+) -> Result<Started, Refusal<P::Error>> {
+    let facts = Facts::read(directory, |text| process.log(Level::Warning, text));
+    let mut facts = facts.map_err(Refusal::convert)?;
+    let (step, first) = choose(process, directory, &facts, flags).await?;
+    warnings(step, &facts, flags).for_each(|text| process.log(Level::Warning, text));
+    process.prepare(first.as_ref(), if first.is_some() { &[] } else { &facts.found })?;
+    if step == Step::LeaveHistory {
+        let aside = directory.move_aside().map_err(P::Error::from)?;
+        let text = format!(
+            "this member joins another history. Its old data stays in {aside} until you delete it. To \
+             export that, run: quorractl snapshot save --data-dir {aside} yielded.db"
+        );
+        process.log(Level::Warning, &text);
+        facts = Facts::default();
+    }
+
+    let path = directory.records().path(RecordFile::Incarnation);
+    let incarnation = records::next_incarnation(
+        facts.last_start.as_deref(),
+        &facts.found,
+        process.start_time(),
+        |header| {
+            process
+                .log(Level::Warning, &format!("{path} is corrupt, and is restored from the WAL"));
+            directory.read(header)
+        },
+    );
+    let incarnation = incarnation.ok_or(Refusal::DamagedIncarnation(path))?;
+    let (seed, is_first) = (process.random()?, first.is_some());
+    let options = process.options(first.as_ref(), incarnation, seed);
+    let recovery = Recovery::start(options, facts.found, first, process.now())
+        .skipping_covered_wal(!flags.has_backup);
+    // The flag also lets a directory begin again that has lost everything but its mark.
+    let recovery = match step == Step::Force || is_first && flags.force_new_cluster {
+        true => recovery.forcing_new_cluster(),
+        false => recovery.repairing(),
+    };
+    let replica = process.recover(directory, step, recovery).await?;
+    records::store_incarnation(&mut directory.records(), incarnation).map_err(P::Error::from)?;
+
+    // An earlier forced start may have ended as soon as its entries were durable.
+    let is_forced = step == Step::Force || facts.record.predates_forced_start(&replica);
+    if facts.is_removed && (is_forced || is_first) {
+        directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
+    }
+    // This reserves the space for a verdict. A disk that is already full stops no start.
+    if let Err(error) = records::store_history(&mut directory.records(), &facts.record) {
+        process
+            .log(Level::Warning, &format!("cannot reserve space in the data directory: {error}"));
+    }
+    // Each of the last two steps can have deleted the file.
+    facts.is_removed =
+        facts.is_removed && !matches!(directory.records().read(RecordFile::Removed), Ok(None));
+
+    let (cluster, member) = (replica.status().cluster, replica.id());
+    let is_removed = facts.is_removed || replica.membership().removed.contains(&member);
+    let may_be_learner = !is_removed && replica.member().is_none_or(|own| own.is_learner);
+    let promotion = (may_be_learner && (flags.rejoin_wiped || flags.join.is_some()))
+        .then(|| Promotion { cluster, member, join: flags.join.clone() });
+    let arbitration = arbitration::Settings {
+        record: facts.record,
+        was_removed: facts.is_removed,
+        has_force_flag: flags.force_new_cluster,
+        is_forced,
+        overrule: flags.overrule,
+        join: flags.join.as_ref().map(|(history, _)| *history),
+        may_be_wiped: is_first && flags.expects_wipes(),
+    };
+    Ok(Started { replica, incarnation, arbitration, is_removed, promotion })
+}
+
+/// Asks the peers until the step is clear. Also returns the IDs for an empty directory.
+async fn choose<D: Directory, P: Process<D>>(
+    process: &mut P,
+    directory: &D,
+    facts: &Facts,
+    flags: &Flags,
+) -> Result<(Step, Option<Bootstrap>), Refusal<P::Error>> {
+    let mut responses = Responses::default();
+    loop {
+        match plan::next(facts, flags, &responses) {
+            Next::AskAsNewcomer => {
+                responses.first = Some(requests::ask_as_newcomer(process, flags).await?);
+            }
+            Next::AskOtherHistory => {
+                responses.first = Some(requests::ask_other_history(process, flags).await?);
+            }
+            Next::AskFormerPeers => {
+                responses.may_force =
+                    Some(requests::ask_former_peers(process, directory, facts, flags).await?);
+            }
+            Next::Take(step) => return Ok((step, responses.first)),
+            Next::Refuse => {
+                return Err(Refusal::IncompleteRestore(
+                    directory.records().path(RecordFile::Layout),
+                ));
+            }
+        }
+    }
+}
+
+/// What the operator should know about this step.
+fn warnings(step: Step, facts: &Facts, flags: &Flags) -> impl Iterator<Item = &'static str> {
+    let keeps_data = matches!(step, Step::Resume | Step::Force);
+    let names_other =
+        flags.join.as_ref().zip(facts.record.history()).is_some_and(|(named, own)| named.0 != own);
+    let lacks_mark = !facts.found.is_empty()
+        && facts.found.iter().all(|it| !matches!(it.file, File::Mark | File::Origin));
+    let all = [
+        (
+            keeps_data && names_other,
+            "--join-history is ignored, because this member's history has not yielded",
+        ),
+        (
+            keeps_data && lacks_mark,
+            "the file \"mark\" is missing, so this start cannot detect a truncated WAL",
+        ),
+        (
+            flags.force_new_cluster && matches!(step, Step::Force | Step::Bootstrap),
+            "--force-new-cluster is set, so all other members are removed from the cluster. Remove \
+             this flag before the next start",
+        ),
+    ];
+    all.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+}

@@ -1,0 +1,143 @@
+//! The formats of the [small files](RecordFile), and the order in which they are written.
+
+use quorra_core::disk::{DiskRead, File};
+use quorra_core::identity::Incarnation;
+use quorra_core::time::WallTime;
+use quorra_core::wal::{Found, Identity};
+use serde_json::Value;
+
+use super::{RecordFile, RecordFiles, Refusal};
+use crate::arbitration::Record;
+
+/// The version in `layout`. Version 1 is the flat directory of 0.1.0, which has no such file.
+pub const LAYOUT_VERSION: u64 = 2;
+/// The same layout, with a history that has yielded. Releases before 0.4.0 would serve it, and refuse this.
+pub const YIELDED_LAYOUT_VERSION: u64 = 3;
+/// So much white space follows the record in `history`, so that verdicts fit there on a full disk.
+const RESERVED_BYTES: usize = 16 << 10;
+
+/// The fields of `layout`. They are all null if the file is missing or damaged.
+pub(super) fn read_layout<F: RecordFiles>(files: &mut F) -> Result<Value, F::Error> {
+    Ok(serde_json::from_slice(&files.read(RecordFile::Layout)?.unwrap_or_default())
+        .unwrap_or_default())
+}
+
+/// Reads `history`. A damaged one is reported to `warn`, and counts as empty.
+///
+/// # Errors
+/// If it is damaged, and `layout` says that it held a verdict against this member.
+pub fn read_history<F: RecordFiles>(
+    files: &mut F,
+    warn: impl FnOnce(&str),
+) -> Result<Record, Refusal<F::Error>> {
+    let reason = match files.read(RecordFile::History).map(|it| it.map(|it| Record::decode(&it))) {
+        Ok(Some(Ok(record))) => return Ok(record),
+        Ok(None) => return Ok(Record::default()),
+        Ok(Some(Err(error))) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    let path = files.path(RecordFile::History);
+    if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+        return Err(Refusal::DamagedVerdict { path, reason });
+    }
+    warn(&format!("{path} cannot be read, and is written again: {reason}"));
+    Ok(Record::default())
+}
+
+/// Makes `history` hold this record and room for the next one, and `layout` and `removed` agree with it.
+///
+/// # Errors
+/// If the disk fails. The caller tries again later.
+pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {
+    if record.has_yielded() {
+        // From here on, a torn record stops the next start instead of passing for an empty one.
+        let guarded = set_layout_version(files, YIELDED_LAYOUT_VERSION);
+        return write_history(files, record).and(guarded);
+    }
+    // A removal by a forced start ends with the verdict.
+    if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+        files.remove(RecordFile::Removed)?;
+    }
+    write_history(files, record)?;
+    set_layout_version(files, LAYOUT_VERSION)
+}
+
+fn write_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {
+    let (text, stored) = (record.encode(), files.read(RecordFile::History).ok().flatten());
+    let (padded, stored) = (pad(&text, text.len() + RESERVED_BYTES), stored.unwrap_or_default());
+    if stored == padded.as_bytes() {
+        return Ok(());
+    }
+    // Only a verdict is worth the risk of a torn write.
+    let has_new_verdict =
+        || Record::decode(&stored).unwrap_or_default().disputes != record.disputes;
+    match files.replace(RecordFile::History, &padded) {
+        Err(_) if has_new_verdict() => {
+            files.overwrite(RecordFile::History, &pad(&text, stored.len()))
+        }
+        result => result,
+    }
+}
+
+fn pad(text: &str, length: usize) -> String {
+    text.to_owned() + &" ".repeat(length.saturating_sub(text.len()))
+}
+
+fn set_layout_version<F: RecordFiles>(files: &mut F, version: u64) -> Result<(), F::Error> {
+    let mut layout = read_layout(files)?;
+    if layout["version"].as_u64().is_none_or(|stored| stored == version) {
+        return Ok(());
+    }
+    layout["version"] = version.into();
+    replace_or_overwrite(files, RecordFile::Layout, &format!("{layout}\n"))
+}
+
+/// For a change within one sector, which must also work on a full disk.
+fn replace_or_overwrite<F: RecordFiles>(
+    files: &mut F,
+    file: RecordFile,
+    text: &str,
+) -> Result<(), F::Error> {
+    files.replace(file, text).or_else(|error| match files.read(file) {
+        // If the new text is there, its rename may not be durable, and overwriting does not change that.
+        Ok(Some(old)) if old != text.as_bytes() => files.overwrite(file, &pad(text, old.len())),
+        _ => Err(error),
+    })
+}
+
+/// Records that the cluster has removed this member. One that was down then never gets the log entry.
+///
+/// # Errors
+/// If the disk fails.
+pub fn store_removal<F: RecordFiles>(files: &mut F) -> Result<(), F::Error> {
+    files.replace(RecordFile::Removed, "The cluster has removed this member.\n")
+}
+
+/// Counts a start.
+///
+/// # Errors
+/// If the disk fails.
+pub fn store_incarnation<F: RecordFiles>(
+    files: &mut F,
+    start: Incarnation,
+) -> Result<(), F::Error> {
+    replace_or_overwrite(files, RecordFile::Incarnation, &format!("{}\n", start.0))
+}
+
+/// The number for a start, given the content of `incarnation`. If that is damaged, `read_wal` is called:
+/// every start creates a WAL segment with its number before it votes or proposes anything.
+pub fn next_incarnation(
+    stored: Option<&[u8]>,
+    found: &[Found],
+    now: WallTime,
+    read_wal: impl FnOnce(DiskRead) -> Option<bytes::Bytes>,
+) -> Option<Incarnation> {
+    let counted = stored.map_or(Some(0), |it| String::from_utf8_lossy(it).trim().parse().ok());
+    let previous = counted.map(Incarnation).or_else(|| {
+        let file =
+            found.iter().map(|it| it.file).filter(|it| matches!(it, File::Segment(_))).max()?;
+        let header = read_wal(DiskRead { file, offset: 0, length: Identity::HEADER_BYTES })?;
+        Some(Identity::of_segment(&header)?.incarnation)
+    });
+    Incarnation::following(previous?, now)
+}

@@ -1,0 +1,105 @@
+//! Why a member does not start.
+
+use std::fmt;
+
+use quorra_core::history::HistoryId;
+
+use crate::procedures::Error;
+
+/// Why a member does not start. `E` is the driver's error.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Refusal<E> {
+    /// The flags, the system, the disk or the recovery have failed.
+    Driver(E),
+    /// Files of a restored directory are missing. This is the path of its `layout`.
+    IncompleteRestore(String),
+    /// The history has yielded, and the file with that verdict cannot be read.
+    DamagedVerdict {
+        /// The file.
+        path: String,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// Neither this file nor the WAL gives a number for the start.
+    DamagedIncarnation(String),
+    /// No member of the history of `--join-history` serves at these URLs.
+    HistoryNotFound(HistoryId, Vec<String>),
+    /// The other members do not accept this one as a new member.
+    NotAccepted(Error),
+}
+
+impl<E> Refusal<E> {
+    /// Every result of [`Self::kind`].
+    pub const KINDS: &[&str] = &[
+        "Driver",
+        "IncompleteRestore",
+        "DamagedVerdict",
+        "DamagedIncarnation",
+        "HistoryNotFound",
+        "NotAccepted",
+    ];
+
+    /// The name of its variant.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        Self::KINDS[match self {
+            Self::Driver(_) => 0,
+            Self::IncompleteRestore(_) => 1,
+            Self::DamagedVerdict { .. } => 2,
+            Self::DamagedIncarnation(_) => 3,
+            Self::HistoryNotFound(..) => 4,
+            Self::NotAccepted(_) => 5,
+        }]
+    }
+
+    pub(super) fn convert<F: From<E>>(self) -> Refusal<F> {
+        match self {
+            Self::Driver(error) => Refusal::Driver(error.into()),
+            Self::IncompleteRestore(path) => Refusal::IncompleteRestore(path),
+            Self::DamagedVerdict { path, reason } => Refusal::DamagedVerdict { path, reason },
+            Self::DamagedIncarnation(path) => Refusal::DamagedIncarnation(path),
+            Self::HistoryNotFound(id, urls) => Refusal::HistoryNotFound(id, urls),
+            Self::NotAccepted(error) => Refusal::NotAccepted(error),
+        }
+    }
+}
+
+impl<E> From<E> for Refusal<E> {
+    fn from(error: E) -> Self {
+        Self::Driver(error)
+    }
+}
+
+impl<E: fmt::Display> fmt::Display for Refusal<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Driver(error) => error.fmt(f),
+            Self::IncompleteRestore(path) => write!(
+                f,
+                "the directory of {path} with the restored data cannot be used: files are missing. Copy \
+                 the data directory again, or move it away and repeat the restore"
+            ),
+            Self::DamagedVerdict { path, reason } => write!(
+                f,
+                "this member's history has yielded to another one, but {path} cannot be read: {reason}. \
+                 Move the data directory aside, and replace the member. To serve this history \
+                 instead, stop the other one, and run: rm {path}"
+            ),
+            Self::DamagedIncarnation(path) => write!(
+                f,
+                "{path} is corrupt: it must hold a number. Check the disk and the system clock, then \
+                 delete this file and start again"
+            ),
+            Self::HistoryNotFound(id, urls) => write!(
+                f,
+                "no member of history {id} serves at [{}], so nothing was changed. Start one, or start \
+                 without --join-history and take its value from \"quorractl doctor\"",
+                urls.join(", ")
+            ),
+            Self::NotAccepted(error) => error.fmt(f),
+        }
+    }
+}
+
+impl<E: fmt::Display + fmt::Debug> std::error::Error for Refusal<E> {}

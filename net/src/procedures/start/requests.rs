@@ -1,0 +1,102 @@
+//! The requests that a start sends to other members.
+
+use quorra_core::history::HistoryId;
+use quorra_core::identity::{ClusterId, Incarnation, MemberId};
+use quorra_core::replica::{Bootstrap, Former};
+
+use super::facts::Facts;
+use super::{Directory, Flags, Initial, Probes, Process, Refusal};
+use crate::procedures::{
+    Environment, ForcedStart, Newcomer, empty_answer, find_history, first_start, join_history,
+    promote,
+};
+
+impl Probes {
+    /// Those of a member without data that waits for its peers. If it would bootstrap, it tells them so.
+    #[must_use]
+    pub fn of_newcomer(newcomer: &Newcomer) -> Self {
+        let Bootstrap { cluster, member, .. } = newcomer.intended();
+        let members = (!newcomer.is_existing).then(|| empty_answer(cluster, member));
+        Self {
+            reason: "this member has no data, and waits for the other members",
+            serves_peers: true,
+            members,
+        }
+    }
+}
+
+/// The IDs with which an empty directory starts.
+pub(super) async fn ask_as_newcomer<D: Directory, P: Process<D>>(
+    process: &mut P,
+    flags: &Flags,
+) -> Result<Bootstrap, Refusal<P::Error>> {
+    let (environment, mut newcomer, identify) = match process.initial()? {
+        Initial::Discovered(first) => return Ok(first),
+        Initial::Listed(environment, newcomer, identify) => (environment, newcomer, identify),
+    };
+    newcomer.is_existing |= flags.join.is_some();
+    let probes =
+        (flags.expects_wipes() || flags.join.is_some()).then(|| Probes::of_newcomer(&newcomer));
+    let identify = |running: &_| {
+        identify.as_ref().map_or_else(|| newcomer.identify(running), |it| it(running))
+    };
+    let first = process.wait(probes, async {
+        match &flags.join {
+            Some((history, urls)) => join_history(&environment, &newcomer, *history, urls).await,
+            None => first_start(&environment, &newcomer, identify).await,
+        }
+    });
+    first.await?.map_err(Refusal::NotAccepted)
+}
+
+/// The same for a member that still has its data. It does not wait for a history that may be mistyped.
+pub(super) async fn ask_other_history<D: Directory, P: Process<D>>(
+    process: &mut P,
+    flags: &Flags,
+) -> Result<Bootstrap, Refusal<P::Error>> {
+    if let Some((history, urls)) = &flags.join {
+        let peers = process.peers();
+        let members = process.wait(None, find_history(&peers, *history, urls)).await?;
+        members.ok_or_else(|| Refusal::HistoryNotFound(*history, urls.clone()))?;
+    }
+    ask_as_newcomer(process, flags).await
+}
+
+/// Whether `--force-new-cluster` begins a new history in this start.
+pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
+    process: &mut P,
+    directory: &D,
+    facts: &Facts,
+    flags: &Flags,
+) -> Result<bool, P::Error> {
+    let reason = "this member checks whether --force-new-cluster is needed";
+    let (options, now) = (process.options(None, Incarnation(u64::MAX), 0), process.now());
+    let read = async { Former::read(&options, &facts.found, now, |it| directory.read(it)) };
+    let former =
+        process.wait(Some(Probes { reason, serves_peers: false, members: None }), read).await?;
+    // The recovery is going to fail, and to say why.
+    let Some(former) = former else { return Ok(true) };
+    let forced =
+        ForcedStart::new(former, facts.record.clone(), flags.peer_urls.clone(), process.random()?);
+    let (peers, probes) =
+        (process.peers(), Probes { reason, serves_peers: true, members: Some(forced.answer()) });
+    process.wait(Some(probes), forced.may_force(&peers)).await
+}
+
+/// A member that has added itself as a learner asks for its own promotion once it runs.
+#[derive(Clone, Debug)]
+pub struct Promotion {
+    pub(super) cluster: ClusterId,
+    pub(super) member: MemberId,
+    pub(super) join: Option<(HistoryId, Vec<String>)>,
+}
+
+impl Promotion {
+    /// Returns when the member votes.
+    pub async fn run(self, environment: &impl Environment, mut newcomer: Newcomer) {
+        if let Some((history, urls)) = self.join {
+            newcomer = newcomer.rejoining(environment, history, &urls).await;
+        }
+        promote(environment, &newcomer, self.cluster, self.member).await;
+    }
+}

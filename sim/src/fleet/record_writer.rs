@@ -1,0 +1,86 @@
+//! The thread that writes `member/history` for a running member.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use quorra_net::arbitration::{Record, RecordStore};
+use quorra_net::procedures::start::records;
+
+use super::{Event, Fleet, SECOND};
+use crate::chance::nanos;
+use crate::disk::Crash;
+use crate::disk::directory::LentDisk;
+
+const RETRY_INTERVAL: u64 = 5 * SECOND;
+
+/// The newest record of a process.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecordWriter(Rc<RefCell<Newest>>);
+
+#[derive(Debug, Default)]
+struct Newest {
+    record: Record,
+    /// It is not on the disk yet.
+    is_pending: bool,
+    /// No write is scheduled for it yet.
+    is_new: bool,
+}
+
+impl RecordWriter {
+    pub(super) fn new(record: Record) -> Self {
+        Self(Rc::new(RefCell::new(Newest { record, is_pending: false, is_new: false })))
+    }
+
+    pub(crate) fn has_yielded(&self) -> bool {
+        self.0.borrow().record.has_yielded()
+    }
+}
+
+impl RecordStore for RecordWriter {
+    fn store(&mut self, record: &Record) {
+        self.0.replace(Newest { record: record.clone(), is_pending: true, is_new: true });
+    }
+}
+
+impl Fleet {
+    /// Schedules the write of a record that the host has just handed over.
+    pub(super) fn begin_record(&mut self, seat: usize) {
+        let machine = &self.machines[seat];
+        if std::mem::take(&mut machine.record.0.borrow_mut().is_new) {
+            let (low, high) = machine.disk.condition.latency;
+            let done = self.now + nanos(self.chance.time(low, high));
+            self.queue.push(done, Event::RecordDone(seat, machine.incarnation));
+        }
+    }
+
+    pub(super) fn on_record_done(&mut self, seat: usize, incarnation: u64) {
+        let machine = &self.machines[seat];
+        if machine.incarnation != incarnation || machine.process.is_none() {
+            return;
+        }
+        if !machine.hung.0.is_empty() || !self.write_record(seat) {
+            self.queue.push(self.now + RETRY_INTERVAL, Event::RecordDone(seat, incarnation));
+        }
+        if self.machines[seat].disk.has_lost_power {
+            self.end_process(seat, Crash::Power);
+        }
+    }
+
+    /// What a process writes when it exits of its own accord. A failure is only logged.
+    pub(super) fn write_last_records(&mut self, seat: usize, is_removed: bool) {
+        self.write_record(seat);
+        if is_removed {
+            _ = LentDisk::new().lend(&mut self.machines[seat].disk, records::store_removal);
+        }
+    }
+
+    /// Returns whether the newest record is on the disk.
+    fn write_record(&mut self, seat: usize) -> bool {
+        let machine = &mut self.machines[seat];
+        let newest = &mut *machine.record.0.borrow_mut();
+        let store = |files: &mut LentDisk| records::store_history(files, &newest.record);
+        newest.is_pending =
+            newest.is_pending && LentDisk::new().lend(&mut machine.disk, store).is_err();
+        !newest.is_pending
+    }
+}

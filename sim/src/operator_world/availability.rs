@@ -1,0 +1,107 @@
+//! The opposite of `one_store`: a cluster with a quorum of intact members, which the operator has not
+//! replaced, serves.
+//!
+//! The manual names the exceptions, and each needs another cluster that has just been running:
+//!
+//! - One with the same cluster ID, to which a member of this one belongs or belonged, has a quorum. Then this
+//!   one is made of wiped or restored hosts, or one of two quorums has to pause.
+//! - Such a cluster has more writes, and both began empty.
+//! - This cluster has never been written to, and the other one has keys.
+
+use std::collections::BTreeMap;
+
+use quorra_core::history::HistoryId;
+use quorra_core::identity::MemberId;
+use quorra_core::replica::Replica;
+
+use super::{MACHINES, OperatorWorld, SECOND};
+use crate::check::{Rule, Verdict};
+
+const INTERVAL: u64 = SECOND / 20;
+/// The time in which a dead peer's connections end, and its last announcement expires.
+const AFTERMATH: u64 = 15 * SECOND;
+
+#[derive(Debug, Default)]
+pub(super) struct Availability {
+    /// The history that each forced one has replaced.
+    parents: BTreeMap<HistoryId, HistoryId>,
+    excused_until: [u64; MACHINES],
+    next_check: u64,
+}
+
+impl Availability {
+    pub(super) fn forced(&mut self, child: Option<HistoryId>, parent: Option<HistoryId>) {
+        self.parents.extend(child.zip(parent));
+    }
+
+    pub(super) fn descends(&self, child: HistoryId, ancestor: HistoryId) -> bool {
+        self.parents.get(&child).is_some_and(|it| *it == ancestor || self.descends(*it, ancestor))
+    }
+}
+
+impl OperatorWorld {
+    pub(super) fn check_availability(&mut self) -> Verdict {
+        let now = self.fleet.now;
+        if now < self.availability.next_check {
+            return Ok(());
+        }
+        self.availability.next_check = now + INTERVAL;
+        for at in 0..MACHINES {
+            let Some(process) = &self.fleet.machines[at].process else { continue };
+            if self.ledger.has_split
+                && (self.fleet.is_paused(at)
+                    || (0..MACHINES).any(|rival| self.may_pause(rival, at)))
+            {
+                self.availability.excused_until[at] = now + AFTERMATH;
+            }
+            let is_replaced = self.has_overruled
+                || self
+                    .availability
+                    .parents
+                    .values()
+                    .any(|it| Some(*it) == self.services[at].history);
+            // A pause has its exceptions, but only the operator may end a history.
+            let has_stopped = self.fleet.machines[at].record.has_yielded();
+            let is_excused =
+                is_replaced || !has_stopped && now < self.availability.excused_until[at];
+            let is_withdrawn = process.host.is_withdrawn();
+            Rule::RightSide.require_unless(is_excused && is_withdrawn, !is_withdrawn, || {
+                format!("m{at} refuses its clients because of another history")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The machines that run the same history as this one, with their member IDs.
+    fn side_of(&self, at: usize) -> impl Iterator<Item = (usize, MemberId)> {
+        let same =
+            (0..MACHINES).filter(move |it| self.services[*it].history == self.services[at].history);
+        same.filter_map(|it| Some((it, self.fleet.machines[it].replica()?.id())))
+    }
+
+    /// Whether a quorum of this member's voters runs its history, on machines that count.
+    pub(super) fn runs_with_quorum(&self, at: usize, counts: impl Fn(usize) -> bool) -> bool {
+        let voters = self.fleet.machines[at].voters();
+        let runs = |voter: &&MemberId| self.side_of(at).any(|(it, id)| id == **voter && counts(it));
+        voters.iter().filter(runs).count() > voters.len() / 2
+    }
+
+    fn may_pause(&self, rival: usize, at: usize) -> bool {
+        let [Some(theirs), Some(ours)] = [rival, at].map(|it| self.fleet.machines[it].replica())
+        else {
+            return false;
+        };
+        let began_empty = |it: &Replica| !it.standing().is_restored();
+        if self.services[rival].history == self.services[at].history {
+            return false;
+        }
+        if theirs.membership().cluster != ours.membership().cluster {
+            return began_empty(ours) && ours.state().is_unused() && theirs.holds_keys();
+        }
+        let list = theirs.membership();
+        let has_more =
+            began_empty(ours) && began_empty(theirs) && theirs.key_writes() > ours.key_writes();
+        self.side_of(at).any(|(_, id)| list.members.contains_key(&id) || list.removed.contains(&id))
+            && (has_more || self.runs_with_quorum(rival, |_| true))
+    }
+}

@@ -1,0 +1,110 @@
+//! A restored member serves its snapshot, and nothing of the history that it replaces.
+
+use bytes::Bytes;
+use quorra_core::format::Level;
+use quorra_core::raft::Term;
+use quorra_sim::scenario::{Flag, Scenario};
+
+use crate::seconds;
+
+fn saved(s: &mut Scenario) -> Bytes {
+    (0..5).for_each(|_| _ = s.put(0, "key", "saved"));
+    let snapshot = s.save_snapshot(0);
+    s.put(0, "key", "later");
+    snapshot
+}
+
+#[test]
+fn a_joining_member_does_not_pass_the_old_log_on_to_a_restored_one() {
+    let mut s = Scenario::new(3);
+    (0..2).for_each(|at| s.restart(at));
+    let snapshot = saved(&mut s);
+    s.set(2, Flag::Existing);
+    s.restore(0, &snapshot);
+    s.restart(2);
+    s.until("m2 runs", |s| s.replica(2).is_some());
+    s.pause(1);
+    s.restart(0);
+    s.wait(seconds(1) / 10);
+    s.pause(0);
+    s.resume(1);
+    s.until("m2 has data", |s| s.replica(2).is_some_and(|it| it.state().revision() > 6));
+    s.kill(1);
+    s.resume(0);
+    s.wait(seconds(10));
+    assert_eq!(s.replica(0).map(|it| it.state().revision()), Some(6));
+}
+
+#[test]
+fn a_second_restore_of_one_host_after_the_other_takes_effect() {
+    let mut s = Scenario::start(3);
+    let snapshot = saved(&mut s);
+    for _ in 0..2 {
+        for at in 0..3 {
+            s.restore(at, &snapshot);
+            s.restart(at);
+            s.wait(seconds(7));
+        }
+        (0..3).for_each(|at| s.expect(at, "key", "saved"));
+        s.put(0, "key", "ruined");
+    }
+}
+
+#[test]
+fn a_restore_refuses_a_member_that_has_run_in_the_restored_cluster() {
+    let mut s = Scenario::start(3);
+    let snapshot = saved(&mut s);
+    for at in 0..3 {
+        assert!(s.restore_guarded(at, &snapshot));
+        s.restart(at);
+        s.wait(seconds(5));
+    }
+    s.expect(2, "key", "saved");
+    assert!(!s.restore_guarded(2, &snapshot));
+}
+
+#[test]
+fn a_restored_first_member_serves_once_the_old_members_are_gone() {
+    let mut s = Scenario::new(1);
+    s.knobs().has_peer_secret = true;
+    s.start_all();
+    (1..3).for_each(|at| s.join(at));
+    let snapshot = saved(&mut s);
+    s.restore(0, &snapshot);
+    s.restart(0);
+    s.wait(seconds(10));
+    s.expect_unavailable(0);
+    (1..3).for_each(|at| s.wipe(at));
+    s.expect(0, "key", "saved");
+}
+
+#[test]
+fn a_restore_keeps_the_format_level_of_its_snapshot() {
+    for level in [Level::Two, Level::CURRENT] {
+        let mut s = Scenario::new(1);
+        s.set(0, Flag::Version(level));
+        s.start_all();
+        let snapshot = saved(&mut s);
+        s.set(0, Flag::Version(Level::CURRENT));
+        s.restore(0, &snapshot);
+        s.start_all();
+        assert_eq!(s.replica(0).map(|it| it.state().level()), Some(level));
+    }
+}
+
+#[test]
+fn a_takeover_continues_above_the_term_of_etcd() {
+    for forces in [false, true] {
+        let mut s = Scenario::start(1);
+        let snapshot = saved(&mut s);
+        s.take_over(0, &snapshot, Term(7));
+        s.set(0, Flag::ForceNewCluster(forces));
+        s.start_all();
+        s.join(1);
+        s.expect(1, "key", "saved");
+        assert!(
+            s.replica(1)
+                .is_some_and(|it| it.raft().term() > Term(7) && it.standing().is_restored())
+        );
+    }
+}
