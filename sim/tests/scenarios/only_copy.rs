@@ -2,7 +2,7 @@
 
 use quorra_core::format::Level;
 use quorra_core::store::State;
-use quorra_net::proto::LeaseGrantRequest;
+use quorra_net::proto::{CompactionRequest, LeaseGrantRequest};
 use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
@@ -77,15 +77,21 @@ fn a_lagging_member_of_format_level_3_keeps_a_copy_only_if_a_voter_may_have_rest
 #[test]
 fn precautionary_copies_never_hold_up_a_member() {
     let mut s = started(Level::Three);
-    // A checkpoint is due when the log is as large as the state, so each round writes more.
-    for (round, writes) in [("1", 0), ("2", 3), ("3", 12), ("4", 30)] {
+    for round in ["1", "2", "3", "4"] {
         s.kill(2);
         s.restart(1);
-        s.put(0, "round", round);
-        (0..writes).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
-        outgrow_log(&mut s);
+        // A small state makes the next checkpoint due soon.
+        let request = CompactionRequest { revision: s.put(1, "round", round), physical: true };
+        s.call::<()>(1, "etcdserverpb.KV/Compact", &request).expect("it compacts");
+        let missed = s.replica(1).map(|it| it.raft().last().index);
+        s.until("the others can only send a snapshot", |s| {
+            outgrow_log(s);
+            (0..2).all(|at| s.replica(at).map(|it| it.raft().base().index) > missed)
+        });
         s.restart(2);
         s.expect(2, "round", round);
         assert!(s.set_aside_state(2).is_some());
+        // It reads its new snapshot back, and notes its copy.
+        s.wait(seconds(2));
     }
 }
