@@ -2,6 +2,7 @@
 //! answers to HTTP.
 
 use bytes::Bytes;
+use quorra_core::identity::MemberId;
 use quorra_core::raft::RoleName;
 use quorra_core::replica::{Reply, Status};
 
@@ -94,6 +95,10 @@ impl Exchange for LogLevelSet {
 
 /// Begins a request by a peer listener: what operators and etcd's own tools ask there.
 pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begun {
+    if is_from_removed_etcd(request, path, view) {
+        // etcd exits at this status, but reads it only from a peer of a compatible version.
+        return respond(plain_error(410, "removed member").with("X-Server-Version", VERSION));
+    }
     if path == b"/raft" || path.starts_with(b"/raft/") {
         return respond(plain_error(
             412,
@@ -110,6 +115,17 @@ pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begu
         b"/version" | b"/health" => begin(request, path, view),
         _ => respond(not_found()),
     }
+}
+
+/// Whether an etcd member calls that was removed, as by a takeover with `--force-new-cluster`.
+fn is_from_removed_etcd(request: &Request, path: &[u8], view: View<'_>) -> bool {
+    let id = |name| {
+        u64::from_str_radix(std::str::from_utf8(request.headers.first(name)?).ok()?, 16).ok()
+    };
+    let membership = view.replica.membership();
+    path.starts_with(b"/raft/stream/")
+        && id("x-etcd-cluster-id") == Some(membership.cluster.0)
+        && id("x-server-from").is_some_and(|it| membership.removed.contains(&MemberId(it)))
 }
 
 fn json(status: u16, body: String) -> Response {

@@ -106,9 +106,10 @@ impl Arbiter {
         self.service() != Service::Serving
     }
 
-    /// Whether it must change no data as a leader. The clients of a peer that serves need their expiries.
+    /// Whether it must change no data as a leader. Its peers do not share a guess of version 0.4.0, and
+    /// their clients need leases to expire.
     pub(crate) fn is_frozen(&self) -> bool {
-        self.record.has_yielded() || self.is_withdrawn() && !self.has_serving_peer
+        self.is_withdrawn() && !(self.has_serving_peer && self.record.has_only_guessed())
     }
 
     fn service(&self) -> Service {
@@ -156,6 +157,7 @@ impl Arbiter {
         ours.profile.service = self.service();
         self.record.was_suspended = ours.profile.service == Service::Suspended
             || self.record.was_suspended && now < self.started + SILENCE;
+        links.abstain(ours.profile.service == Service::Suspended && self.has_serving_peer);
         let has_news = self.record != self.stored;
         if has_news {
             self.stored.clone_from(&self.record);
@@ -285,6 +287,9 @@ impl Arbiter {
         let applies = winners.iter().any(|(rival, _)| rival.id == named);
         if applies {
             winners.iter().for_each(|(rival, offered)| self.record.overrule(own, rival, *offered));
+        }
+        // A peer with the same flag may have been first. This one must not undo a later decision.
+        if self.record.verdict(named).is_some_and(|it| it.winner == own.id) {
             self.record.overruled = self.overrule.take();
         }
         applies

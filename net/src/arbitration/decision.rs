@@ -32,7 +32,10 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let (own, other) = (&ours.profile, &theirs.profile);
     let is_successor = was_forced_from(theirs, ours);
     let has_yielded_to_us = theirs.dispute_with(own.id).is_some_and(|it| it.is_lost());
-    if is_successor && matches!(route, Route::Address(_)) && !has_yielded_to_us {
+    // An old copy that was forced may have got a member's address, and has replaced none of today's members.
+    let has_replaced =
+        matches!(route, Route::Address(id) if id == other.member || has_removed_any(theirs, ours));
+    if is_successor && has_replaced && !has_yielded_to_us {
         return Decision::Stop;
     }
     let cause = if other.service == Service::Yielded {
@@ -60,9 +63,6 @@ fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
         return false;
     }
     let are_siblings = later.parent.is_some() && later.parent == earlier.parent;
-    let has_removed_any = |one: &Announcement, other: &Announcement| {
-        one.evidence.removed.iter().any(|id| other.listed(*id).is_some())
-    };
     !earlier.is_forced()
         || later.parent == Some(earlier.id)
         || !are_siblings && has_removed_any(child, parent) && !has_removed_any(parent, child)
@@ -75,7 +75,7 @@ fn counts(one: &Announcement, other: &Announcement) -> bool {
         one.listed(it.id)
             .is_some_and(|own| own.addresses.iter().any(|at| it.addresses.contains(at)))
     };
-    has_initial_members(other) || running(other).any(is_listed) || has_removed(one, other)
+    has_initial_members(other) || running(other).any(is_listed) || has_removed_running(one, other)
 }
 
 /// Why `one` would pause `other`, if it counts it as its own.
@@ -91,7 +91,7 @@ fn outranks(one: &Announcement, other: &Announcement) -> bool {
     let are_quorums = one.profile.quorum.is_some() && other.profile.quorum.is_some();
     let rank = |side: &Announcement, rival| {
         let size = if are_quorums { side.profile.voters as u64 } else { side.evidence.writes };
-        (has_removed(side, rival), size, side.profile.id)
+        (has_removed_running(side, rival), size, side.profile.id)
     };
     rank(one, other) > rank(other, one)
 }
@@ -113,7 +113,11 @@ fn has_initial_members(side: &Announcement) -> bool {
     ids.len() >= side.profile.voters && ClusterId::of(&ids) == side.profile.cluster
 }
 
-fn has_removed(one: &Announcement, other: &Announcement) -> bool {
+fn has_removed_any(one: &Announcement, other: &Announcement) -> bool {
+    one.evidence.removed.iter().any(|id| other.listed(*id).is_some())
+}
+
+fn has_removed_running(one: &Announcement, other: &Announcement) -> bool {
     running(other).any(|it| one.evidence.removed.contains(&it.id))
 }
 

@@ -58,7 +58,9 @@ impl Explanation {
                 None if record.successors.contains(&theirs.id) => {
                     "The other history was forced from this one."
                 }
-                None => "Version 0.4.0 has decided that.",
+                None => {
+                    "Version 0.4.0 has guessed that. If this member's peers serve, overrule it."
+                }
             };
             return Self::decided(
                 Outcome::Lost,
@@ -148,7 +150,8 @@ impl Explanation {
             ),
             evidence,
             advice: "A client that uses both sees two stores. Check the peer URLs in both member \
-                     lists. If they are correct, stop the side that clients should not use."
+                     lists, and that all hosts have the same --peer-secret-file. If those are \
+                     correct, stop the side that clients should not use."
                 .into(),
             outcome: Outcome::Split,
             is_over: false,

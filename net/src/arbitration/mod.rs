@@ -8,7 +8,8 @@
 //!   in its [`Record`], and passes it on. Its history has then *yielded*. Verdicts are ordered, and every
 //!   member keeps the greatest for a pair of histories, so an operator overrules one by making a greater one.
 //!
-//! A member that has paused or stopped serves no clients, but still takes part in Raft.
+//! A member that has paused or stopped serves no clients, but still takes part in Raft. The exception is a
+//! paused member whose peers serve, because they do not hear the cause. It must not give them a quorum.
 //!
 //! # Trust
 //!

@@ -117,6 +117,11 @@ impl Profile {
         profile.voters = membership.members.values().filter(|it| !it.is_learner).count();
         profile.has_data =
             replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
+        // This may be a wiped member, and a new cluster of version 0.4.0 yields to any older one.
+        let may_be_wiped = membership.members.len() == 1
+            && !profile.is_forced()
+            && !profile.standing.is_restored();
+        profile.past.root_began = may_be_wiped.then_some(0);
         profile.sanitize();
         profile
     }

@@ -141,6 +141,13 @@ impl Record {
         self.history != Some(target) && (self.has_yielded() || self.was_suspended && !has_won)
     }
 
+    /// Whether it has yielded, and only by guesses of version 0.4.0.
+    pub(super) fn has_only_guessed(&self) -> bool {
+        let is_certain =
+            |it: &Dispute| it.verdict.is_operators() || self.successors.contains(&it.rival.id);
+        self.has_yielded() && !self.disputes.iter().any(|it| it.is_lost() && is_certain(it))
+    }
+
     pub(crate) fn has_yielded_to(&self, rival: HistoryId) -> bool {
         self.verdict(rival).is_some_and(|it| it.winner == rival)
     }

@@ -51,6 +51,9 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
         assert_eq!(decide(ancestor, successor, Route::Call(MemberId(77))), Serve);
         assert_eq!(decide(successor, ancestor, Route::Call(successor.profile.member)), Serve);
     }
+    let early_copy = forced(side("key", &[1], &[1], 5), 4, &[]);
+    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(3))), Serve);
+    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(1))), Stop);
     let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
     assert_eq!(meet(&first, &sibling), [Serve, Serve]);
 

@@ -452,7 +452,7 @@ impl Links {
                     if matches!(frame.kind, Kind::Append | Kind::Chunk) {
                         self.follow(now, connection);
                     }
-                    let message = message::decode(frame)?;
+                    let message = message::decode(frame)?.filter(|it| !self.ignores(it));
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
                 (Role::Caller, _) => {

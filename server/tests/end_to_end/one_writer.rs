@@ -1,6 +1,8 @@
 //! Of two histories that meet, one stops serving. Its advice is followed as printed.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::process::Command;
 
 use crate::api::Api;
@@ -248,4 +250,29 @@ fn a_removed_member_serves_after_an_interrupted_forced_start() {
     assert_eq!(local_value(member), "precious");
     put(member, "alone");
     assert!(!removed.exists());
+}
+
+#[test]
+fn an_etcd_member_that_a_forced_start_has_removed_is_told_so() {
+    let mut cluster = started("removed-etcd");
+    let status =
+        ["--endpoints", &cluster.members[1].client.to_string(), "endpoint", "status", "-w", "json"];
+    let status: serde_json::Value =
+        serde_json::from_str(&quorractl(&status).expect("it responds")).expect("it is JSON");
+    let [own, lost] = ["cluster_id", "member_id"]
+        .map(|it| status[0]["Status"]["header"][it].as_u64().expect("it is a number"));
+    cluster.members.iter_mut().for_each(Member::kill);
+    let survivor = &mut cluster.members[0];
+    survivor.start_with(&["--force-new-cluster".into()]);
+    survivor.wait_until_healthy();
+    for (cluster, from, expected) in [(own, lost, b"410"), (1, lost, b"412"), (own, 1, b"412")] {
+        let mut stream = TcpStream::connect(&survivor.peer.address).expect("it listens");
+        let fields =
+            format!("Host: h\r\nX-Etcd-Cluster-ID: {cluster:x}\r\nX-Server-From: {from:x}");
+        write!(stream, "GET /raft/stream/message/{from:x} HTTP/1.1\r\n{fields}\r\n\r\n")
+            .expect("it reads");
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).expect("it responds");
+        assert_eq!(&start[9..], expected);
+    }
 }

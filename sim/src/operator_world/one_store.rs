@@ -123,7 +123,10 @@ impl OperatorWorld {
         };
         let key = ours.state().cluster_key()?;
         if Some(key) == theirs.state().cluster_key() {
+            let has_removed =
+                ours.membership().members.keys().any(|it| theirs.membership().removed.contains(it));
             return listed(ours, winner)
+                .filter(|id| has_removed || *id == theirs.id())
                 .filter(|_| self.availability.descends(other, own))
                 .map(|_| Promise::Lasting);
         }

@@ -226,3 +226,36 @@ fn the_quorum_with_the_data_serves_beside_a_wiped_member_that_has_run_for_long()
     s.expect(1, "key", "value");
     s.expect_unavailable(0);
 }
+
+#[test]
+fn a_paused_member_gives_no_quorum_to_a_peer_that_does_not_hear_the_cause() {
+    let mut s = Scenario::new(1);
+    s.knobs().has_peer_secret = true;
+    s.start_all();
+    (1..3).for_each(|at| s.join(at));
+    s.put(1, "key", "value");
+    (1..3).for_each(|at| s.kill(at));
+    s.wipe(0);
+    s.restart(0);
+    s.put(0, "key", "wiped");
+    s.join(3);
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(5));
+    assert!(s.try_put(3, "other", "second writer").is_err());
+    s.expect(1, "key", "value");
+    (1..3).for_each(|at| s.kill(at));
+    s.expect(3, "key", "wiped");
+}
+
+#[test]
+fn a_second_flag_for_the_same_decision_does_not_undo_the_next_one() {
+    let mut s = forced();
+    (1..3).for_each(|at| s.restart(at));
+    (1..3).for_each(|at| s.overrule_history(at));
+    s.expect(2, "key", "old");
+    s.set(0, Flag::ForceNewCluster(false));
+    s.overrule_history(0);
+    s.wait(seconds(5));
+    s.expect(0, "key", "forced");
+    s.expect_unavailable(2);
+}

@@ -11,6 +11,7 @@ use quorra_core::codec::DecodeError;
 use quorra_core::history::{HistoryId, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::Proof;
+use quorra_core::replica::Message;
 use quorra_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +43,7 @@ pub(super) struct Announcements {
     own: Vec<u8>,
     history: Option<HistoryId>,
     has_yielded: bool,
+    abstains: bool,
     received: VecDeque<Encounter>,
 }
 
@@ -138,6 +140,15 @@ impl Links {
     /// its history has yielded, so it must not get a quorum with this member's help.
     pub(super) fn is_muted(&self, connection: ConnectionId) -> bool {
         self.announcements.has_yielded && self.announced(connection) == Announced::Nothing
+    }
+
+    /// While this is set, the member neither votes nor acknowledges entries, and cannot stay the leader.
+    pub(crate) fn abstain(&mut self, abstains: bool) {
+        self.announcements.abstains = abstains;
+    }
+
+    pub(super) fn ignores(&self, message: &Message) -> bool {
+        self.announcements.abstains && matches!(message, Message::Raft(_))
     }
 
     /// Whether a removal that is reported on this connection counts. That by a forced start does only if

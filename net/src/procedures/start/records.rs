@@ -32,7 +32,15 @@ pub fn read_history<F: RecordFiles>(
 ) -> Result<Record, Refusal<F::Error>> {
     let reason = match files.read(RecordFile::History).map(|it| it.map(|it| Record::decode(&it))) {
         Ok(Some(Ok(record))) => return Ok(record),
-        Ok(None) => return Ok(Record::default()),
+        Ok(None) => {
+            // Deleting the file is the operator's way out if it is damaged.
+            if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+                warn(
+                    "member/history was deleted, so this member forgets that its history has yielded",
+                );
+            }
+            return Ok(Record::default());
+        }
         Ok(Some(Err(error))) => error.to_string(),
         Err(error) => error.to_string(),
     };

@@ -146,13 +146,13 @@ move_back() { # PATH
 # Old data is moved aside, and back if the restore fails or is interrupted.
 restore() {
   [ -z "$is_running" ] || systemctl stop quorra
-  trap : HUP INT TERM
+  trap : HUP INT PIPE TERM
   data=$(value DATA_DIR $settings) wal=$(value WAL_DIR $settings) suffix=$(date +%FT%T).$$
   case $wal in "$data"/*) wal= ;; esac
   move_aside "${data%/}" && { [ -z "$wal" ] || move_aside "${wal%/}"; } && run_restore $settings "$@" && return
   # The terminal may be gone, so nothing is printed until all is back.
   outcome="The member was not started." moved=
-  for path in "${data%/}" ${wal:+"${wal%/}"}; do
+  for path in ${wal:+"${wal%/}"} "${data%/}"; do
     move_back "$path" || fail "nothing was restored. Move the contents of $aside back to $path."
   done
   if [ -n "$is_running" ] && systemctl start --no-block quorra 9<&-; then outcome="The member was started again."; fi
