@@ -11,7 +11,9 @@
 
 pub mod api;
 pub mod arbitration;
+pub mod catalog;
 mod clients;
+pub mod duration;
 pub mod go;
 pub mod grpc;
 pub mod host;

@@ -86,3 +86,22 @@ impl Default for V3Options {
         }
     }
 }
+
+/// What the flags decide about the routes `/kv` and `/services`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HttpApiOptions {
+    /// `--enable-http-api`. The routes also need [`V3Options::gateway`].
+    pub is_enabled: bool,
+    /// `--http-api-cert-auth`
+    pub trusts_certificates: bool,
+    /// `--catalog-prefix`, which ends with a slash.
+    pub catalog_prefix: String,
+}
+
+impl Default for HttpApiOptions {
+    fn default() -> Self {
+        let catalog_prefix = crate::catalog::DEFAULT_PREFIX.into();
+        Self { is_enabled: true, trusts_certificates: false, catalog_prefix }
+    }
+}

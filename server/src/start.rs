@@ -217,6 +217,7 @@ fn host(
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
     let mut host = Host::new(options, *started.replica, clock.now())
         .with_tracer(tracer)
+        .with_http_api(config.http_api())
         .with_slow_log(config.slow_thresholds)
         .with_commit(crate::COMMIT)
         .with_settings(config.given.clone())

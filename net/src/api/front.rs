@@ -22,6 +22,7 @@ use quorra_core::replica;
 use quorra_core::time::Instant;
 
 use super::origins::{self, Origins};
+use super::v3::http_api::HttpApi;
 use super::{
     Begun, Exchange, Left, Outcome, Scan, View, discovery, gateway, health, page, plain, respond,
     v2, v3,
@@ -38,6 +39,7 @@ pub struct Service {
     sites: Arc<Sites>,
     discovery: bool,
     peer_key: Option<PeerKey>,
+    pub(crate) http_api: HttpApi,
 }
 
 /// `--cors` and `--host-whitelist`.
@@ -85,6 +87,7 @@ impl Service {
             }),
             discovery: options.discovery_service,
             peer_key: None,
+            http_api: HttpApi::default(),
         }
     }
 
@@ -107,6 +110,10 @@ impl Service {
         if request.method == Method::Options && &request.path[..] == b"*" {
             // Go's server answers it before any handler does.
             return (Outcome::Respond(Response::new(200, Bytes::new())), None);
+        }
+        if self.http_api.serves(request, view) {
+            // Its paths are not cleaned, and it has a stricter rule for other origins.
+            return Call::waiting(None, self.http_api.begin(request, &self.sites.origins, view));
         }
         let is_own = decoded(&request.path).is_some_and(|path| page::is_own(&path));
         let origin = self.sites.origins.allowed(request).filter(|_| !is_own);

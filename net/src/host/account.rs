@@ -13,6 +13,7 @@ use super::throttle::Charge;
 use super::traffic::Samples;
 use super::watch_counts::{Counted, WatchCounts};
 use super::{ConnectionId, Security};
+use crate::api::v3::http_api;
 use crate::http;
 use crate::statistics::Measurements;
 
@@ -27,6 +28,8 @@ pub(super) struct Account {
     pub(super) request_bytes: usize,
     /// It has passed the limits. A call with several steps, such as Lock, does that once.
     pub(super) is_admitted: bool,
+    /// It is a request of the HTTP API, which stands for several v3 calls.
+    pub(super) is_http_api: bool,
     /// Its response is a list that is made while it is sent.
     pub(super) streams_keys: bool,
     pub(super) charge: Option<Charge>,
@@ -47,6 +50,7 @@ impl Account {
             timing: Timing::new(now),
             request_bytes: request.bytes(),
             is_admitted: false,
+            is_http_api: http_api::is_addressed(request),
             streams_keys: request.rpc && request.path.ends_with(b"/RangeStream"),
             charge: None,
             watches: None,
@@ -82,6 +86,8 @@ impl Account {
         let mut needs_admission = false;
         accesses::for_each(request, &mut |operation, _| {
             self.timing.note(operation);
+            // Each of its reads and writes of keys counts against the limits.
+            self.is_admitted &= !self.is_http_api;
             needs_admission |= matches!(
                 operation,
                 Operation::Watch(_)

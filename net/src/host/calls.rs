@@ -93,7 +93,13 @@ impl Host {
             Listener::Peer => self.service.begin_peer(request, view),
             Listener::Metrics => self.service.begin_metrics(request, view),
         };
-        let mut audited = self.audit.as_ref().and_then(|_| Record::begin(request, view));
+        let mut audited = self.audit.as_ref().and_then(|_| {
+            let serves_http = matches!(connection.listener, Listener::Client | Listener::Http);
+            match self.service.http_api.describe(request, view).filter(|_| serves_http) {
+                Some(description) => Some(Record::of_http_api(description, view)),
+                None => Record::begin(request, view),
+            }
+        });
         let browsed = self.statistics.browsed.as_ref().and_then(|keys| keys.take());
         if let (Some((record, _)), Some(keys)) = (&mut audited, &browsed) {
             record.add(Operation::Browse(keys), None);
@@ -369,15 +375,29 @@ impl Host {
             call.questions.close(request);
             self.owners.swap_remove(&request);
         }
+        let may_move_deadline = call.account.is_http_api && call.call.watches().is_some();
         // It may wait for ever from now on, answered or not.
         if is_watch {
             self.keep_call(id, stream);
         }
         self.tell(now, id, stream, |call, view| call.call.on_reply_to(number, reply, view));
+        if may_move_deadline {
+            self.update_deadline(id, stream);
+        }
         // A request behind it may go on now, and its answer joins this turn's batch.
         if self.clients.advancing != Some(id) {
             self.look_after(now, id);
         }
+    }
+
+    /// Asks a call for its deadline again.
+    fn update_deadline(&mut self, id: ConnectionId, stream: StreamId) {
+        let connection = self.clients.connections.get_mut(&id);
+        let Some(call) = connection.and_then(|it| it.calls.get_mut(&stream)) else { return };
+        if let Some(old) = std::mem::replace(&mut call.deadline, call.call.deadline()) {
+            self.call_deadlines.remove(&(old, id, stream));
+        }
+        self.call_deadlines.extend(call.deadline.map(|at| (at, id, stream)));
     }
 
     /// Has answers made where there is room for them: a piece for each connection in turn, until

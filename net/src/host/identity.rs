@@ -18,6 +18,8 @@ pub(super) enum User {
     Token(Rc<str>),
     /// The password for this name has not been verified.
     Claimed(Rc<str>),
+    /// Its check has failed, and no later reply changes that.
+    Rejected(Rc<str>),
     Named(Rc<str>),
 }
 
@@ -52,12 +54,12 @@ impl User {
         let text = |name: &[u8]| Rc::from(cut(&String::from_utf8_lossy(name)));
         *self = match (&*self, request) {
             (_, Request::V3LogIn { user, .. }) => Self::Claimed(cut(user).into()),
+            (_, Request::ByClient { credential: Credential::Password(login), .. }) => {
+                Self::Claimed(cut(&login.0).into())
+            }
             (Self::Named(_), _) => return,
             (_, Request::ByClient { credential: Credential::Token(token), .. }) => {
                 Self::Token(Rc::clone(token))
-            }
-            (_, Request::ByClient { credential: Credential::Password(login), .. }) => {
-                Self::Claimed(cut(&login.0).into())
             }
             (_, Request::Authenticate { user, .. }) => Self::Claimed(text(user)),
             _ => return,
@@ -66,14 +68,15 @@ impl User {
 
     /// The reply that follows a claim is the result of its password check.
     pub(super) fn on_reply(&mut self, reply: &Reply) {
-        if let Self::Claimed(name) = self
-            && matches!(
-                reply.outcome,
-                Ok(Response::Authenticated(true) | Response::V3Auth(_) | Response::Done)
-            )
-        {
-            *self = Self::Named(Rc::clone(name));
-        }
+        let Self::Claimed(name) = self else { return };
+        *self = match reply.outcome {
+            Ok(Response::Authenticated(true) | Response::V3Auth(_) | Response::Done) => {
+                Self::Named(Rc::clone(name))
+            }
+            // These are for a watch that the call has opened before.
+            Ok(Response::V3Hits(_) | Response::V3WatchDenied { .. }) => return,
+            _ => Self::Rejected(Rc::clone(name)),
+        };
     }
 
     /// Replaces a token by its user, so that the name outlives the token. True if it did.
@@ -93,7 +96,7 @@ impl User {
         let (user, claimed) = match self {
             Self::Unknown => (None, None),
             Self::Token(token) => (replica.user_of_token(token), None),
-            Self::Claimed(name) => (None, Some(&**name)),
+            Self::Claimed(name) | Self::Rejected(name) => (None, Some(&**name)),
             Self::Named(name) => (Some(&**name), None),
         };
         let (identity, source) = match (user, security.identity()) {

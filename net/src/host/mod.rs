@@ -242,6 +242,13 @@ impl Host {
         self
     }
 
+    /// Configures the routes `/kv` and `/services`.
+    #[must_use]
+    pub fn with_http_api(mut self, options: crate::options::HttpApiOptions) -> Self {
+        self.service.http_api.options = options;
+        self
+    }
+
     /// Logs slow requests.
     #[must_use]
     pub fn with_slow_log(mut self, thresholds: SlowThresholds) -> Self {

@@ -5,6 +5,7 @@
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
+use crate::api::v3::http_api;
 use crate::http::{Method, Request};
 
 /// A range with a limit up to this is not a list.
@@ -29,6 +30,10 @@ impl Class {
         let has = |text: &[u8], part: &[u8]| memchr::memmem::find(text, part).is_some();
         let read = |is_list| if is_list { Self::List } else { Self::Get };
         let has_end = || has(&request.body, b"range_end") || has(&request.body, b"rangeEnd");
+        if http_api::is_addressed(request) {
+            let is_read = http_api::is_read(request);
+            return if is_read { read(http_api::is_list(request)) } else { Self::Write };
+        }
         if request.path.starts_with(b"/v2/keys") {
             let query = request.query.as_deref().unwrap_or_default();
             return match request.method {

@@ -23,6 +23,7 @@ use super::keepalive::{Due, Keepalive};
 use super::reader::{Fault, Frame, Reader, Settings};
 use super::sender::{self, Outgoing, Sender};
 use super::stream::{BodyWindow, ReceiveWindow, Stream};
+use crate::api::v3::http_api;
 use crate::http::{Event, Limits, Protocol, Response, StreamId, give_back};
 
 /// How far the connection's window is opened, and kept open: what holds a body back is the window
@@ -445,8 +446,8 @@ impl Protocol for Connection {
                 stream.told = true;
                 stream.class = class.unwrap_or_default();
                 let was_late = std::mem::take(&mut stream.late);
-                // Nobody waits for an answer to what may never be asked.
-                if !request.is_conversation() {
+                // Nobody waits for an answer to what may never be asked, or may never change.
+                if !request.is_conversation() && !http_api::is_waiting(request) {
                     stream.due_bytes = bytes;
                     let share = &mut self.shares[stream.class as usize];
                     share.due += 1;

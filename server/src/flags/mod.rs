@@ -13,6 +13,7 @@ mod file;
 mod gates;
 mod help;
 mod histories;
+mod http_api;
 mod logging;
 mod operations;
 #[cfg(test)]

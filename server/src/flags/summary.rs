@@ -10,7 +10,7 @@ use super::{Config, Given, InitialState};
 use crate::urls::join;
 
 /// Flags with free text that can hold no secret, path or address.
-const HARMLESS: [&str; 11] = [
+const HARMLESS: [&str; 12] = [
     "name",
     "auto-compaction-mode",
     "auto-compaction-retention",
@@ -19,7 +19,8 @@ const HARMLESS: [&str; 11] = [
     "feature-gates",
     "tls-max-version",
     "tls-min-version",
-    // The dashboard gets these two from this list.
+    // The HTTP API and the dashboard get these three from this list.
+    "catalog-prefix",
     "ui-cluster-name",
     "ui-services-prefix",
     "upgrade-finalize-after",

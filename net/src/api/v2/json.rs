@@ -177,7 +177,7 @@ pub(super) fn put_raw(out: &mut BytesMut, text: &str) {
 }
 
 /// Writes a decimal number.
-pub(super) fn put_number(out: &mut BytesMut, number: u64) {
+pub(in crate::api) fn put_number(out: &mut BytesMut, number: u64) {
     let mut digits = [0; 20];
     out.extend_from_slice(decimal(number, &mut digits));
 }
@@ -190,7 +190,7 @@ pub(super) fn put_hexadecimal(out: &mut BytesMut, number: u64) {
 }
 
 /// A decimal number.
-pub(super) fn number(number: u64) -> Bytes {
+pub(in crate::api) fn number(number: u64) -> Bytes {
     let mut digits = [0; 20];
     Bytes::copy_from_slice(decimal(number, &mut digits))
 }
@@ -215,7 +215,7 @@ pub(super) fn put_string(out: &mut BytesMut, text: &[u8]) {
 }
 
 /// Writes what is inside a string.
-pub(super) fn put_text(out: &mut BytesMut, text: &[u8]) {
+pub(in crate::api) fn put_text(out: &mut BytesMut, text: &[u8]) {
     if text.is_ascii() {
         put_ascii(out, text);
     } else {
@@ -227,7 +227,7 @@ pub(super) fn put_text(out: &mut BytesMut, text: &[u8]) {
 }
 
 /// How much of a string can be written on its own: about `most`, and at least a character.
-pub(super) fn piece_of(text: &[u8], most: usize) -> usize {
+pub(in crate::api) fn piece_of(text: &[u8], most: usize) -> usize {
     const LONGEST_CHARACTER: usize = 4;
     let most = most.max(LONGEST_CHARACTER);
     if text.len() <= most {

@@ -10,6 +10,9 @@ use super::parse;
 use super::unary::{Context, Next, Replied, Unread, ask, unasked, written};
 use crate::{json, proto};
 
+/// What etcd adds to a message before it compares its size with `--max-request-bytes`.
+pub(super) const ENVELOPE_BYTES: usize = 18;
+
 pub(super) fn range(
     request: Unread<'_, proto::RangeRequest>,
     _: Context<'_>,
@@ -66,7 +69,6 @@ pub(super) fn compact(
 /// A change, if the entry that etcd would make of it is not too large: the message within an
 /// `InternalRaftRequest`, beside a header with a 64-bit id.
 fn write<R: 'static>(change: Write, message_bytes: usize, call: Context<'_>) -> Next<R> {
-    const ENVELOPE_BYTES: usize = 18;
     if message_bytes + ENVELOPE_BYTES > call.view.options.request_bytes_max {
         return Err(Nonsense::TooLarge.into());
     }

@@ -16,6 +16,7 @@ mod downgrade;
 mod errors;
 mod format;
 mod health;
+pub(crate) mod http_api;
 mod insight;
 mod keep_alive;
 mod kv;

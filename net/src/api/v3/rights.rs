@@ -68,7 +68,7 @@ pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> C
 }
 
 /// What may be a token; nothing if it cannot be one.
-fn text_of(token: &[u8]) -> &str {
+pub(super) fn text_of(token: &[u8]) -> &str {
     let token = if token.len() <= TOKEN_BYTES_MAX { token } else { &[] };
     std::str::from_utf8(token).unwrap_or_default()
 }

@@ -3,6 +3,8 @@
 //! It is built from keys, names and status codes only. Error messages are left out, because they can
 //! quote values.
 
+mod http_api;
+
 use std::borrow::Cow;
 
 use base64::Engine;
@@ -50,6 +52,8 @@ pub(in crate::host) struct Record {
     /// The watch that is being created.
     watch: Option<i64>,
     is_written: bool,
+    /// None unless it is a request of the HTTP API.
+    steps: Option<http_api::Steps>,
 }
 
 #[derive(Clone, Debug)]
@@ -96,12 +100,7 @@ impl Record {
                 ) => AuditLevel::Writes,
                 _ => AuditLevel::Admin,
             };
-            let mut user = if let Credential::Token(token) = credential {
-                User::Token(token)
-            } else {
-                User::Unknown
-            };
-            user.resolve(view.replica);
+            let user = user_of(credential, view.replica);
             return Some((Box::new(Self::new(Route::V3 { service, method }, level)), user));
         }
         let reads = matches!(request.method, Method::Get | Method::Head | Method::Options);
@@ -149,6 +148,7 @@ impl Record {
             deleted: 0,
             watch: None,
             is_written: false,
+            steps: None,
         }
     }
 
@@ -171,6 +171,9 @@ impl Record {
         is_watch_stream: bool,
         replica: &Replica,
     ) {
+        if self.steps.is_some() {
+            return self.on_step(request);
+        }
         match request.asked() {
             Request::Read(Read::V3Watch { number, .. }) if is_watch_stream => {
                 *self = Self { watch: Some(*number), ..Self::new(self.route.clone(), self.level) };
@@ -233,7 +236,7 @@ impl Record {
 
     /// The replica gets the request.
     pub(in crate::host) fn on_submit(&mut self, request: &Request) {
-        if accesses::is_proposal(request)
+        if accesses::is_proposal(request) && !self.is_in_auxiliary_step()
             || matches!(request.asked(), Request::TransferLeadership(_) | Request::FinalizeUpgrade)
         {
             self.outcome = Outcome::Unknown;
@@ -243,6 +246,7 @@ impl Record {
     /// Returns whether the record is complete: a new watch has no response of its own.
     pub(in crate::host) fn on_reply(&mut self, reply: &Reply) -> bool {
         match &reply.outcome {
+            _ if self.is_in_auxiliary_step() => return false,
             // An open stream has its record, but each denial needs one.
             _ if self.is_written && self.keeps_alive() && is_denial(reply) => {
                 *self =
@@ -330,6 +334,7 @@ impl Record {
             let http = || (response.status >= 300).then(|| response.status.to_string().into());
             self.status = code.map(|code| Code::NAMES[code as usize].into()).or_else(http);
         }
+        self.end_steps(response.map(|it| it.status));
         let (state, is_v2) = (replica.state(), self.is_v2());
         self.revision.get_or_insert_with(|| {
             if is_v2 { state.v2().index().cast_signed() } else { state.revision() }
@@ -366,6 +371,13 @@ impl Record {
         }
         put(out, "revision", self.revision);
     }
+}
+
+fn user_of(credential: Credential, replica: &Replica) -> User {
+    let Credential::Token(token) = credential else { return User::Unknown };
+    let mut user = User::Token(token);
+    user.resolve(replica);
+    user
 }
 
 /// Appends a key as text, or in base64 under the second name if it is not UTF-8.

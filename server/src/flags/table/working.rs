@@ -85,14 +85,20 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (MEMBER, "experimental-watch-progress-notify-interval", "DURATION", Duration, "10m",
         "Deprecated name of --watch-progress-notify-interval."),
     (MEMBER, "enable-grpc-gateway", "BOOL", Bool, "true",
-        "Also serve the v3 API as JSON over HTTP, under /v3/."),
+        "Also serve the v3 API as JSON over HTTP, under /v3/. The HTTP API needs this too."),
+    (MEMBER, "enable-http-api", "BOOL", Bool, "true",
+        "Also serve v3 keys under /kv and the service catalog under /services, without base64."),
+    (MEMBER, "catalog-prefix", "PREFIX", Text, "/skydns/internal/svc/",
+        "Prefix of the service records for /services and the dashboard. Give the same one to \
+         'quorractl catalog'."),
     (MEMBER, "ui", "MODE", OneOf(&["read", "edit", "off"]), "read",
         "What the dashboard at /ui/ allows: 'read', 'edit' or 'off'."),
     (MEMBER, "ui-cluster-name", "NAME", Text, "",
         "Name of the cluster in the dashboard's header, such as 'production'. Without it, the \
          header shows the cluster ID."),
     (MEMBER, "ui-services-prefix", "PREFIX", Text, "/skydns/internal/svc/",
-        "Prefix of the records that the dashboard's Services view opens with."),
+        "Prefix of the records that the dashboard's Services view opens with. If it is not given, \
+         --catalog-prefix applies."),
     (MEMBER, "pre-vote", "BOOL", Bool, "true",
         "Use Raft's pre-vote phase, so that a member that rejoins after a network partition does \
          not disrupt the leader."),
@@ -282,6 +288,10 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (SECURITY, "client-cert-auth", "BOOL", Bool, "false",
         "Require clients to present a certificate signed by a CA in --trusted-ca-file. When \
          authentication is enabled, the certificate's common name is the user name."),
+    (SECURITY, "http-api-cert-auth", "BOOL", Bool, "false",
+        "With --client-cert-auth, take a certificate's common name as the user of a request to /kv \
+         or /services that has no Authorization header. All clients of a proxy then have the \
+         permissions of the proxy's certificate."),
     (SECURITY, "trusted-ca-file", "FILE", Text, "",
         "PEM CA certificates that verify client certificates. If it is set, every \
          TLS client must present a certificate."),

@@ -15,7 +15,7 @@ impl Query for SessionRequest {
     }
 
     fn step(&self, user: &mut Option<String>, view: View<'_>) -> Step<SessionResponse> {
-        let setting = |flag: &str| {
+        let setting = |flag: &str| -> String {
             let mut given = view.statistics.settings.iter();
             given.find_map(|it| it.strip_prefix(flag)?.strip_prefix('=')).unwrap_or_default().into()
         };
@@ -23,7 +23,10 @@ impl Query for SessionRequest {
             member: view.replica.id().to_string(),
             user: user.take().unwrap_or_default(),
             cluster_name: setting("ui-cluster-name"),
-            services_prefix: setting("ui-services-prefix"),
+            services_prefix: match setting("ui-services-prefix") {
+                prefix if prefix.is_empty() => setting("catalog-prefix"),
+                prefix => prefix,
+            },
             certificate_expiry: view.statistics.expiry.as_ref().map(|expiry| millis(expiry.at)),
         }))
     }

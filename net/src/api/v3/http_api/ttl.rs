@@ -1,0 +1,187 @@
+//! `?ttl`: a key with a lease of its own.
+//!
+//! The upper half of the lease's ID is a checksum of the key, so any member recognizes it without further
+//! state. No other lease is renewed or revoked, and neither is one to which a client has attached more keys.
+//!
+//! Only the request that has granted a lease attaches a key to it while it is empty. So a lease that has
+//! lost its key can be revoked without deleting a concurrent write.
+
+use bytes::Bytes;
+use quorra_core::replica::{Read, Request, Response};
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::{
+    Answer, Compare, CompareResult, CompareTarget, Interval, LeaseId, Op, Record, Records, Scan,
+};
+
+use super::client::{ATTEMPTS_MAX, Client};
+use super::error::Error;
+use super::keys::{Attempt, put_of, transact};
+use crate::api::View;
+use crate::api::v3::unary::unasked;
+
+/// The upper half of a positive lease ID.
+fn tag_of(owner: &[u8]) -> i64 {
+    i64::from(crc32c::crc32c(owner) >> 1).max(1)
+}
+
+/// Whether the HTTP API has granted the lease for this key.
+pub(crate) fn is_lease_of(owner: &[u8], lease: i64) -> bool {
+    lease >> 32 == tag_of(owner)
+}
+
+pub(super) struct LeasedPut<'a> {
+    pub(super) key: &'a Bytes,
+    pub(super) value: &'a Bytes,
+    /// The key that the lease is named for. A drained instance keeps the lease of its record.
+    pub(super) owner: &'a Bytes,
+    pub(super) ttl: u64,
+    /// They held when the key was read.
+    pub(super) compares: Vec<Compare>,
+    pub(super) also: Option<Op>,
+}
+
+pub(super) struct Stored {
+    pub(super) revision: i64,
+    pub(super) mod_revision: i64,
+    /// As granted.
+    pub(super) ttl: u64,
+}
+
+impl LeasedPut<'_> {
+    /// `current` is the key as a linearizable read has found it at `revision`.
+    pub(super) async fn perform(
+        &self,
+        client: &mut Client,
+        current: Option<&Record>,
+        revision: i64,
+    ) -> Result<Attempt<Stored>, Error> {
+        if let Some(current) = current
+            && let Some(ttl) = self.renew(client, LeaseId(current.lease())).await?
+        {
+            if current.value() == self.value && self.also.is_none() {
+                let mod_revision = current.mod_revision();
+                return Ok(Attempt::Done(Stored { revision, mod_revision, ttl }));
+            }
+            let is_attached = Compare {
+                interval: Interval::Key(self.key.clone()),
+                target: CompareTarget::Lease(current.lease()),
+                result: CompareResult::Equal,
+            };
+            let lease = (LeaseId(current.lease()), ttl);
+            if let done @ Attempt::Done(_) = self.write(client, lease, Some(is_attached)).await? {
+                return Ok(done);
+            }
+        }
+        let (lease, ttl) = self.grant(client).await?;
+        let result = self.write(client, (lease, ttl), None).await;
+        match &result {
+            Ok(Attempt::Done(it)) => {
+                release_replaced(client, self.key, self.owner, it.revision).await;
+            }
+            // The write may still attach the key.
+            Err(Error::UnknownResult(_)) => {}
+            _ => release(client, lease).await,
+        }
+        result
+    }
+
+    /// Returns the lease's TTL, or none if the key needs a new lease.
+    async fn renew(&self, client: &mut Client, lease: LeaseId) -> Result<Option<u64>, Error> {
+        let wanted = self.ttl;
+        let has_ttl = move |view: View<'_>| {
+            // A grant raises a TTL to at most one and a half election timeouts, rounded up.
+            let least = (view.replica.election_timeout() * 3 / 2).as_secs_f64().ceil() as u64;
+            let found = view.replica.state().v3().lease(lease);
+            found.is_some_and(|it| (wanted..=wanted.max(least)).contains(&it.ttl))
+        };
+        if !is_lease_of(self.owner, lease.0) || !client.port.inspect(has_ttl).await {
+            return Ok(None);
+        }
+        let keys = keys_of(client, lease).await?;
+        if !keys.is_some_and(|keys| keys.len() == 1 && keys[0].key() == self.key) {
+            return Ok(None);
+        }
+        let renewal = Request::LeaseTime { lease, renews: true };
+        let Response::Lease(time) = client.call(renewal).await? else { unasked() };
+        Ok(time.map(|it| it.ttl))
+    }
+
+    async fn grant(&self, client: &mut Client) -> Result<(LeaseId, u64), Error> {
+        let number = client.number;
+        for attempt in 0..ATTEMPTS_MAX as u64 {
+            let seed = move |view: View<'_>| {
+                [view.replica.id().0, view.now.wall.0.cast_unsigned(), number, attempt]
+            };
+            let seed = client.port.inspect(seed).await.map(u64::to_le_bytes);
+            let id = (tag_of(self.owner) << 32) | i64::from(crc32c::crc32c(seed.as_flattened()));
+            match client.call(Request::LeaseGrant { lease: Some(LeaseId(id)), ttl: self.ttl }).await
+            {
+                Ok(Response::Lease(Some(time))) => return Ok((time.lease, time.ttl)),
+                Ok(_) => unasked(),
+                Err(Error::Interrupted) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(Error::Interrupted)
+    }
+
+    async fn write(
+        &self,
+        client: &mut Client,
+        (lease, ttl): (LeaseId, u64),
+        further: Option<Compare>,
+    ) -> Result<Attempt<Stored>, Error> {
+        let compares = self.compares.iter().cloned().chain(further).collect();
+        let put = Op::Put(put_of(self.key, self.value, Some(lease)));
+        let success = [put].into_iter().chain(self.also.clone()).collect();
+        Ok(match transact(client, &Interval::Key(self.key.clone()), compares, success).await? {
+            Attempt::Done(it) => {
+                Attempt::Done(Stored { revision: it.revision(), mod_revision: it.revision(), ttl })
+            }
+            Attempt::Refused { revision, mod_revision } => {
+                Attempt::Refused { revision, mod_revision }
+            }
+        })
+    }
+}
+
+/// None if the lease is gone, or has keys that the caller may not read.
+async fn keys_of(client: &mut Client, lease: LeaseId) -> Result<Option<Records>, Error> {
+    match client.call(Request::Read(Read::LeaseKeys(lease))).await {
+        Ok(Response::V3(Ok(Answer::Range(read)))) => Ok(Some(read.records)),
+        Ok(_) => unasked(),
+        Err(error) if error.is_denial() || matches!(error, Error::Interrupted) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Revokes a lease if it has no keys.
+async fn release(client: &mut Client, lease: LeaseId) {
+    if matches!(keys_of(client, lease).await, Ok(Some(keys)) if keys.is_empty()) {
+        let revocation = Request::Write(Body::LeaseRevoke { lease, expired: None });
+        let _expires_otherwise = client.call(revocation).await;
+    }
+}
+
+/// Releases the lease that `key` had before the write at `revision`, if it was granted for `owner`.
+pub(super) async fn release_replaced(
+    client: &mut Client,
+    key: &Bytes,
+    owner: &[u8],
+    revision: i64,
+) {
+    // The write itself could return it only to a user with read permission.
+    let key = Interval::Key(key.clone());
+    let previous = move |view: View<'_>| {
+        let store = view.replica.state().v3();
+        let is_kept = (store.compact_revision()..store.revision()).contains(&(revision - 1));
+        if !is_kept || view.replica.is_fenced() {
+            return None;
+        }
+        let (records, _) = Scan::new(key, revision - 1).advance(store, &mut 1, 1, usize::MAX);
+        records.first().map(Record::lease)
+    };
+    if let Some(lease) = client.port.inspect(previous).await.filter(|it| is_lease_of(owner, *it)) {
+        release(client, LeaseId(lease)).await;
+    }
+}

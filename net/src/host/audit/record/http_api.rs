@@ -1,0 +1,86 @@
+//! The record of a request to the HTTP API.
+//!
+//! Such a request may check a password, read, and grant or revoke a lease. Its one record is that of the v3
+//! call which it stands for: its last write of keys, or else its reads.
+
+use quorra_core::replica::{Read, Request};
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::Write;
+
+use super::{AuditLevel, Operation, Outcome, Record, Route, User, accesses, put_lease, user_of};
+use crate::api::View;
+use crate::api::v3::http_api::Description;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Steps {
+    changes: bool,
+    has_written: bool,
+    /// The replica works on a request that the record describes.
+    is_recorded: bool,
+    renewed: Option<quorra_core::store::v3::LeaseId>,
+}
+
+impl Record {
+    pub(in crate::host) fn of_http_api(request: Description, view: View<'_>) -> (Box<Self>, User) {
+        let Description { method: (service, method), changes, keys, credential } = request;
+        let level = if changes { AuditLevel::Writes } else { AuditLevel::All };
+        let mut record = Box::new(Self::new(Route::V3 { service, method }, level));
+        record.steps = Some(Steps { changes, ..Steps::default() });
+        // It may be denied before the replica sees its keys.
+        if let Some((name, keys)) = keys {
+            record.add_range(name, Operation::Browse(&keys).bounds(), |_| {});
+        }
+        (record, user_of(credential, view.replica))
+    }
+
+    pub(super) fn is_in_auxiliary_step(&self) -> bool {
+        self.steps.is_some_and(|steps| !steps.is_recorded)
+    }
+
+    pub(super) fn on_step(&mut self, request: &Request) {
+        let Some(steps) = &mut self.steps else { return };
+        steps.is_recorded = match request.asked() {
+            Request::Read(Read::V3Range { .. } | Read::V3Watch { .. }) => !steps.changes,
+            Request::Write(Body::V3(write)) => {
+                let method = match write {
+                    Write::Put(_) => "Put",
+                    Write::DeleteRange(_) => "DeleteRange",
+                    _ => "Txn",
+                };
+                self.route = Route::V3 { service: "etcdserverpb.KV", method };
+                (self.has_ranges, self.has_reply, self.succeeded) = (false, false, None);
+                (self.outcome, steps.has_written) = (Outcome::Open, true);
+                true
+            }
+            Request::LeaseTime { lease, .. } => {
+                steps.renewed = Some(*lease);
+                false
+            }
+            _ => false,
+        };
+        if steps.is_recorded {
+            accesses::for_each(request, &mut |operation, branch| self.add(operation, branch));
+        }
+    }
+
+    /// `status` is none if the client has left.
+    pub(super) fn end_steps(&mut self, status: Option<u16>) {
+        let Some(Steps { has_written, renewed, .. }) = self.steps else { return };
+        self.outcome = match status {
+            None if has_written && self.has_reply && self.outcome == Outcome::Open => Outcome::Ok,
+            None => self.outcome,
+            Some(..=399) => Outcome::Ok,
+            Some(404 | 412) if self.has_reply => Outcome::Ok,
+            Some(401 | 403) => Outcome::Denied,
+            Some(429) => Outcome::Throttled,
+            Some(504) => Outcome::Unknown,
+            Some(_) => Outcome::Failed,
+        };
+        if let Some(lease) = renewed.filter(|_| !has_written && self.outcome == Outcome::Ok) {
+            self.route = Route::V3 { service: "etcdserverpb.Lease", method: "LeaseKeepAlive" };
+            self.level = AuditLevel::All;
+            self.ranges.clear();
+            put_lease(&mut self.details, lease);
+        }
+    }
+}
