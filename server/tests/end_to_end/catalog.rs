@@ -35,8 +35,7 @@ fn a_record_exists_while_the_checks_pass_and_returns_after_any_loss() {
     check(cluster, "catalog list web", 1, "no instance");
     write(cluster, "up", "");
     wait_for_count(&service, "Registered", 1);
-    let record =
-        r#"{"host":"127.0.0.1","port":8080,"ttl":5,"Addr":"127.0.0.1:8080","meta":{"zone":"a"}}"#;
+    let record = r#"{"host":"127.0.0.1","port":8080,"ttl":5,"Addr":"127.0.0.1:8080","meta":{"zone":"a"},"drainable":true}"#;
     let also = check(cluster, "get --prefix web/", 0, "\n127.0.0.1:8080\n");
     let lease: i64 = also.split(['/', '\n']).nth(1).and_then(|it| it.parse().ok()).expect("an ID");
     let losses = [format!("del {KEY}"), format!("put {KEY} x"), format!("lease revoke {lease:x}")];
@@ -51,7 +50,58 @@ fn a_record_exists_while_the_checks_pass_and_returns_after_any_loss() {
     check(cluster, "catalog list web -w json", 0, r#""metadata":{"zone":"a"}"#);
     fs::remove_file(cluster.path().join("up")).expect("it exists");
     service.wait_for_text("Deregistered");
-    check(cluster, "get --from-key / --count-only -w fields", 0, "\"Count\" : 0");
+    check(cluster, "get --from-key /s --count-only -w fields", 0, "\"Count\" : 0");
+    wait_for_state(cluster, "failing   --check-command failed");
+}
+
+fn wait_for_state(cluster: &Cluster, text: &str) {
+    wait_for(text, || {
+        let mut list = start(cluster, "list", "catalog list --all", &[]);
+        (list.exit_code() == Some(0) && list.output().contains(text)).then_some(())
+    });
+}
+
+#[test]
+fn a_status_is_written_only_when_it_changes_and_a_drain_outlasts_it() {
+    let cluster = &Cluster::start("catalog-drain", 1);
+    check(cluster, "catalog drain web 127.0.0.1:8080", 1, "it is not registered");
+    let mut service =
+        start(cluster, "service", REGISTER, &["--check-command=echo >>runs; test -e up"]);
+    wait_for_state(cluster, "failing");
+    let runs = || fs::read(cluster.path().join("runs")).expect("it has run").len();
+    let (before, enough) = (check(cluster, "get / --prefix -w json", 0, "revision"), runs() + 5);
+    wait_for("further checks", || (runs() > enough).then_some(()));
+    check(cluster, "get / --prefix -w json", 0, &before);
+    check(cluster, "catalog drain web 127.0.0.1:8080 --reason=disk", 0, "Drained");
+    check(cluster, "catalog list web --all -w json", 0, r#""drained","reason":"disk; --check-"#);
+    write(cluster, "up", "");
+    wait_for_state(cluster, "drained   disk\n");
+    assert!(!service.output().contains("Registered"));
+    check(cluster, "catalog resume web 127.0.0.1:8080", 0, "Resumed");
+    wait_for_state(cluster, "passing");
+    send(&service, Signal::TERM);
+    assert_eq!(service.exit_code(), Some(0));
+    check(cluster, "catalog list --all", 1, "no instance");
+    // As version 0.4.0 writes it.
+    check(cluster, &format!(r#"put {KEY} {{"Addr":"127.0.0.1:8080","Metadata":null}}"#), 0, "OK");
+    check(cluster, "catalog drain web 127.0.0.1:8080", 1, "quorractl 0.4.0");
+    check(cluster, "catalog list --all", 0, "passing\n");
+}
+
+#[test]
+fn a_permanent_key_outlives_an_instance_that_names_it() {
+    let cluster = &Cluster::start("catalog-permanent", 1);
+    check(cluster, "put before kept", 0, "OK");
+    let flags = ["--also=before=x", "--also=later={adress}", "--stop-timeout=5"];
+    let mut service = start(cluster, "service", REGISTER, &flags);
+    service.wait_for_text("does not replace {adress}");
+    service.wait_for_text("Registered");
+    send(&service, Signal::HUP);
+    check(cluster, "put later kept", 0, "OK");
+    service.wait_for_text("leaves \"later\" alone");
+    send(&service, Signal::TERM);
+    assert_eq!(service.exit_code(), Some(0));
+    check(cluster, "get --from-key a", 0, "before\nkept\nlater\nkept\n");
 }
 
 #[test]
@@ -92,6 +142,7 @@ fn the_child_starts_without_a_cluster_and_is_deregistered_before_it_stops() {
     let script = format!("trap 'echo hangup' HUP; trap '{list}; exit 7' TERM; {LOOP}");
     let mut service =
         start(cluster, "service", REGISTER, &["--drain=0", "--", "sh", "-c", &script]);
+    service.wait_for_text("Add --check-tcp 127.0.0.1:8080");
     service.wait_for_text("started");
     cluster.members[0].start();
     service.wait_for_text("Registered");

@@ -12,7 +12,9 @@ use quorra_net::proto::{
 /// `Compare.CompareResult` and `Compare.CompareTarget`
 const EQUAL: i32 = 0;
 const LESS: i32 = 2;
+const NOT_EQUAL: i32 = 3;
 const MOD: i32 = 2;
+const LEASE: i32 = 4;
 /// Nesting gains nothing for so few operations.
 const FLAT_MAX: usize = 5;
 
@@ -42,8 +44,19 @@ pub(crate) fn all(operations: Vec<RequestOp>) -> TxnRequest {
 
 /// Performs `operation` if `key` was last modified at `revision`. Zero means that it must not exist.
 pub(crate) fn if_key_at(key: Bytes, revision: i64, operation: RequestOp) -> TxnRequest {
-    let compare = vec![mod_revision((key, Bytes::new()), EQUAL, revision)];
+    let compare = vec![key_at(key, revision)];
     TxnRequest { compare, success: vec![operation], failure: Vec::new() }
+}
+
+/// Holds if `key` was last modified at `revision`. Zero means that it must not exist.
+pub(crate) fn key_at(key: Bytes, revision: i64) -> Compare {
+    mod_revision((key, Bytes::new()), EQUAL, revision)
+}
+
+/// Holds if `key` has a lease.
+pub(crate) fn has_lease(key: Bytes) -> Compare {
+    let target_union = Some(CompareTarget::Lease(0));
+    Compare { result: NOT_EQUAL, target: LEASE, key, range_end: Bytes::new(), target_union }
 }
 
 /// Performs `operations` unless a key of `range` was put after `revision`.

@@ -33,8 +33,13 @@ pub(super) fn positive_duration(name: &'static str, help: &'static str) -> Arg {
     duration_from(Duration::from_millis(1), name, help)
 }
 
+/// A plain number means seconds, as in `lock --ttl`.
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+    text.parse().map(Duration::from_secs).or_else(|_| go::parse_duration(text))
+}
+
 fn duration_from(min: Duration, name: &'static str, help: &'static str) -> Arg {
-    let parse = move |text: &str| match go::parse_duration(text)? {
+    let parse = move |text: &str| match parse_duration(text)? {
         duration if (min..=DURATION_MAX).contains(&duration) => Ok(duration),
         _ => Err(format!("it must be between {} and 24h", go::duration(min))),
     };

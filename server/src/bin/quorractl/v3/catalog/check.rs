@@ -1,4 +1,5 @@
-//! The health checks of `catalog register`. Their results are logged, and never stored in the cluster.
+//! The health checks of `catalog register`. The reason of a failure is published, so it never has a URL,
+//! a command or their output.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -71,17 +72,20 @@ impl Checks {
         self.command.as_ref()?.pid()
     }
 
-    /// Keeps `is_healthy` up to date. Without checks, the instance is always healthy.
-    pub(super) async fn monitor(&self, is_healthy: &watch::Sender<bool>) -> Infallible {
-        if self.http.is_none() && self.tcp.is_none() && self.command.is_none() {
-            is_healthy.send_replace(true);
+    pub(super) fn are_missing(&self) -> bool {
+        self.http.is_none() && self.tcp.is_none() && self.command.is_none()
+    }
+
+    /// Keeps `health` up to date.
+    pub(super) async fn monitor(&self, health: &watch::Sender<Health>) -> Infallible {
+        if self.are_missing() {
             return std::future::pending().await;
         }
-        let (mut health, mut warnings) = (Health::default(), Warnings::default());
+        let mut warnings = Warnings::default();
         loop {
-            let result = self.run().await;
-            is_healthy.send_replace(health.observe(result.is_ok()));
-            warnings.set(result.err().map(|error| error.to_string()));
+            let failure = self.run().await.err().map(|error| error.to_string());
+            health.send_if_modified(|health| health.observe(failure.clone()));
+            warnings.set(failure);
             sleep(self.interval).await;
         }
     }

@@ -1,40 +1,35 @@
 //! `catalog`: instances of services register themselves, with keys on a lease.
 //!
-//! [`record`] is the format and [`policy`] makes the decisions. Neither does any I/O.
+//! [`quorra_net::catalog`] has the keys and [`policy`] makes the decisions. Neither does any I/O.
 
 mod check;
 mod child;
+mod drain;
+mod entry;
+mod lease;
+mod list;
 mod policy;
 pub(super) mod record;
 mod register;
 mod registration;
+mod requests;
+mod status;
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Arg, Command};
+use quorra_net::catalog::DEFAULT_PREFIX;
 
-use self::record::{Catalog, Instance};
-use super::client::{Client, wait};
-use super::options::{self, invalid};
-use super::report::Warnings;
-use super::revision_reader::{Query, RevisionReader};
-use super::{ERROR, failed};
+use super::options;
 use crate::failure::{Failure, Outcome};
-use crate::flags::{Flags, verb};
-use crate::go;
-use crate::insight::wants_json;
-
-/// CoreDNS serves these keys as `NAME.svc.internal`.
-const DEFAULT_PREFIX: &str = "/skydns/internal/svc/";
+use crate::flags::Flags;
 
 /// The subcommand.
 pub(super) fn command() -> Command {
-    let list = verb("catalog list", "List the addresses of a service, or all services.", "[NAME]")
-        .after_help("It fails if there are none. With -w json, it also prints the metadata.");
-    let subcommands = [register::command(), list].map(|it| it.arg(prefix_flag().alias("prefix")));
+    let subcommands = [register::command(), list::command()].into_iter().chain(drain::commands());
+    let subcommands = subcommands.map(|it| it.arg(prefix_flag().alias("prefix")));
     Command::new("catalog")
-        .about("Register and find instances of services.")
+        .about("Register, find and drain instances of services.")
         .subcommands(subcommands)
 }
 
@@ -52,34 +47,7 @@ pub(super) fn prefix<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match path[1] {
         "register" => register::run(flags, out),
-        _ => list(flags, out),
+        "list" => list::run(flags, out),
+        verb => drain::run(verb, flags, out),
     }
-}
-
-fn list(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let (root, is_json) = (prefix(flags)?, wants_json(flags)?);
-    let (name, prefix) = match flags.arguments()[..] {
-        [] => (None, root.to_owned()),
-        [name] => (Some(name), record::service_prefix(root, name).map_err(invalid)?),
-        _ => return Err(invalid("catalog list takes at most one service name")),
-    };
-    let mut reader = RevisionReader::new(&Client::open(flags, out)?, None);
-    let read = wait(reader.read(&Query::Prefix(prefix.clone())));
-    let (pairs, _) = read.map_err(|error| failed(ERROR, error))?;
-    let Catalog { services, warnings } = Catalog::parse(root, &pairs);
-    Warnings::default().set(warnings);
-    if services.is_empty() {
-        return Err(failed(ERROR, format!("no instance is registered under {prefix:?}")));
-    }
-    let text = match (name.and_then(|name| services.get(name)), is_json) {
-        (Some(instances), true) => go::json(&Instance::list(instances)),
-        (Some(instances), false) => {
-            Vec::from_iter(instances.keys().map(ToString::to_string)).join("\n")
-        }
-        (None, true) => go::json(&BTreeMap::from_iter(
-            services.iter().map(|(name, it)| (name, Instance::list(it))),
-        )),
-        (None, false) => Vec::from_iter(services.into_keys()).join("\n"),
-    };
-    Ok(writeln!(out, "{text}")?)
 }

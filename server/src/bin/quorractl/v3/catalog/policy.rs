@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorra_net::catalog::State;
 use quorra_net::proto::KeyValue;
 
 const PASSES_TO_ENTER: u8 = 2;
@@ -9,23 +10,65 @@ const FAILURES_TO_LEAVE: u8 = 3;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// An instance begins as unhealthy.
-#[derive(Debug, Default)]
+/// What the checks have decided.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Health {
-    is_healthy: bool,
-    /// How many checks in a row have contradicted that.
-    streak: u8,
+    pub(super) state: State,
+    /// Why the last failed check has failed. Empty while the instance is passing.
+    pub(super) reason: String,
+    /// The last result, and how often it has come in a row.
+    streak: (bool, u8),
 }
 
 impl Health {
-    /// Takes the result of a check, and returns whether the instance is healthy now.
-    pub(super) fn observe(&mut self, has_passed: bool) -> bool {
-        self.streak = if has_passed == self.is_healthy { 0 } else { self.streak + 1 };
-        if self.streak == if has_passed { PASSES_TO_ENTER } else { FAILURES_TO_LEAVE } {
-            *self = Self { is_healthy: has_passed, streak: 0 };
-        }
-        self.is_healthy
+    pub(super) fn new(state: State) -> Self {
+        Self { state, reason: String::new(), streak: (false, 0) }
     }
+
+    pub(super) fn is_passing(&self) -> bool {
+        self.state == State::Passing
+    }
+
+    /// Takes the failure of a check, or none. Returns whether the state or the reason has changed.
+    pub(super) fn observe(&mut self, failure: Option<String>) -> bool {
+        let (before, has_passed) = ((self.state, self.reason.clone()), failure.is_none());
+        let count = if self.streak.0 == has_passed { self.streak.1.saturating_add(1) } else { 1 };
+        self.streak = (has_passed, count);
+        match self.streak {
+            (true, PASSES_TO_ENTER) => (self.state, self.reason) = (State::Passing, String::new()),
+            (false, FAILURES_TO_LEAVE) => self.state = State::Failing,
+            _ => {}
+        }
+        if let Some(reason) = failure.filter(|_| !self.is_passing()) {
+            self.reason = reason;
+        }
+        (self.state, &self.reason) != (before.0, &before.1)
+    }
+}
+
+/// Whether a passing instance has its record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listing {
+    Pending,
+    Listed,
+    Drained,
+}
+
+/// What the status key should say. It stays as it is until the record exists, so that the instance is
+/// visible throughout.
+pub(super) fn status(health: &Health, listing: Listing, current: Option<Health>) -> Option<Health> {
+    match listing {
+        Listing::Listed if health.is_passing() => None,
+        Listing::Pending if health.is_passing() => current,
+        _ => Some(Health { reason: health.reason.clone(), ..Health::new(health.state) }),
+    }
+}
+
+/// The words in braces that look like a placeholder of `--also`.
+pub(super) fn placeholders(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    let is_letter = |it: char| it.is_ascii_alphabetic() || it == '_';
+    words.filter(move |word| !word.trim().is_empty() && word.trim().chars().all(is_letter))
 }
 
 /// Whether a key that was once written with `value` and `lease` must be written again.
@@ -48,13 +91,27 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn json_and_regular_expressions_are_no_placeholders() {
+        let text = r#"{"a":"{adress}","b":{},"c":"x{2} {sub:[a-z]+} { port }"}"#;
+        assert_eq!(Vec::from_iter(placeholders(text)), ["adress", " port "]);
+    }
+
     proptest! {
         #[test]
         fn health_follows_the_last_two_passes_or_three_failures(results in "[pf]{0,40}") {
-            let mut health = Health::default();
+            let mut health = Health::new(State::Starting);
             for (at, result) in results.char_indices() {
-                let seen = &results[..=at];
-                prop_assert_eq!(health.observe(result == 'p'), seen.rfind("pp") > seen.rfind("fff"));
+                let (seen, before) = (&results[..=at], (health.state, health.reason.clone()));
+                let has_changed = health.observe((result == 'f').then(|| "refused".into()));
+                let state = match (seen.rfind("pp"), seen.rfind("fff")) {
+                    (None, None) => State::Starting,
+                    (passed, failed) if passed > failed => State::Passing,
+                    _ => State::Failing,
+                };
+                let reason = if state != State::Passing && seen.contains('f') { "refused" } else { "" };
+                prop_assert_eq!((health.state, &*health.reason), (state, reason));
+                prop_assert_eq!(has_changed, before != (state, reason.into()));
             }
         }
 

@@ -1,225 +1,35 @@
-//! The record of an instance, which both CoreDNS and etcd's gRPC resolver read.
-//!
-//! Anybody who may write to the prefix can store anything there. Names and addresses that pass this module
-//! are safe to write into a configuration file without quoting.
+//! The instances that should get traffic, as `catalog list` and templates see them.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
+pub(crate) use quorra_net::catalog::{Address, Invalid, Metadata, check_name, service_prefix};
+use quorra_net::catalog::{Directory, Record, State};
 use quorra_net::proto::KeyValue;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use sha2::{Digest, Sha256};
+use serde::Serialize;
 
 use crate::go;
 
-const LABEL_BYTES_MAX: usize = 63;
-const HOST_BYTES_MAX: usize = 253;
-const RECORD_BYTES_MAX: usize = 16 << 10;
-/// How long DNS clients may cache a record, in seconds.
-const DNS_TTL: u32 = 5;
-
-pub(crate) type Metadata = BTreeMap<String, String>;
 pub(crate) type Instances = BTreeMap<Address, Metadata>;
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Invalid {
-    #[error(
-        "the service name {0:?} must be a DNS label: up to 63 lowercase letters, digits and inner hyphens"
-    )]
-    Name(String),
-    #[error("\"any\" is a wildcard in CoreDNS. Choose another service name")]
-    Wildcard,
-    #[error("{0:?} must be HOST:PORT or [IPV6]:PORT, with a port from 1 to 65535")]
-    Address(String),
-    #[error("{0:?} is not an IP address or a host name that clients can connect to")]
-    Host(String),
-    #[error("the metadata name {0:?} must be a letter, followed by letters, digits, _, - or .")]
-    MetadataName(String),
-    #[error("the value of the metadata {0:?} contains a control character")]
-    MetadataValue(String),
-    #[error("the record is larger than {RECORD_BYTES_MAX} bytes")]
-    TooLarge,
-    #[error("its key does not end with NAME/ID")]
-    Key,
-    #[error("it is not a service record: {0}")]
-    Json(#[from] serde_json::Error),
-    #[error("it needs host and port, or Addr, and they must agree")]
-    Fields,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Host {
-    Ip(IpAddr),
-    Name(String),
-}
-
-/// A valid host and port.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Address {
-    host: Host,
-    port: u16,
-}
-
-impl Address {
-    fn new(text: &str, port: u16) -> Result<Self, Invalid> {
-        let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-        // Resolvers read a name such as 10.5 or 0x7f as an IP address.
-        let is_number = |it: &str| it.starts_with("0x") || it.bytes().all(|it| it.is_ascii_digit());
-        let is_name = name.len() <= HOST_BYTES_MAX
-            && name.split('.').all(is_label)
-            && !name.rsplit('.').next().is_some_and(is_number);
-        let host = match text.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
-            Ok(ip) if !ip.is_unspecified() => Host::Ip(ip),
-            Err(_) if is_name => Host::Name(name),
-            _ => return Err(Invalid::Host(text.to_owned())),
-        };
-        let address = Self { host, port };
-        if port == 0 { Err(Invalid::Address(address.to_string())) } else { Ok(address) }
-    }
-
-    pub(super) fn host(&self) -> String {
-        match &self.host {
-            Host::Ip(ip) => ip.to_string(),
-            Host::Name(name) => name.clone(),
-        }
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.port
-    }
-
-    /// A DNS label that identifies this address.
-    pub(super) fn id(&self) -> String {
-        let host = match &self.host {
-            Host::Ip(IpAddr::V4(ip)) => ip.to_string(),
-            Host::Ip(IpAddr::V6(ip)) => ip.segments().map(|it| format!("{it:x}")).join("-"),
-            Host::Name(name) if name.len() <= 40 && !name.contains('-') => name.clone(),
-            // The hash tells a-b.c from a.b-c, and long names from each other.
-            Host::Name(name) => {
-                let digest = Sha256::digest(name);
-                let hash = digest[..8].iter().fold(0, |hash, it| (hash << 8) | u64::from(*it));
-                format!("{name:.40}-{hash:016x}")
-            }
-        };
-        format!("{}-{}", host.replace('.', "-"), self.port)
-    }
-}
-
-impl FromStr for Address {
-    type Err = Invalid;
-
-    fn from_str(text: &str) -> Result<Self, Invalid> {
-        let parts = text.rsplit_once(':').and_then(|(host, port)| {
-            let host = match host.strip_prefix('[') {
-                Some(rest) => rest.strip_suffix(']')?,
-                None => (!host.contains(':')).then_some(host)?,
-            };
-            Some((host, port.parse().ok()?))
-        });
-        let (host, port) = parts.ok_or_else(|| Invalid::Address(text.to_owned()))?;
-        Self::new(host, port)
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.host {
-            Host::Ip(ip) => write!(f, "{}", SocketAddr::new(*ip, self.port)),
-            Host::Name(name) => write!(f, "{name}:{}", self.port),
-        }
-    }
-}
-
-fn is_label(text: &str) -> bool {
-    (1..=LABEL_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-        && text.trim_matches('-') == text
-}
-
-pub(crate) fn check_name(name: &str) -> Result<&str, Invalid> {
-    match name {
-        "any" => Err(Invalid::Wildcard),
-        _ if is_label(name) => Ok(name),
-        _ => Err(Invalid::Name(name.to_owned())),
-    }
-}
-
-/// The prefix of a service's records in the catalog at `root`.
-pub(crate) fn service_prefix(root: &str, name: &str) -> Result<String, Invalid> {
-    Ok(format!("{root}{}/", check_name(name)?))
-}
-
-/// CoreDNS reads `host`, `port` and `ttl`. The gRPC resolver reads `Addr` and `Metadata`.
-#[derive(Serialize, Deserialize)]
-struct Record {
-    host: Option<String>,
-    port: Option<u16>,
-    ttl: Option<u32>,
-    #[serde(rename = "Addr")]
-    address: Option<String>,
-    /// An object here makes some Go gRPC clients panic. Go ignores the case of the field's name.
-    #[serde(rename = "Metadata", skip_serializing_if = "Option::is_none")]
-    legacy_metadata: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    meta: Option<Value>,
-}
-
-/// The value of an instance's key. It refuses what a reader would skip.
+/// See [`Record::encode`].
 pub(crate) fn encode(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
-    encode_fields(address, metadata, Metadata::new())
+    Record::new(address.clone(), metadata).encode()
 }
 
-/// The same with the field `Metadata`, which version 0.4.0 and the gRPC resolver read.
-pub(crate) fn encode_legacy(address: &Address, metadata: Metadata) -> Result<String, Invalid> {
-    encode_fields(address, Metadata::new(), metadata)
-}
-
-fn encode_fields(address: &Address, meta: Metadata, legacy: Metadata) -> Result<String, Invalid> {
-    let object = |metadata: Metadata| (!metadata.is_empty()).then(|| Value::from_iter(metadata));
-    let value = serde_json::to_string(&Record {
-        host: Some(address.host()),
-        port: Some(address.port),
-        // Without it, older versions of CoreDNS derive a TTL from the lease ID.
-        ttl: Some(DNS_TTL),
-        address: Some(address.to_string()),
-        legacy_metadata: object(legacy),
-        meta: object(meta),
-    })?;
-    decode(value.as_bytes())?;
-    Ok(value)
-}
-
-/// Reads and validates the value of an instance's key.
+/// See [`Record::decode`].
 pub(crate) fn decode(value: &[u8]) -> Result<(Address, Metadata), Invalid> {
-    if value.len() > RECORD_BYTES_MAX {
-        return Err(Invalid::TooLarge);
-    }
-    let record: Record = serde_json::from_slice(value)?;
-    let for_grpc = record.address.as_deref().map(Address::from_str).transpose()?;
-    let address = match (record.host, record.port) {
-        (Some(host), Some(port)) => Some(Address::new(&host, port)?)
-            .filter(|for_dns| for_grpc.is_none_or(|it| it == *for_dns)),
-        (None, None) => for_grpc,
-        _ => None,
-    };
-    // etcd's gRPC resolver allows any JSON here.
-    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let metadata: Metadata = match record.legacy_metadata.or(record.meta) {
-        Some(Value::Object(all)) => all.into_iter().map(|(name, it)| (name, text(it))).collect(),
-        _ => Metadata::new(),
-    };
-    for (name, value) in &metadata {
-        let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
-        if !is_plain || !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
-            return Err(Invalid::MetadataName(name.clone()));
-        } else if value.contains(char::is_control) {
-            return Err(Invalid::MetadataValue(name.clone()));
-        }
-    }
-    Ok((address.ok_or(Invalid::Fields)?, metadata))
+    Record::decode(value).map(|it| (it.address, it.metadata))
+}
+
+/// The valid keys of the catalog at `root`, and a warning for each other key.
+pub(super) fn directory(root: &str, pairs: &[KeyValue]) -> (Directory, Vec<String>) {
+    let mut directory = Directory::new(root);
+    let warnings =
+        Vec::from_iter(pairs.iter().filter_map(|KeyValue { key, value, lease, .. }| {
+            let reason = directory.add(key, value, *lease).err()?;
+            Some(format!("skipped {}: {reason}", go::quote(key)))
+        }));
+    (directory, warnings)
 }
 
 /// The valid records by service, and a warning for each other key.
@@ -232,20 +42,13 @@ pub(crate) struct Catalog {
 impl Catalog {
     /// All keys of `pairs` begin with `root`. Records of a service with the same address count as one.
     pub(crate) fn parse(root: &str, pairs: &[KeyValue]) -> Self {
-        let mut catalog = Self::default();
-        for KeyValue { key, value, .. } in pairs {
-            if let Err(reason) = catalog.add(&String::from_utf8_lossy(&key[root.len()..]), value) {
-                catalog.warnings.push(format!("skipped {}: {reason}", go::quote(key)));
-            }
-        }
-        catalog
-    }
-
-    fn add(&mut self, path: &str, value: &[u8]) -> Result<(), Invalid> {
-        let name = check_name(path.split_once('/').ok_or(Invalid::Key)?.0)?;
-        let (address, metadata) = decode(value)?;
-        self.services.entry(name.to_owned()).or_default().insert(address, metadata);
-        Ok(())
+        let (mut directory, warnings) = directory(root, pairs);
+        let services = directory.take_services().into_iter().filter_map(|(name, instances)| {
+            let passing = instances.into_iter().filter(|(_, it)| it.state() == State::Passing);
+            let passing = Instances::from_iter(passing.map(|(address, it)| (address, it.metadata)));
+            (!passing.is_empty()).then_some((name, passing))
+        });
+        Self { services: services.collect(), warnings }
     }
 }
 
@@ -261,89 +64,18 @@ pub(crate) struct Instance<'a> {
 }
 
 impl<'a> Instance<'a> {
-    pub(crate) fn list(instances: &'a Instances) -> Vec<Self> {
-        Vec::from_iter(instances.iter().map(|(address, metadata)| Self {
+    pub(super) fn new(address: &Address, metadata: &'a Metadata) -> Self {
+        Self {
             id: address.id(),
             address: address.to_string(),
             host: address.host(),
-            port: address.port,
-            is_ip: matches!(address.host, Host::Ip(_)),
+            port: address.port(),
+            is_ip: address.is_ip(),
             metadata,
-        }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn unusable_addresses_and_records_are_refused() {
-        for text in ["a", ":1", "a:0", "a:65536", "::1:80", "0.0.0.0:1", "10.5:1", "http://a:1"] {
-            assert!(text.parse::<Address>().is_err(), "{text}");
-        }
-        for record in [
-            json!({ "host": "a" }),
-            json!({ "host": "a", "port": 1, "Addr": "b:1" }),
-            json!({ "Addr": "a:1", "Metadata": { "__address__": "b" } }),
-            json!({ "Addr": "a:1", "Metadata": { "zone": "a\nb" } }),
-        ] {
-            assert!(decode(record.to_string().as_bytes()).is_err(), "{record}");
         }
     }
 
-    #[test]
-    fn other_programs_may_register_any_json_as_metadata() {
-        let read = |metadata| {
-            let record = json!({ "Op": 0, "Addr": "a:1", "Metadata": metadata });
-            json!(decode(record.to_string().as_bytes()).expect("it is valid").1)
-        };
-        assert_eq!(
-            read(json!({ "weight": 2, "tags": [1] })),
-            json!({ "weight": "2", "tags": "[1]" })
-        );
-        assert_eq!(read(json!("text")), json!({}));
-    }
-
-    fn addresses() -> impl Strategy<Value = Address> {
-        let ip = any::<IpAddr>().prop_map(|ip| ip.to_string());
-        let host = prop_oneof![ip, "(a{50})?a[.-]a[.-]a"];
-        let port = prop_oneof![Just(1), Just(65535)];
-        (host, port).prop_filter_map("unspecified", |(host, port)| Address::new(&host, port).ok())
-    }
-
-    proptest! {
-        #[test]
-        fn a_record_is_read_as_it_was_written(
-            address in addresses(),
-            metadata in prop::collection::btree_map("[a-z][a-z_.-]{0,4}", "[ -~é]{0,8}", 0..3),
-        ) {
-            let value = encode(&address, metadata.clone())?;
-            let legacy = encode_legacy(&address, metadata.clone())?;
-            prop_assert!(!value.to_lowercase().contains("\"metadata\":"));
-            prop_assert_eq!(legacy.contains("\"Metadata\":"), !metadata.is_empty());
-            prop_assert_eq!(decode(legacy.as_bytes())?, decode(value.as_bytes())?);
-            prop_assert_eq!(decode(value.as_bytes())?, (address, metadata));
-        }
-
-        #[test]
-        fn ids_are_distinct_dns_labels(addresses in prop::collection::btree_set(addresses(), 8)) {
-            let ids = std::collections::BTreeSet::from_iter(addresses.iter().map(Address::id));
-            prop_assert_eq!(ids.len(), addresses.len());
-            prop_assert!(ids.iter().all(|id| is_label(id)));
-        }
-
-        #[test]
-        fn an_accepted_address_needs_no_quoting(host in "(a|::1|127.0.0.1)[\\x00-\\x7f]?[a1]?") {
-            for record in [json!({ "host": host, "port": 1 }), json!({ "Addr": format!("[{host}]:1") })] {
-                if let Ok((address, _)) = decode(record.to_string().as_bytes()) {
-                    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b".:-[]".contains(&it);
-                    prop_assert!(address.to_string().bytes().all(is_plain));
-                }
-            }
-        }
+    pub(crate) fn list(instances: &'a Instances) -> Vec<Self> {
+        Vec::from_iter(instances.iter().map(|(address, metadata)| Self::new(address, metadata)))
     }
 }

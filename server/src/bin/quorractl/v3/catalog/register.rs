@@ -1,37 +1,39 @@
 //! `catalog register`: its command line, and the order in which an instance starts and stops.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Arg, Command, value_parser};
+use quorra_net::catalog::State;
 use rustix::process::Signal;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::check::Checks;
 use super::child::{Child, Signals};
-use super::record::{self, Address};
-use super::registration::{Entry, Registration};
+use super::entry::Entry;
+use super::lease::Lease;
+use super::policy::{Health, Listing};
+use super::registration::Registration;
+use super::status::StatusKey;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, repeated, verb};
-use crate::go;
 use crate::v3::client::{Client, wait};
-use crate::v3::options::{self, duration, invalid, positive_duration, text};
+use crate::v3::options::{duration, positive_duration, text};
 use crate::v3::report::log;
 use crate::v3::{ERROR, failed, job};
 
 const DRAIN: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOKUP_PAUSE: Duration = Duration::from_secs(5);
-const ALSO_MAX: usize = 32;
 
 pub(super) fn command() -> Command {
     let about = "List an instance of a service while its health checks pass.";
     let ttl = "If quorractl or its host dies, the record expires after this time [default: 10s].";
     let also = "Write this key too, with the same lease. {name}, {id}, {address}, {host}, {port} \
-                and {lease} are replaced in KEY and VALUE. Can be repeated.";
+                and {lease} are replaced in KEY and VALUE. A key that exists without a lease is left \
+                alone. Can be repeated.";
     let legacy = "Write --meta into the field Metadata, which quorractl 0.4.0 reads. That field \
                   crashes some Go gRPC clients.";
     let ca = "CA certificates for --check-http [default: the system's CAs].";
@@ -57,68 +59,50 @@ pub(super) fn command() -> Command {
             "The instance is listed after two passed checks in a row, and removed after three failed \
              ones. An outage of the cluster never stops COMMAND or prevents its start. On SIGTERM or \
              SIGINT, quorractl deregisters, waits for --drain, and passes the signal on. It forwards \
-             HUP, QUIT, USR1, USR2, ALRM and WINCH at once, and exits with the code of COMMAND.",
+             HUP, QUIT, USR1, USR2, ALRM and WINCH at once, and exits with the code of COMMAND. \
+             Without COMMAND, it ignores HUP. A duration without a unit is in seconds.",
         )
 }
 
-fn entry(flags: &Flags<'_>) -> Result<Entry, Failure> {
-    let [name, address] = flags.arguments()[..] else {
-        return Err(invalid("catalog register needs NAME and HOST:PORT. Put -- before a command"));
-    };
-    let address: Address = address.parse().map_err(invalid)?;
-    let key = record::service_prefix(super::prefix(flags)?, name).map_err(invalid)? + &address.id();
-    let metadata = options::pairs(flags, "meta")?.into_iter().collect();
-    let encode =
-        if flags.is_set("legacy-metadata") { record::encode_legacy } else { record::encode };
-    let value = encode(&address, metadata).map_err(invalid)?;
-    let fill = |text: String| {
-        text.replace("{name}", name)
-            .replace("{id}", &address.id())
-            .replace("{address}", &address.to_string())
-            .replace("{host}", &address.host())
-            .replace("{port}", &address.port().to_string())
-    };
-    let also = options::pairs(flags, "also")?.into_iter();
-    let also = Vec::from_iter(also.map(|(key, value)| (fill(key), fill(value))));
-    let mut keys = BTreeSet::from([&key]);
-    if let Some((repeated, _)) = also.iter().find(|(key, _)| !keys.insert(key)) {
-        return Err(invalid(format!("--also would write the key {repeated:?} twice")));
-    } else if also.len() > ALSO_MAX {
-        return Err(invalid(format!("--also can be given at most {ALSO_MAX} times")));
-    }
-    // A plain number means seconds, as in `lock --ttl`.
-    let ttl = flags.text("ttl").unwrap_or("10s");
-    let ttl = ttl.parse().map(Duration::from_secs).or_else(|_| go::parse_duration(ttl));
-    let ttl_seconds = match ttl.map(|ttl| ttl.as_secs_f64()) {
-        Ok(seconds @ 1.0..=86_400.0) => seconds.ceil() as i64,
-        _ => return Err(invalid("--ttl must be a duration from 1s to 24h, such as 10s")),
-    };
-    Ok(Entry { title: format!("{name} at {address}"), record: (key, value), also, ttl_seconds })
-}
-
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    let (entry, checks, command) = (entry(flags)?, Checks::new(flags)?, flags.raw("command"));
+    let (entry, checks, command) = (Entry::new(flags)?, Checks::new(flags)?, flags.raw("command"));
     // The SRV records of a cluster may be missing while it is down.
     let uses_dns = flags.text_or("discovery-srv", &["DISCOVERY_SRV"]).is_some();
     let client = match Client::prepare(flags, out) {
         Err(failure) if !uses_dns => return Err(failure),
         client => client,
     };
+    if checks.are_missing() && !command.is_empty() {
+        log(format_args!(
+            "Warning: without a check, the instance is listed before the command listens. Add \
+             --check-tcp {}.",
+            entry.record.address
+        ));
+    }
     wait(async {
+        let _ignored = command.is_empty().then(|| Signals::catch(&[Signal::HUP])).transpose()?;
         let mut stops = Signals::catch(&[Signal::TERM, Signal::INT])?;
         let child = command.split_first().map(|(program, rest)| Child::start(program, rest));
         let mut child = child.transpose()?;
         let awaited = child.as_ref().map(Child::pids).unwrap_or_default();
         let is_awaited = |pid| awaited.contains(&pid) || checks.pid() == Some(pid);
-        let (is_healthy, health) = watch::channel(false);
-        let mut registration = None;
+        let state = if checks.are_missing() { State::Passing } else { State::Starting };
+        let health = watch::Sender::new(Health::new(state));
+        let (listing, is_published) =
+            (watch::Sender::new(Listing::Pending), watch::Sender::new(false));
+        let mut writers = None;
         let follow = async {
-            let new =
-                Registration::new(discovered(client, flags).await, &entry, command.is_empty());
-            registration.insert(new).follow(health).await
+            let lease = Lease::new(discovered(client, flags).await, entry.ttl_seconds);
+            let status = StatusKey::new(lease.another(), &entry, &is_published);
+            let registration = Registration::new(lease, &entry, &listing, command.is_empty());
+            let (registration, status) = writers.insert((registration, status));
+            tokio::select! {
+                error = registration.follow(health.subscribe(), is_published.subscribe()) => error,
+                never = status.follow(health.subscribe(), listing.subscribe()) => match never {},
+            }
         };
         let signal = tokio::select! {
-            never = checks.monitor(&is_healthy) => match never {},
+            never = checks.monitor(&health) => match never {},
             never = job::reap_orphans_except(is_awaited) => match never {},
             error = follow => {
                 return Err(failed(ERROR, format!("cannot register {}: {error}", entry.title)));
@@ -126,8 +110,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             () = exited(child.as_mut()) => Signal::TERM,
             signal = stops.next() => signal,
         };
-        if let Some(registration) = &mut registration {
-            registration.end().await;
+        if let Some((registration, status)) = &mut writers {
+            tokio::join!(registration.end(), status.end());
         }
         let drain = flags.duration("drain").or_else(|| child.is_some().then_some(DRAIN));
         tokio::select! {

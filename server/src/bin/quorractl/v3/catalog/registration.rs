@@ -1,200 +1,231 @@
-//! Keeps the keys of an instance in the cluster while it is healthy, whatever happens to the cluster.
-//!
-//! The lease ID is chosen here, at random, each time the instance becomes healthy. So a grant can be repeated
-//! after a timeout, an expiry or a restore, and a late revocation cannot remove a newer registration.
+//! Keeps the keys of an instance in the cluster while it is passing and not drained, whatever happens to
+//! the cluster.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use quorra_net::grpc::Code;
-use quorra_net::proto::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, TxnResponse,
-};
+use quorra_net::proto::TxnRequest;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::policy;
+use super::entry::Entry;
+use super::lease::Lease;
+use super::policy::{self, Health, Listing};
+use super::requests::{RequestError, commit, pause, read_key};
 use crate::bulk_txn;
-use crate::v3::client::{CallError, Client, Kind};
-use crate::v3::keep_alive::KeepAlive;
 use crate::v3::report::{Warnings, log};
-use crate::v3::revision_reader::{
-    Query, ReadError, RevisionReader, Triggers, code_of, explain, request,
-};
+use crate::v3::revision_reader::{Query, RevisionReader, Triggers};
 
-/// After this time, a revocation is repeated at the next endpoint.
-const REVOKE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long the record of a failing instance waits for the status that replaces it.
+const STATUS_PATIENCE: Duration = Duration::from_millis(250);
 
-/// What is registered.
-pub(super) struct Entry {
-    /// For the log.
-    pub(super) title: String,
-    pub(super) record: (String, String),
-    /// Further keys and values, in which `{lease}` is still to be replaced.
-    pub(super) also: Vec<(String, String)>,
-    pub(super) ttl_seconds: i64,
-}
-
-impl Entry {
-    fn pairs(&self, lease: i64) -> Vec<(String, String)> {
-        let fill = |text: &String| text.replace("{lease}", &lease.to_string());
-        let also = self.also.iter().map(|(key, value)| (fill(key), fill(value)));
-        also.chain([self.record.clone()]).collect()
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RegistrationError {
-    #[error("{}", explain(.0))]
-    Call(CallError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DrainKey {
+    Absent,
+    Present,
+    Unreadable,
 }
 
 pub(super) struct Registration<'a> {
-    client: Client,
+    lease: Lease,
     entry: &'a Entry,
-    /// The lease that may exist.
-    lease: Option<i64>,
+    listing: &'a watch::Sender<Listing>,
+    /// As it was last read.
+    drain_key: DrainKey,
     /// Whether wrong credentials or permissions are fatal. They never are after a first success.
     may_give_up: bool,
-    is_logged_in: bool,
     failures: u32,
     warnings: Warnings,
+    permanent_keys: Warnings,
 }
 
 impl<'a> Registration<'a> {
-    pub(super) fn new(client: Client, entry: &'a Entry, may_give_up: bool) -> Self {
-        let warnings = Warnings::default();
-        Self { client, entry, lease: None, may_give_up, is_logged_in: false, failures: 0, warnings }
+    pub(super) fn new(
+        lease: Lease,
+        entry: &'a Entry,
+        listing: &'a watch::Sender<Listing>,
+        may_give_up: bool,
+    ) -> Self {
+        let (drain_key, (failures, warnings, permanent_keys)) =
+            (DrainKey::Absent, Default::default());
+        Self { lease, entry, listing, drain_key, may_give_up, failures, warnings, permanent_keys }
     }
 
     /// Registers and deregisters as the health changes. Returns only to give up.
-    pub(super) async fn follow(&mut self, mut health: watch::Receiver<bool>) -> RegistrationError {
+    pub(super) async fn follow(
+        &mut self,
+        mut health: watch::Receiver<Health>,
+        mut is_published: watch::Receiver<bool>,
+    ) -> RequestError {
         loop {
-            let _sender_outlives_this = health.wait_for(|is_healthy| *is_healthy).await.map(drop);
+            let _sender_outlives_this = health.wait_for(Health::is_passing).await.map(drop);
             tokio::select! {
                 Err(error) = self.maintain() => return error,
-                _ = health.wait_for(|is_healthy| !is_healthy) => {}
+                _ = health.wait_for(|it| !it.is_passing()) => {}
             }
+            self.listing.send_replace(Listing::Pending);
+            let _late = timeout(STATUS_PATIENCE, is_published.wait_for(|it| *it)).await.map(drop);
             tokio::select! {
                 () = self.revoke() => {}
-                _ = health.wait_for(|is_healthy| *is_healthy) => {}
+                _ = health.wait_for(Health::is_passing) => {}
             }
         }
     }
 
     /// Removes the keys, or leaves that to the lease's expiry after `--command-timeout`.
     pub(super) async fn end(&mut self) {
-        if timeout(self.client.command_timeout(), self.revoke()).await.is_err() {
+        if timeout(self.lease.client.command_timeout(), self.revoke()).await.is_err() {
             let title = &self.entry.title;
             log(format_args!("Warning: cannot deregister {title}. Its lease will expire."));
         }
     }
 
-    /// Revoking the lease, unlike deleting the keys, spares a successor's record.
     async fn revoke(&mut self) {
-        let Some(id) = self.lease else { return };
-        let (method, revoke) = ("etcdserverpb.Lease/LeaseRevoke", LeaseRevokeRequest { id });
-        loop {
-            let endpoint = self.client.pinned();
-            let sent = self.client.ask::<LeaseRevokeResponse>(method, &revoke, Kind::Write);
-            match self.client.within(REVOKE_PATIENCE, sent).await {
-                Err(error) if code_of(&error) != Some(Code::NotFound) => {
-                    self.client.pass_over(endpoint);
-                    pause(1).await;
-                }
-                _ => break,
-            }
+        if self.lease.revoke().await {
+            log(format_args!("Deregistered {}.", self.entry.title));
         }
-        self.lease = None;
-        log(format_args!("Deregistered {}.", self.entry.title));
     }
 
-    async fn maintain(&mut self) -> Result<Infallible, RegistrationError> {
-        let lease = (random() >> 1).max(1).cast_signed();
+    async fn maintain(&mut self) -> Result<Infallible, RequestError> {
         loop {
-            while let Err(error) = self.grant(lease).await {
-                self.back_off(RegistrationError::Call(error)).await?;
+            if let Err(error) = self.wait_until_resumed().await {
+                self.back_off(error).await?;
+                continue;
             }
+            let lease = match self.lease.grant().await {
+                Ok(lease) => lease,
+                Err(error) => {
+                    self.back_off(error).await?;
+                    continue;
+                }
+            };
+            let renewals = self.lease.renew_until_gone();
             tokio::select! {
-                () = renew_until_gone(self.client.clone(), lease) => {}
+                () = renewals => {}
                 outcome = self.keep_keys(lease) => outcome?,
             }
-            self.warnings.set([format!("the lease of {} is lost", self.entry.title)]);
-            pause(1).await;
+            if self.drain_key != DrainKey::Present {
+                self.warnings.set([format!("the lease of {} is lost", self.entry.title)]);
+                pause(1).await;
+            }
         }
     }
 
-    async fn grant(&mut self, id: i64) -> Result<(), CallError> {
-        if !self.is_logged_in {
-            let endpoint = self.client.pinned();
-            self.client.connect().await.inspect_err(|_| self.client.pass_over(endpoint))?;
-            self.is_logged_in = true;
-        }
-        let grant = LeaseGrantRequest { id, ttl: self.entry.ttl_seconds };
-        let method = "etcdserverpb.Lease/LeaseGrant";
-        match request::<LeaseGrantResponse>(&self.client, method, &grant, Kind::Write).await {
-            // That code means that an earlier attempt has granted it.
-            Err(error) if code_of(&error) != Some(Code::FailedPrecondition) => return Err(error),
-            _ => self.lease = Some(id),
+    async fn wait_until_resumed(&mut self) -> Result<(), RequestError> {
+        while self.drain_key == DrainKey::Present {
+            self.listing.send_replace(Listing::Drained);
+            self.revoke().await;
+            let mut reader = RevisionReader::new(&self.lease.client, None);
+            self.read_drain_key(&mut reader).await?;
+            if self.drain_key == DrainKey::Present {
+                let query = Query::Key(self.entry.keys.drain.clone());
+                self.rest(Triggers::new(&self.lease.client, &[query], reader.position())).await;
+            }
         }
         Ok(())
     }
 
-    /// Writes the keys, and repairs them after each change. Returns when the lease turns out to be gone.
-    async fn keep_keys(&mut self, lease: i64) -> Result<(), RegistrationError> {
+    /// A drained instance that loses its permission stays drained.
+    async fn read_drain_key(&mut self, reader: &mut RevisionReader) -> Result<(), RequestError> {
+        let Entry { title, keys, health_prefix, .. } = self.entry;
+        let found = match read_key(reader, &keys.drain).await {
+            Ok(Some(_)) => DrainKey::Present,
+            Ok(None) => DrainKey::Absent,
+            Err(it) if it.is_denial() && self.drain_key != DrainKey::Present => {
+                DrainKey::Unreadable
+            }
+            Err(error) => return Err(error),
+        };
+        match (std::mem::replace(&mut self.drain_key, found), found) {
+            (before, _) if before == found => {}
+            (_, DrainKey::Present) => log(format_args!("Drained {title}, until catalog resume.")),
+            (DrainKey::Present, _) => log(format_args!("Resumed {title}.")),
+            (_, DrainKey::Unreadable) => log(format_args!(
+                "Warning: {title} cannot be drained without read and write permission on the \
+                 prefix {health_prefix}"
+            )),
+            (_, DrainKey::Absent) => {}
+        }
+        Ok(())
+    }
+
+    /// Writes the keys, and repairs them after each change. Returns when the instance is drained, or the
+    /// lease turns out to be gone.
+    async fn keep_keys(&mut self, lease: i64) -> Result<(), RequestError> {
         // The first write takes over a crashed predecessor's keys, which would expire.
         let mut takes_over = true;
         loop {
             match self.repair(lease, &mut takes_over).await {
-                Ok(mut triggers) => {
-                    (self.failures, self.may_give_up) = (0, false);
-                    self.warnings.set([]);
-                    triggers.next().await;
-                    pause(0).await;
-                }
-                Err(RegistrationError::Call(it)) if code_of(&it) == Some(Code::NotFound) => {
-                    return Ok(());
-                }
+                Ok(Some(triggers)) => self.rest(triggers).await,
+                Ok(None) => return Ok(()),
+                Err(error) if error.code() == Some(Code::NotFound) => return Ok(()),
                 Err(error) => self.back_off(error).await?,
             }
         }
     }
 
-    /// Writes the keys that need it in one transaction. Returns a watch from the revision before that.
+    /// Writes the keys that need it in one transaction. Returns a watch from the revision before that, or
+    /// none if the instance is drained.
     async fn repair(
-        &self,
+        &mut self,
         lease: i64,
         takes_over: &mut bool,
-    ) -> Result<Triggers, RegistrationError> {
-        let mut reader = RevisionReader::new(&self.client, None);
-        let (mut queries, mut writes) = (Vec::new(), Vec::new());
-        for (key, value) in self.entry.pairs(lease) {
-            let query = Query::Key(key.clone());
-            let (found, _) = reader.read(&query).await?;
-            if *takes_over || policy::needs_repair(found.first(), &value, lease) {
-                writes.push(bulk_txn::write(key.into(), Some(value.into()), lease));
+    ) -> Result<Option<Triggers>, RequestError> {
+        let mut reader = RevisionReader::new(&self.lease.client, None);
+        let (mut queries, mut compare, mut writes, mut warnings) = (vec![], vec![], vec![], vec![]);
+        let keys = &self.entry.keys;
+        self.read_drain_key(&mut reader).await?;
+        match self.drain_key {
+            DrainKey::Present => return Ok(None),
+            DrainKey::Absent => {
+                queries.push(Query::Key(keys.drain.clone()));
+                compare.push(bulk_txn::key_at(keys.drain.clone().into(), 0));
             }
-            queries.push(query);
+            DrainKey::Unreadable => {}
         }
-        if !writes.is_empty() {
-            let (method, transaction) = ("etcdserverpb.KV/Txn", bulk_txn::all(writes));
-            let sent = request::<TxnResponse>(&self.client, method, &transaction, Kind::Write);
-            sent.await.map_err(RegistrationError::Call)?;
+        for (key, value) in self.entry.pairs(lease, self.drain_key == DrainKey::Absent) {
+            queries.push(Query::Key(key.clone()));
+            let found = read_key(&mut reader, &key).await?;
+            if !*takes_over && !policy::needs_repair(found.as_ref(), &value, lease) {
+                continue;
+            }
+            match (key == keys.record, found.map(|it| it.lease)) {
+                (true, Some(0)) => warnings.push(format!(
+                    "the record {key:?} had no lease, and now ends with this instance"
+                )),
+                (true, _) => {}
+                (false, Some(0)) => {
+                    warnings.push(format!("--also leaves {key:?} alone, because it has no lease"));
+                    continue;
+                }
+                (false, Some(_)) => compare.push(bulk_txn::has_lease(key.clone().into())),
+                (false, None) => compare.push(bulk_txn::key_at(key.clone().into(), 0)),
+            }
+            writes.push(bulk_txn::write(key.into(), Some(value.into()), lease));
+        }
+        self.permanent_keys.set(warnings);
+        // If a comparison fails, one of the watched keys has changed.
+        if !writes.is_empty()
+            && commit(&self.lease.client, TxnRequest { compare, ..bulk_txn::all(writes) }).await?
+        {
             *takes_over = false;
+            self.listing.send_replace(Listing::Listed);
             log(format_args!("Registered {}.", self.entry.title));
         }
-        Ok(Triggers::new(&self.client, &queries, reader.position()))
+        Ok(Some(Triggers::new(&self.lease.client, &queries, reader.position())))
     }
 
-    async fn back_off(&mut self, error: RegistrationError) -> Result<(), RegistrationError> {
-        let code = match &error {
-            RegistrationError::Call(error) => code_of(error),
-            RegistrationError::Read(error) => error.code(),
-        };
-        if self.may_give_up && matches!(code, Some(Code::PermissionDenied | Code::InvalidArgument))
-        {
+    /// All is as it should be, until the next trigger.
+    async fn rest(&mut self, mut triggers: Triggers) {
+        (self.failures, self.may_give_up) = (0, false);
+        self.warnings.set([]);
+        triggers.next().await;
+        pause(0).await;
+    }
+
+    async fn back_off(&mut self, error: RequestError) -> Result<(), RequestError> {
+        if self.may_give_up && (error.is_denial() || error.code() == Some(Code::InvalidArgument)) {
             return Err(error);
         }
         self.warnings.set([format!("retrying the registration of {}: {error}", self.entry.title)]);
@@ -202,23 +233,4 @@ impl<'a> Registration<'a> {
         pause(self.failures).await;
         Ok(())
     }
-}
-
-/// Returns when a member says that the lease does not exist. It can outlast an outage of any length.
-async fn renew_until_gone(client: Client, lease: i64) {
-    loop {
-        let mut renewals = KeepAlive::new(&client, lease);
-        renewals.ended().await;
-        if renewals.is_gone {
-            return;
-        }
-    }
-}
-
-async fn pause(failures: u32) {
-    sleep(policy::pause(failures, random() as u16)).await;
-}
-
-fn random() -> u64 {
-    getrandom::u64().expect("the kernel provides random numbers")
 }
