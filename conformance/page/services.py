@@ -10,7 +10,7 @@ PREFIX = "/skydns/internal/svc/"
 def register(cluster, service, host, prefix=PREFIX, **metadata):
     """Writes a record as `quorractl catalog register` does, and returns its lease."""
     lease = cluster.ask("lease/grant", {"TTL": 600})["ID"]
-    record = {"host": host, "port": 8080, "ttl": 5, "Addr": f"{host}:8080", "Metadata": metadata}
+    record = {"host": host, "port": 8080, "ttl": 5, "Addr": f"{host}:8080", "meta": metadata}
     cluster.put(f"{prefix}{service}/{host.replace('.', '-')}-8080", json.dumps(record), lease=lease)
     return lease
 
@@ -20,10 +20,12 @@ def services(visitor, given):
         for step in (changes, interruption, many_instances, limited_users):
             step(visitor, cluster)
     with Cluster(given.programs, "--ui-services-prefix=/svc", names=["infra1"]) as cluster:
-        register(cluster, "<img src=x onerror=hacked=1>", "10.0.0.1", "/svc/", note="<script>\u202e\x1b")
+        register(cluster, "<img src=x onerror=hacked=1>", "10.0.0.1", "/svc/")
+        register(cluster, "web", "10.0.0.1", "/svc/", note="<script>\u202e")
         cluster.put("/svc/web/broken", "10.0.0.2:80")
         visitor.enter(cluster.url() + "/ui/#/services", f"Cluster {cluster.overview()['cluster']}")
-        visitor.judge("hostile-services", r"note=<script>\u202e\x1b", "not JSON", "1 invalid record", "no lease")
+        visitor.judge("hostile-services", r"note=<script>\u202e", "not a service record", "must be a DNS label",
+                      "1 instance of 1 service", "2 invalid records")
         cluster.kill("infra1")
         visitor.read("has not been updated since", "10.0.0.1:8080")
 
@@ -36,7 +38,19 @@ def changes(visitor, cluster):
     leases = [register(cluster, name, f"10.0.0.{n}", zone="abc"[n % 3], version="2.14")
               for n, name in enumerate(names, 1)]
     visitor.read("min of 10 min", within=".services tr:nth-child(6)")
-    visitor.judge("services", "6 instances of 3 services", "10.0.0.3:8080", "zone=a")
+    for name, host, state, reason in [("web", "10.0.0.8", "failing", "--check-http failed: the status is 503"),
+                                      ("worker", "10.0.0.9", "failing", "--check-tcp failed: Connection refused"),
+                                      ("checkout", "10.0.0.10", "drained", "kernel upgrade")]:
+        key = f"/quorra/health{PREFIX}{name}/{host.replace('.', '-')}-8080"
+        status = {"address": f"{host}:8080", "state": state, "reason": reason}
+        if state == "drained":
+            cluster.put(f"{key}/drain", json.dumps(status))
+            status |= {"state": "passing", "reason": ""}
+        cluster.put(key, json.dumps(status), lease=leases[0])
+    visitor.read("failing", "the status is 503", within=".services tbody tr")
+    visitor.read("kernel upgrade", "min of 10 min", within=".services tr:nth-child(3)")
+    visitor.judge("services", "2 failing, 1 drained. No passing instance: worker.", "6 instances of 3 services",
+                  "10.0.0.3:8080", "zone=a")
     visitor.reach("web/10-0-0-5")
     cluster.ask("lease/revoke", {"ID": leases[2]})
     visitor.read("5 instances of 2 services")

@@ -28,7 +28,7 @@ async function send(path, signal, body, login = held) {
   else if (sessionStorage.token) headers.Authorization = sessionStorage.token;
   if (sessionStorage.secret) headers['X-Quorra-Secret'] = sessionStorage.secret;
   const answer = await fetch(`../${path}`, { method: body ? 'POST' : 'GET', headers, signal, cache: 'no-store', body: body && JSON.stringify(body) });
-  if (answer.ok) return answer;
+  if (answer.ok || answer.status === 304) return answer;
   // The gateway refuses in JSON, whatever stands before it in plain words or a page of its own.
   const words = await answer.text();
   let told = {};
@@ -37,6 +37,7 @@ async function send(path, signal, body, login = held) {
   } catch {
     if (words.length < 200 && !words.includes('<')) told.message = words.trim();
   }
+  if (answer.status === 403 && told.error) told.code ??= 7;
   throw new Refusal(told.code, String(told.message || told.error || `The server returned HTTP status ${answer.status}.`), answer.status);
 }
 
@@ -54,6 +55,16 @@ async function whole(path, signal, body, login) {
 /** `call('overview')` asks Quorra, `call('kv/range', …)` etcd's own gateway. */
 export const call = (name, body = {}, signal) => whole(pathOf(name), signal, body);
 const pathOf = (name) => `v3/${/\/|^watch$/.test(name) ? '' : 'quorra/'}${name}`;
+
+/** The revision and the list of a GET of the service catalog. After a wait that has timed out, there is no list. */
+export async function catalog(path, signal) {
+  try {
+    const answer = await send(`v3/quorra/services${path}`, AbortSignal.any([signal, AbortSignal.timeout(3 * patience)]));
+    return { revision: Number(answer.headers.get('X-Revision')), list: answer.ok ? await answer.json() : null };
+  } catch (error) {
+    throw error instanceof Refusal || signal.aborted ? error : new Refusal(0, 'The connection failed.');
+  }
+}
 
 /** Whether `quorractl ui` forwards the requests. Its address is of no use to other programs. */
 export const isForwarded = () => Boolean(sessionStorage.secret);

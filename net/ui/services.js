@@ -1,22 +1,23 @@
-// The Services view: registered instances, kept current by a watch.
+// The Services view: instances in all states, kept current by waiting requests.
 
-import { Catalog, DEFAULT_PREFIX, MAX_INSTANCES, sizes } from './catalog.js';
+import { DEFAULT_PREFIX, STATES, matching, rowsOf, sizes } from './catalog.js';
 import { clock, command, copies, count, every, h, inView, many, name, pager, span, visible } from './dom.js';
 import { address } from './places.js';
-import { call, stream } from './server.js';
+import { call, catalog } from './server.js';
 import { loading, readable } from './states.js';
-import { base64, below, keyOf, quoted } from './values.js';
+import { below, quoted } from './values.js';
 
-/** @typedef {import('./catalog.js').Instance} Instance */
+/** @typedef {import('./catalog.js').Row} Row */
+/** @typedef {import('./catalog.js').List} List */
 /**
  * @typedef {{ signal: AbortSignal, given: Record<string, string | undefined>, session: { user?: string, services_prefix?: string },
  *   note: (changed: object) => void, again: () => void, now: { answers: string },
  *   told: (now: { answers: string }, silent?: number) => void }} Page
  */
-/** @typedef {{ catalog: Catalog, revision: number }} Snapshot */
 
 const ROWS = 100;
-const RECORDS_PER_REQUEST = 500;
+const NAMED_SERVICES = 5;
+const REFRESH_INTERVAL_MS = 1000;
 const DRAW_INTERVAL_MS = 250;
 const RETRY_INTERVAL_MS = 2000;
 const TTL_INTERVAL_MS = 2000;
@@ -25,29 +26,14 @@ const TTL_MAX_AGE_MS = 8000;
 
 /** @type {(error: unknown) => string | undefined} */
 const kindOf = (error) => /** @type {{ kind?: string }} */ (error).kind;
+/** @type {(ms: number) => Promise<void>} */
+const pause = (ms) => new Promise((resume) => setTimeout(resume, ms));
 
 /**
- * Reads the records below `scope` at one revision. The read is local, so it works without a leader.
- * @type {(prefix: string, scope: string, signal: AbortSignal) => Promise<Snapshot>}
+ * Reports each change until the page is left, and `null` while the member is unreachable. A hidden tab holds no connection.
+ * @type {(page: Page, path: string, first: number, report: (list: List | null) => void) => Promise<void>}
  */
-async function read(prefix, scope, signal) {
-  const catalog = new Catalog(prefix);
-  const request = { ...below(scope), limit: RECORDS_PER_REQUEST, serializable: true, revision: 0 };
-  for (;;) {
-    const { header, kvs = [], more } = await call('kv/range', request, signal);
-    request.revision ||= Number(header.revision);
-    for (const kv of kvs) catalog.apply({ kv });
-    if (!more || catalog.isPartial) return { catalog, revision: request.revision };
-    request.key = base64(`${keyOf(kvs.at(-1).key)}\0`);
-  }
-}
-
-/**
- * Reports each change until the page is left, and `null` while the member is unreachable. Whenever the watch ends, the
- * records are read again, which covers compactions and restores. A hidden tab holds no connection.
- * @type {(page: Page, prefix: string, scope: string, first: Snapshot | null, report: (catalog: Catalog | null) => void) => Promise<void>}
- */
-async function follow(page, prefix, scope, first, report) {
+async function follow(page, path, first, report) {
   let shown = new AbortController();
   // A watch on a frozen member never ends by itself.
   let member = page.now.answers;
@@ -56,17 +42,17 @@ async function follow(page, prefix, scope, first, report) {
     member = answers;
   };
   document.addEventListener('visibilitychange', () => document.hidden && shown.abort(), { signal: page.signal });
-  /** @type {(known: Snapshot | null, signal: AbortSignal) => Promise<void>} */
+  /** @type {(known: number, signal: AbortSignal) => Promise<void>} */
   const watch = async (known, signal) => {
-    const { catalog, revision } = known ?? await read(prefix, scope, signal);
-    report(catalog);
-    for await (const { events = [], canceled } of stream('watch', { create_request: { ...below(scope), start_revision: revision + 1 } }, signal)) {
-      if (canceled) return;
-      for (const event of events) catalog.apply(event);
-      report(catalog);
+    for (let after = known; ;) {
+      const { revision, list } = await catalog(`${path}&wait=${after}&timeout=4s`, signal);
+      if (list) report(list);
+      // After a restore, the revision can be lower.
+      after = !list && revision < after ? 0 : revision;
+      await pause(REFRESH_INTERVAL_MS);
     }
   };
-  for (let known = first; !page.signal.aborted; known = null) {
+  for (let known = first; !page.signal.aborted; known = 0) {
     shown = new AbortController();
     const signal = AbortSignal.any([page.signal, shown.signal]);
     try {
@@ -75,7 +61,7 @@ async function follow(page, prefix, scope, first, report) {
       if (!signal.aborted && ['login', 'denied'].includes(kindOf(error) ?? '')) return page.again();
       if (!signal.aborted) report(null);
     }
-    await new Promise((resume) => setTimeout(resume, RETRY_INTERVAL_MS));
+    await pause(RETRY_INTERVAL_MS);
   }
 }
 
@@ -135,42 +121,55 @@ async function denied(page, prefix, scope) {
 }
 
 /**
- * The table of instances, beside the number of each service's instances.
- * @type {(page: Page, nothing: HTMLElement) => { node: HTMLElement, draw: (catalog: Catalog) => void }}
+ * Says first what gets no traffic, and then counts what `catalog list` shows.
+ * @type {(rows: Row[], unlisted: number) => HTMLElement[]}
  */
-function listing(page, nothing) {
-  const [body, summary, totals] = [h('tbody'), h('p.soft'), h('ul.plain.totals')];
+function summarize(rows, unlisted) {
+  const [failing, starting, drained, invalid, passing] = STATES.map((state) => rows.filter((one) => one.state === state).length);
+  const counts = [...sizes(rows)];
+  const down = counts.filter(([, size]) => !size.passing).map(([service]) => service);
+  const others = Object.entries({ failing, starting, drained }).filter(([, n]) => n).map(([state, n]) => `${count(n)} ${state}`).join(', ');
+  const names = down.slice(0, NAMED_SERVICES).join(', ') + (down.length > NAMED_SERVICES ? ` and ${count(down.length - NAMED_SERVICES)} more` : '');
+  return [...(others ? [h(failing ? 'h2.bad' : 'h2.warn', `${others}.${names && ` No passing instance: ${names}.`}`)] : []),
+    h('p.soft', `Passing: ${many(passing, 'instance')} of ${many(counts.length - down.length, 'service')}.${invalid ? ` Skipped: ${many(invalid + unlisted, 'invalid record')}.` : ''}`)];
+}
+
+/**
+ * The table of instances, beside the number of each service's instances.
+ * @type {(page: Page, prefix: string, nothing: HTMLElement) => { node: HTMLElement, draw: (list: List) => void }}
+ */
+function listing(page, prefix, nothing) {
+  const [body, summary, totals, limits] = [h('tbody'), h('div.tally'), h('ul.plain.totals'), h('p.lacks')];
   const ttl = ttlCells(body, page.signal);
-  /** @type {WeakMap<Instance, HTMLElement>} */
-  const rows = new WeakMap();
-  /** @type {(one: Instance) => HTMLElement} */
-  const row = (one) => {
-    const node = rows.get(one) ?? h('tr', h('td', h('a', { href: address('key', { key: one.key }) }, name(one.id ? `${one.service}/${one.id}` : one.key))),
-      one.problem ? h('td.lacks', { colspan: 2 }, `Invalid record: ${one.problem}.`)
-        : [h('td.code', one.address), h('td', one.metadata.map((label) => [h('span.tag', visible(label)), ' ']))], ttl(one.lease));
-    rows.set(one, node);
-    return node;
-  };
-  /** @type {Instance[]} */
+  /** @type {(one: Row) => HTMLElement} */
+  const row = (one) => h('tr', h('td', h('a', { href: address('key', { key: one.key }) }, name(one.title))),
+    h(one.state === 'passing' ? 'td' : 'td.marked', h(one.state === 'failing' ? 'span.bad' : 'span', one.state)), h('td.code', one.address),
+    h('td', one.reason && h('div', visible(one.reason)), one.labels.map((label) => [h('span.tag', visible(label)), ' '])), one.state === 'invalid' ? h('td') : ttl(one.lease));
+  /** @type {Map<string, HTMLElement>} */
+  let drawn = new Map();
+  /** @type {Row[]} */
   let found = [];
-  const pages = pager(ROWS, () => arrange(body, pages.cut(found).map(row)), ['Previous', 'Next']);
+  const pages = pager(ROWS, () => {
+    drawn = new Map(pages.cut(found).map((/** @type {Row} */ one) => [JSON.stringify(one), drawn.get(JSON.stringify(one)) ?? row(one)]));
+    arrange(body, [...drawn.values()]);
+  }, ['Previous', 'Next']);
   const content = h('div.stream', h('div', summary, h('table.list.folds.services',
-    h('thead', h('tr', h('th', 'Instance'), h('th', 'Address'), h('th', 'Metadata'), h('th.number', 'Remaining TTL'))), body), pages.node),
-  h('div', h('h2', 'Instances by service'), totals));
+    h('thead', h('tr', h('th', 'Instance'), h('th', 'State'), h('th', 'Address'), h('th', 'Reason and metadata'), h('th.number', 'Remaining TTL'))), body), pages.node),
+  h('div', h('h2', 'Passing instances'), totals));
   const node = h('div');
-  /** @param {Catalog} catalog */
-  function draw(catalog) {
-    found = catalog.matching(page.given.filter ?? '');
+  /** @param {List} list */
+  function draw(list) {
+    found = matching(rowsOf(list, prefix), page.given.filter ?? '');
     const counts = sizes(found);
-    const invalid = found.filter((one) => one.problem).length;
-    summary.textContent = `${many(found.length - invalid, 'instance')} of ${many(counts.size, 'service')}${invalid ? `, and ${many(invalid, 'invalid record')}` : ''}.`
-      + (catalog.isPartial ? ` Only the first ${count(MAX_INSTANCES)} records were read. Enter a service’s name to see all of its instances.` : '');
-    const items = [...counts].filter(([service]) => service).slice(0, ROWS).map(([service, n]) => h('li', h('a.link', { href: linkTo(page, service) }, visible(service)), count(n)));
+    summary.replaceChildren(...summarize(found, page.given.filter ? 0 : (list.skipped_count ?? 0) - (list.skipped?.length ?? 0)));
+    limits.replaceChildren(h('span', list.warning && visible(`Note: ${list.warning}. `), list.more && 'Not all records were read. Enter a service’s name to see all of its instances.'));
+    const items = [...counts].slice(0, ROWS).map(([service, { passing, failing, all }]) => h('li', h('a.link', { href: linkTo(page, service) }, service),
+      h(failing ? 'span.bad' : 'span', `${count(passing)} of ${count(all)}`)));
     if (counts.size > ROWS) items.push(h('li.soft', `and ${count(counts.size - ROWS)} more`));
     if (page.given.service) items.push(h('li', h('a.link', { href: linkTo(page) }, 'All services')));
     arrange(totals, items.map((item) => Array.from(totals.children).find((old) => item.isEqualNode(old)) ?? item));
     pages.go(pages.first < found.length ? pages.first : 0);
-    arrange(node, [found.length || page.given.filter ? content : nothing]);
+    arrange(node, [...(limits.textContent ? [limits] : []), found.length || page.given.filter ? content : nothing]);
   }
   return { node, draw };
 }
@@ -182,7 +181,7 @@ export async function services(page) {
   const scope = given.service ? `${prefix}${given.service}/` : prefix;
   const flag = prefix === DEFAULT_PREFIX ? '' : ` --catalog-prefix=${quoted(prefix)}`;
   let isChanged = false;
-  const filter = h('input.path', { type: 'text', value: given.filter ?? '', placeholder: 'Filter by name, address or metadata', 'aria-label': 'Filter', spellcheck: 'false', oninput: () => {
+  const filter = h('input.path', { type: 'text', value: given.filter ?? '', placeholder: 'Filter by name, state, address or metadata', 'aria-label': 'Filter', spellcheck: 'false', oninput: () => {
     page.note({ filter: filter.value });
     isChanged = true;
   } });
@@ -192,21 +191,23 @@ export async function services(page) {
     event.preventDefault();
     location.hash = address('services', { prefix: prefixField.value, service: serviceField.value, filter: filter.value });
   } }, filter, h('label', 'Prefix ', prefixField), h('label', 'Service ', serviceField), h('button.hidden', { tabindex: -1 }, 'Show'),
-  copies(() => `quorractl catalog list${flag}${given.service ? ` -- ${quoted(given.service)}` : ''}`, 'kv/range', () => below(scope)))];
+  copies(() => `quorractl catalog list --all${flag}${given.service ? ` -- ${quoted(given.service)}` : ''}`, 'kv/range', () => below(scope)))];
 
-  const first = await read(prefix, scope, signal).catch((error) => (kindOf(error) === 'denied' ? null : Promise.reject(error)));
-  if (!first) return [...top, await denied(page, prefix, scope)];
-  const { node, draw } = listing(page, h('div.state', h('h2', 'No instances'),
+  // The read is local, so it works without a leader.
+  const path = `/${encodeURIComponent(given.service ?? '')}?all&stale&catalog=${encodeURIComponent(prefix)}`;
+  const first = await catalog(path, signal).catch((error) => (['denied', 'other'].includes(kindOf(error) ?? '') ? error : Promise.reject(error)));
+  if (first instanceof Error) return [...top, kindOf(first) === 'denied' ? await denied(page, prefix, scope) : h('p.lacks', visible(first.message))];
+  const { node, draw } = listing(page, prefix, h('div.state', h('h2', 'No instances'),
     h('p', 'Nothing is registered below ', visible(scope), '. An instance appears here as soon as it registers.'), command(`quorractl catalog register${flag} web 10.0.0.5:8080`)));
   const trouble = h('p.lacks', { role: 'status' });
-  let { catalog } = first;
-  follow(page, prefix, scope, first, (next) => {
+  let { list } = first;
+  follow(page, path, first.revision, (next) => {
     trouble.textContent = next ? '' : trouble.textContent || `This list has not been updated since ${clock(Date.now())}. The dashboard retries automatically.`;
-    [catalog, isChanged] = [next ?? catalog, true];
+    [list, isChanged] = [next ?? list, true];
   });
-  draw(catalog);
+  draw(list);
   every(DRAW_INTERVAL_MS, signal, () => {
-    if (isChanged) draw(catalog);
+    if (isChanged) draw(list);
     isChanged = false;
   });
   return [...top, trouble, node];
