@@ -25,6 +25,7 @@ pub mod grpc;
 pub mod host;
 pub mod http1;
 pub mod http2;
+pub mod http_api;
 pub mod insight;
 pub mod json;
 pub mod log;
@@ -60,10 +61,12 @@ pub const TARGETS: [(&str, Target); 15] = [
     ("v2", v2::run),
 ];
 
-/// The targets for what only the production driver reads: certificates, handshakes and foreign files.
+/// Further targets, most of them for what only the production driver reads: certificates, handshakes and
+/// foreign files.
 pub const DRIVER_TARGETS: &[(&str, Target)] = &[
     ("backup", backup::run),
     ("certificates", certificates::run),
     ("etcd_wal", etcd_wal::run),
+    ("http_api", http_api::run),
     ("server_name", server_name::run),
 ];

@@ -13,6 +13,7 @@ use quorra_core::store::v3::Write;
 use quorra_net::proto::{self, RequestOpKind as Op, ResponseHeader};
 
 use super::generator::{Aim, Generator};
+use super::http_api::{self, HttpClients};
 use super::response::{Received, Response, one_of, owned};
 use super::store::Store;
 use super::v3::{self, Request};
@@ -25,7 +26,7 @@ use crate::fleet::{Fleet, SECOND};
 use crate::story::Kind;
 
 /// How long a client waits for a response.
-const TIMEOUT: u64 = 3 * SECOND;
+pub(super) const TIMEOUT: u64 = 3 * SECOND;
 const OPEN_MAX: usize = 12;
 /// The gRPC codes that say nothing about the store: deadline exceeded, resource exhausted and unavailable.
 const UNSETTLED: [u64; 3] = [4, 8, 14];
@@ -81,6 +82,9 @@ impl Model {
                         ..Default::default()
                     }));
                 }
+                (Some(Body::V3(Write::Txn(txn))), _) => {
+                    _ = Rc::make_mut(&mut store).execute(&http_api::transaction(txn));
+                }
                 (Some(Body::LeaseGrant { lease, .. }), _) => {
                     _ = Rc::make_mut(&mut store).leases.entry(lease.0).or_insert(entry.index);
                 }
@@ -91,7 +95,10 @@ impl Model {
                 }
                 _ => {}
             }
-            if let Some(known) = known {
+            // Members revoke the leases of `?ttl` too.
+            let may_be_own =
+                matches!(&body, Some(Body::LeaseRevoke { lease, .. }) if lease.0 >> 32 > 0);
+            if let Some(known) = known.filter(|_| !may_be_own) {
                 let count = self.applied.entry(known).or_default();
                 *count += 1;
                 Rule::AppliedOnce.require(*count <= requested[known].1, || {
@@ -115,6 +122,7 @@ pub(crate) struct Generated {
     calls: usize,
     requested: Vec<Requested>,
     models: BTreeMap<usize, Model>,
+    http: HttpClients,
 }
 
 impl Generated {
@@ -124,7 +132,8 @@ impl Generated {
         let keys = fleet.chance.pick(&[3, 12, 40]);
         let generator =
             Generator { aim, chance: fleet.chance.fork(), keys, large_values: 0, passwords };
-        Self { generator, is_guest: false, sends_until: 0, open, calls: 0, requested, models }
+        let http = HttpClients::default();
+        Self { http, generator, is_guest: false, sends_until: 0, open, calls: 0, requested, models }
     }
 
     /// Clients beside another workload. They send fewer requests, and never compact.
@@ -139,7 +148,7 @@ impl Generated {
 
     /// Whether every call has been checked.
     pub(crate) fn is_idle(&self) -> bool {
-        self.open.is_empty()
+        self.open.is_empty() && self.http.is_idle()
     }
 
     /// Checks the calls that have ended, and may send another one while faults strike.
@@ -152,6 +161,7 @@ impl Generated {
         ) {
             self.judge(&call, fleet)?;
         }
+        self.http.judge(fleet, |history| &self.models[&history].states)?;
         let rate = if self.is_guest { 200 } else { 700 };
         let is_sending = fleet.troubled || fleet.now < self.sends_until;
         if is_sending && self.open.len() < OPEN_MAX && fleet.chance.per_mille(rate) {
@@ -168,6 +178,13 @@ impl Generated {
             return;
         }
         let states = &self.models.entry(history).or_default().states;
+        if !self.is_guest && self.http.has_room() && self.generator.chance.per_mille(250) {
+            if let Some(op) = self.http.send(fleet, (seat, history), &mut self.generator, states) {
+                let request = Rc::new(Request::Op(op));
+                self.expect(request.command(0), &request);
+            }
+            return;
+        }
         let request =
             Rc::new(draw(&mut self.generator, &states[states.len() - 1].0, !self.is_guest));
         // A member may be in the middle of its newest entry.
@@ -178,12 +195,7 @@ impl Generated {
         // etcd's shortest TTL is one and a half election timeouts, rounded up.
         let ttl_min = (nanos(fleet.swarm.knobs.election_timeout) * 3 / 2).div_ceil(SECOND);
         let command = request.command(ttl_min as i64);
-        match self.requested.iter_mut().find(|it| Some(&it.0) == command.as_ref()) {
-            Some(requested) => requested.1 += 1,
-            None => {
-                self.requested.extend(command.clone().map(|it| Requested(it, 1, request.clone())));
-            }
-        }
+        self.expect(command.clone(), &request);
         self.calls += 1;
         let (number, sent, incarnation) = (self.calls, fleet.now, machine.incarnation);
         fleet
@@ -202,6 +214,14 @@ impl Generated {
             incarnation,
             reply,
         });
+    }
+
+    /// Allows the log to have this command once more.
+    fn expect(&mut self, command: Option<Body>, request: &Rc<Request>) {
+        match self.requested.iter_mut().find(|it| Some(&it.0) == command.as_ref()) {
+            Some(requested) => requested.1 += 1,
+            None => self.requested.extend(command.map(|it| Requested(it, 1, request.clone()))),
+        }
     }
 
     fn judge(&self, call: &Call, fleet: &mut Fleet) -> Verdict {

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `connections`, `peer` | connect the clients to the fleet |
 //! | `generated` | runs the generator and the model of the store against any cluster, under faults |
+//! | `http_api` | adds requests for `/kv` and `/services` to those, and checks them against the same model |
 //! | `session`, `clients`, `administrator`, `generator`, `gateway` | when requests are sent, which ones, and with which fields |
 //! | `scenes` | overloads and sizes that the generator does not reach |
 //! | `application`, `ledger` | follow the log with the models |
@@ -30,6 +31,7 @@ mod counters;
 mod gateway;
 pub(crate) mod generated;
 mod generator;
+mod http_api;
 mod leases;
 mod ledger;
 mod operations;

@@ -87,7 +87,7 @@ impl Talk {
                 if status == 100 && self.chunk_bytes.is_some() {
                     return Ok(true);
                 }
-                self.state = body(&fields)?;
+                self.state = if status == 304 { Expecting::Length(0) } else { body(&fields)? };
                 heard.push(Heard::Head(token, status, fields));
                 if matches!(self.state, Expecting::Length(0)) {
                     self.end(heard, Vec::new())?;
