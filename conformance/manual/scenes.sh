@@ -131,6 +131,8 @@ scene__getting_started__connect_from_a_program() {
   ctl user grant-role app app
 }
 
+scene__http_api__tls_and_authentication() { secure_cluster; }
+
 scene__security() { hosts; }
 # The install script must refuse another member's host, another cluster's keys, unknown data, and a mixed or broken copy.
 scene__security__rotate_or_revoke_a_certificate() {

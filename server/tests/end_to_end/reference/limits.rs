@@ -568,6 +568,34 @@ fn operations() -> Vec<Row> {
     ]
 }
 
+fn http_api() -> Vec<Row> {
+    let constant = |file, name| integer(&format!("net/src/api/v3/http_api/{file}.rs"), name);
+    vec![
+        row("`timeout` of a wait; `ttl`", "24 hours; 10 years", "HTTP 400."),
+        row("ETags in one condition", count(constant("conditions", "TAGS_MAX")), "HTTP 400."),
+        row(
+            "Record of an instance",
+            size(integer("net/src/catalog/record.rs", "RECORD_BYTES_MAX")),
+            "HTTP 413. Lists skip a larger record.",
+        ),
+        row(
+            "Characters in the reason of an instance's state",
+            count(integer("net/src/catalog/status.rs", "REASON_CHARACTERS_MAX")),
+            "The reason is shortened.",
+        ),
+        row(
+            "Invalid records in a list of services",
+            count(constant("service_list", "SKIPPED_MAX")),
+            "Further ones are only counted.",
+        ),
+        row(
+            "Records in the dashboard's Services view",
+            count(constant("parse", "DASHBOARD_RECORDS_MAX")),
+            "The view asks for the name of a service.",
+        ),
+    ]
+}
+
 #[test]
 fn the_reference_page_is_current() {
     let sections = [
@@ -576,6 +604,7 @@ fn the_reference_page_is_current() {
         ("Load", load()),
         ("Connections", connections()),
         ("Watches", watches()),
+        ("HTTP API", http_api()),
         ("v2 API, discovery service and proxy", v2()),
         ("Authentication", authentication()),
         ("Members, backups and diagnostics", operations()),
