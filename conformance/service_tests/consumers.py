@@ -69,12 +69,13 @@ def prometheus(site: Site) -> View:
     site.write("prometheus.yml", json.dumps({"scrape_configs": [job]}))
     site.spawn("prometheus", *tools.debian("prometheus"), f"--config.file={site.home}/prometheus.yml",
                "--storage.tsdb.path=tsdb", f"--web.listen-address=127.0.0.1:{port}")
+    return lambda: scraped(port)
 
-    def view() -> set[str]:
-        labels = [it["labels"] for it in json.loads(get(port, "/api/v1/targets"))["data"]["activeTargets"]]
-        return {it["instance"] for it in labels if (it["service"], it["zone"]) == ("web", "a")}
 
-    return view
+def scraped(port: int) -> set[str]:
+    """The targets of a Prometheus."""
+    labels = [it["labels"] for it in json.loads(get(port, "/api/v1/targets"))["data"]["activeTargets"]]
+    return {it["instance"] for it in labels if (it["service"], it["zone"]) == ("web", "a")}
 
 
 def start_coredns(site: Site, plugin: str) -> Callable[[str, str], list[str]]:

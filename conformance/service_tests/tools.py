@@ -35,6 +35,15 @@ def debian(name: str, package: str = "") -> list[str]:
     return ["env", f"LD_LIBRARY_PATH={libraries}", str(_find(name, *directories))]
 
 
+def python(name: str, version: str) -> Path:
+    """The program of a package from PyPI."""
+    root = HOME / f"{name}-{version}"
+    if not (root / "bin" / name).exists():
+        subprocess.run(["python3", "-m", "venv", root], check=True)
+        subprocess.run([root / "bin/pip", "install", "--quiet", "--no-compile", f"{name}=={version}"], check=True)
+    return root / "bin" / name
+
+
 def conda(name: str) -> str:
     if not _find(name, HOME / name / "bin"):
         assert shutil.which("micromamba"), f"put {name} or micromamba on the PATH"
