@@ -184,6 +184,7 @@ pub struct Record {
 
 /// CoreDNS reads `host`, `port` and `ttl`. The gRPC resolver reads `Addr` and `Metadata`.
 #[derive(Serialize, Deserialize)]
+#[serde(expecting = "a JSON object")]
 struct Fields {
     host: Option<String>,
     port: Option<u16>,

@@ -52,6 +52,7 @@ pub struct Status {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(expecting = "a JSON object")]
 struct Fields {
     address: String,
     state: State,

@@ -3,7 +3,6 @@
 //! [`quorra_net::catalog`] has the keys and [`policy`] makes the decisions. Neither does any I/O.
 
 mod check;
-mod child;
 mod drain;
 mod entry;
 mod lease;

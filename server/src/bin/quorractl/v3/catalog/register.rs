@@ -11,7 +11,6 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::check::Checks;
-use super::child::{Child, Signals};
 use super::entry::Entry;
 use super::lease::Lease;
 use super::policy::{Health, Listing};
@@ -19,6 +18,7 @@ use super::registration::Registration;
 use super::status::StatusKey;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, repeated, verb};
+use crate::v3::child::{Child, FORWARDED, Signals};
 use crate::v3::client::{Client, wait};
 use crate::v3::options::{duration, positive_duration, text};
 use crate::v3::report::log;
@@ -82,7 +82,11 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     wait(async {
         let _ignored = command.is_empty().then(|| Signals::catch(&[Signal::HUP])).transpose()?;
         let mut stops = Signals::catch(&[Signal::TERM, Signal::INT])?;
-        let child = command.split_first().map(|(program, rest)| Child::start(program, rest));
+        let child = command.split_first().map(|(program, rest)| {
+            let mut command = std::process::Command::new(program);
+            command.args(rest);
+            Child::start(command, &FORWARDED)
+        });
         let mut child = child.transpose()?;
         let awaited = child.as_ref().map(Child::pids).unwrap_or_default();
         let is_awaited = |pid| awaited.contains(&pid) || checks.pid() == Some(pid);
