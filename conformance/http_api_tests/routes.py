@@ -23,6 +23,8 @@ def keys(cluster):
     http("PUT /kv/p/b")
     assert http("GET /kv/p/%FF").body == http("GET /kv/p/%FF?wait=1").body == binary
     assert http("HEAD /kv/p/%ff?wait=1").headers["Content-Length"] == str(len(binary))
+    head = ["curl", "-sI", "--noproxy", "*", "--http2-prior-knowledge", f"{http.node.url}/kv/p/%ff"]
+    assert f"content-length: {len(binary)}" in subprocess.check_output(head, text=True)
     listed = [{"key": "/p/a", "value": text, "mod_revision": 6}, {"key": "/p/b", "value": "", "mod_revision": 7},
               {"key_base64": "L3Av/w==", "value_base64": base64.b64encode(binary).decode(), "mod_revision": 5}]
     for query in "", "&wait=1", "&after=/", "&stale":

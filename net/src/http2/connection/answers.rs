@@ -57,6 +57,7 @@ impl Connection {
         let Response { status, headers, forwarded, body, trailers } = response;
         let length = match &body {
             Body::Full(bytes) if !stream.rpc => Some(bytes.len() as u64),
+            Body::Lazy(body) if !stream.rpc => body.remaining(),
             Body::Sized(bytes) => Some(*bytes),
             _ => None,
         };
