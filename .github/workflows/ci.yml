@@ -18,7 +18,7 @@ jobs:
     outputs:
       commands: ${{ steps.list.outputs.commands }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - id: list
         shell: bash
         run: |
@@ -42,7 +42,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           # Earlier releases are built from the history.
           fetch-depth: 0
@@ -58,10 +58,10 @@ jobs:
       - if: matrix.command == '.ci/full guest'
         run: apt-get install -y e2fsprogs mmdebstrap qemu-system-x86
       - if: matrix.command == '.ci/full etcd' || matrix.command == '.ci/full failover'
-        uses: actions/setup-go@v5
+        uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
       - if: matrix.command == '.ci/full chart' || matrix.command == '.ci/full macos' || matrix.command == '.ci/full guest'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - run: ${{ matrix.command }}
