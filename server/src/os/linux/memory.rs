@@ -9,6 +9,10 @@ use crate::os::Room;
 
 /// Version 1 of cgroups reports a number above this where there is no limit.
 const UNLIMITED_BYTES: u64 = 1 << 62;
+/// In version 1, only `memory.stat` shows the limit of a parent that a container cannot see.
+const V1_MEMORY: &[&str] = &["memory.limit_in_bytes", "memory.stat:hierarchical_memory_limit"];
+const V1_MEMORY_AND_SWAP: &[&str] =
+    &["memory.memsw.limit_in_bytes", "memory.stat:hierarchical_memsw_limit"];
 
 /// Measures the resident memory of this process. The file stays open, so that this is one system call.
 #[derive(Debug)]
@@ -75,7 +79,7 @@ fn field_bytes(text: &str, name: &str) -> Option<u64> {
 /// the path may be the host's; then the mounted root is the container's own group.
 fn group_bytes(groups: &str, root: &Path) -> Option<u64> {
     // Above `memory.high` the process is throttled until it is of no use.
-    least_limit(groups, root, &["memory.max", "memory.high"], &["memory.limit_in_bytes"])
+    least_limit(groups, root, &["memory.max", "memory.high"], V1_MEMORY)
 }
 
 /// The limits of a cgroup at which the kernel kills a process.
@@ -93,9 +97,9 @@ impl GroupLimits {
     }
 
     fn read(groups: &str, root: &Path) -> Self {
-        let memory = least_limit(groups, root, &["memory.max"], &["memory.limit_in_bytes"]);
+        let memory = least_limit(groups, root, &["memory.max"], V1_MEMORY);
         // Version 1 limits the sum of memory and swap.
-        let sum = least_limit(groups, root, &[], &["memory.memsw.limit_in_bytes"]);
+        let sum = least_limit(groups, root, &[], V1_MEMORY_AND_SWAP);
         let rest = sum.filter(|sum| *sum < UNLIMITED_BYTES).zip(memory);
         let rest = rest.map(|(sum, memory)| sum.saturating_sub(memory));
         Self { memory, swap: least_limit(groups, root, &["memory.swap.max"], &[]).or(rest) }
@@ -114,11 +118,18 @@ fn least_limit(groups: &str, root: &Path, files: &[&str], v1_files: &[&str]) -> 
         let counts = controllers.is_empty() || controllers.split(',').any(|name| name == "memory");
         let around: Vec<_> = Path::new(path.trim_start_matches('/')).ancestors().collect();
         let folders = around.into_iter().map(move |group| mount.join(group));
-        let files = folders.flat_map(|folder| names.iter().map(move |name| folder.join(name)));
+        let files =
+            folders.flat_map(|folder| names.iter().map(move |name| (folder.clone(), *name)));
         files.filter(move |_| counts).collect::<Vec<_>>()
     });
-    // Without a limit it says "max", or a number beyond all memory.
-    limits.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+    limits.filter_map(|(folder, name)| read_limit(&folder, name)).min()
+}
+
+/// Reads `FILE` or `FILE:FIELD`. Without a limit it says "max", or a number beyond all memory.
+fn read_limit(folder: &Path, name: &str) -> Option<u64> {
+    let (file, field) = name.split_once(':').unwrap_or((name, ""));
+    let text = fs::read_to_string(folder.join(file)).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(field)?.trim().parse().ok())
 }
 
 #[cfg(test)]
@@ -183,6 +194,11 @@ mod tests {
         {
             assert_eq!(GroupLimits::read(groups, &root).swap, expected, "{groups}");
         }
+        let stat = "rss 1\nhierarchical_memory_limit 3000\nhierarchical_memsw_limit 3200\n";
+        group("memory", "memory.stat", stat);
+        assert_eq!(group_bytes("9:memory:/of/the/host", &root), Some(3000));
+        let GroupLimits { memory, swap } = GroupLimits::read("9:memory:/of/the/host", &root);
+        assert_eq!((memory, swap), (Some(3000), Some(200)));
         fs::remove_dir_all(&root).expect("it was made above");
     }
 }
