@@ -68,12 +68,14 @@ pub(super) struct Upload<'a> {
     client: &'a Client,
     path: Path,
     part: Vec<u8>,
+    /// The size of the whole object so far.
+    bytes: u64,
     multipart: Option<Box<dyn MultipartUpload>>,
 }
 
 impl<'a> Upload<'a> {
     pub(super) fn new(client: &'a Client, path: Path) -> Self {
-        Self { client, path, part: Vec::new(), multipart: None }
+        Self { client, path, part: Vec::new(), bytes: 0, multipart: None }
     }
 
     fn send_part(&mut self) -> io::Result<()> {
@@ -86,12 +88,23 @@ impl<'a> Upload<'a> {
     }
 
     pub(super) fn complete(&mut self) -> io::Result<()> {
-        let (client, last) = (self.client, take(&mut self.part).into());
+        let (client, last) = (self.client, Bytes::from(take(&mut self.part)));
         let Some(multipart) = &mut self.multipart else {
-            return client.wait(client.store.objects().put(&self.path, last)).map(drop);
+            return client.wait(client.store.objects().put(&self.path, last.into())).map(drop);
         };
-        client.wait(multipart.put_part(last))?;
-        client.wait(multipart.complete()).map(drop)
+        client.wait(multipart.put_part(last.clone().into()))?;
+        match client.wait(multipart.complete()) {
+            // If only the response was lost, a repeated completion fails although the object exists.
+            Err(_) if self.is_stored(&last) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// Whether the object has the size of this upload, and ends with its last part.
+    fn is_stored(&self, last: &[u8]) -> bool {
+        let range = self.bytes - last.len() as u64..self.bytes;
+        get(self.client, &self.path, Some(range))
+            .is_ok_and(|(it, end)| it.size == self.bytes && end == last)
     }
 
     pub(super) fn abort(&mut self) {
@@ -108,6 +121,7 @@ impl Write for Upload<'_> {
         }
         let count = bytes.len().min(PART_BYTES - self.part.len());
         self.part.extend_from_slice(&bytes[..count]);
+        self.bytes += count as u64;
         Ok(count)
     }
 

@@ -37,6 +37,8 @@ const PART_RETRY_TIME: Duration = Duration::from_secs(600);
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// How long a server may send nothing, beyond the time for the upload at [`UPLOAD_RATE_MIN`].
 const SILENCE_TIME: Duration = Duration::from_secs(20);
+/// The same while it assembles the parts of an upload, which can take several minutes.
+const COMPLETION_TIME: Duration = Duration::from_secs(600);
 /// In bytes per second.
 const UPLOAD_RATE_MIN: u64 = 64 << 10;
 const REQUEST_TIME: Duration = Duration::from_secs(300);
@@ -120,13 +122,14 @@ impl Transport {
             outgoing.headers_mut().insert(CONTENT_LENGTH, length.into());
             *outgoing.body_mut() = Some(Body::wrap(request.body().clone()));
         }
+        let silence = if completes_upload(request) { COMPLETION_TIME } else { SILENCE_TIME };
+        *outgoing.timeout_mut() = Some(REQUEST_TIME.max(silence));
         let upload_time = Duration::from_secs(length / UPLOAD_RATE_MIN);
-        let mut incoming =
-            within(SILENCE_TIME + upload_time, self.client.execute(outgoing)).await?;
+        let mut incoming = within(silence + upload_time, self.client.execute(outgoing)).await?;
         let mut response = Response::new(Vec::new());
         *response.status_mut() = incoming.status();
         *response.headers_mut() = incoming.headers().clone();
-        while let Some(chunk) = within(SILENCE_TIME, incoming.chunk()).await? {
+        while let Some(chunk) = within(silence, incoming.chunk()).await? {
             if response.body().len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(format!("the response is larger than {RESPONSE_BYTES_MAX} bytes"));
             }
@@ -149,13 +152,19 @@ fn continues_transfer(request: &HttpRequest) -> bool {
         || is_upload && request.method() != Method::DELETE
 }
 
+fn completes_upload(request: &HttpRequest) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    parameters.any(|it| {
+        it == "comp=blocklist" || it.starts_with("uploadId=") && request.method() == Method::POST
+    })
+}
+
 fn builder(tls: &ClientConfig) -> reqwest::ClientBuilder {
     reqwest::Client::builder()
         .tls_backend_preconfigured(tls.clone())
         .user_agent(concat!("quorra/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIME)
-        .timeout(REQUEST_TIME)
         .pool_idle_timeout(IDLE_TIME)
 }
 
