@@ -11,7 +11,7 @@
 //!
 //! # Invariants
 //! - So many guests there are at once, and no more. For a new one the oldest goes that has not said
-//!   enough to be answered, or was refused. If there is none, who comes waits in the system's queue,
+//!   enough to be answered, or was refused. If there are few, who comes waits in the system's queue,
 //!   and a handshake that keeps us waiting gives its place to him.
 //! - A handshake is over, one way or the other, in bounded time.
 //! - What is handed over has been verified: its certificate if one was demanded, and for peers that
@@ -38,6 +38,9 @@ use crate::tls::origin;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long a handshake that was answered may keep its place while others wait for one.
 const PLACE_TIME_MIN: Duration = Duration::from_secs(1);
+/// Up to this fraction of all places, idle connections keep theirs like handshakes. Every client is idle
+/// between its connection and its ClientHello, and among stalled handshakes it would be the only one.
+const PROTECTED_PART: usize = 8;
 /// How long somebody who was refused may take to read why.
 const LINGER: Duration = Duration::from_millis(500);
 /// How long accepting rests when descriptors or memory run out.
@@ -209,9 +212,11 @@ impl Porch {
         self.deadlines.first().map(|(at, _)| *at - HANDSHAKE_TIME_MAX + PLACE_TIME_MIN)
     }
 
-    /// How many may come in now; idle ones make room for them.
+    /// How many may come in now; idle ones make room for them, except for the newest.
     fn room(&self) -> usize {
-        self.under_way_max.saturating_sub(self.guests.len() - self.idle.len())
+        let protected = self.under_way_max.div_ceil(PROTECTED_PART);
+        self.under_way_max
+            .saturating_sub(self.guests.len() - self.idle.len().saturating_sub(protected))
     }
 
     fn accept(&mut self, now: Instant) {

@@ -42,6 +42,29 @@ fn those_who_say_nothing_keep_nobody_out_and_are_sent_away() {
     }
 }
 
+#[test]
+fn stalled_handshakes_do_not_displace_a_client_that_is_about_to_speak() {
+    let fortress = Fortress::start("tls-stalled");
+    let (tls, url) = (&fortress.tls, &fortress.cluster.members[0].client);
+    let connect = || {
+        let stream = TcpStream::connect(&url.address).expect("the member listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        (stream, tls.begin(url.host()).expect("a good host"))
+    };
+    // Each place is taken in turn, so one of these clients gets the last one.
+    let mut stalled = Vec::new();
+    for _ in 0..SILENT {
+        let [(mut honest, mut session), (mut other, mut hello)] = [connect(), connect()];
+        hello.write_tls(&mut other).expect("there is room for a ClientHello");
+        other.set_read_timeout(Some(Duration::from_millis(20))).expect("a time");
+        let _answered_or_queued = other.read(&mut [0]);
+        stalled.push(other);
+        while session.is_handshaking() {
+            session.complete_io(&mut honest).expect("it has kept its place");
+        }
+    }
+}
+
 /// Shakes hands with a member as often as it takes, and leaves each time.
 fn reconnect(tls: &ClientTls, url: &Url, shaken: &AtomicUsize) {
     while shaken.fetch_add(1, Ordering::Relaxed) < CLIENTS * ROUNDS {
