@@ -378,6 +378,18 @@ impl Source {
         match (answer.status, told["message"].as_str().or_else(|| told["error"].as_str())) {
             (200, _) if told.is_object() => Ok(told),
             (404, _) if path.contains("/quorra/") => Err(Miss::Unserved),
+            // etcd refuses a client certificate before it looks at the path. Quorra accepts it for the overview.
+            (400, None)
+                if path.contains("/quorra/")
+                    && answer.body.starts_with(b"CommonName of client")
+                    && (path.ends_with("/quorra/overview")
+                        || matches!(
+                            self.ask_gateway(at, "quorra/overview", "{}", time),
+                            Err(Miss::Unserved)
+                        )) =>
+            {
+                Err(Miss::Unserved)
+            }
             (_, Some(reason)) => Err(Miss::Refused(Status::new(code, reason.to_owned()))),
             (_, None) => Err(Miss::Refused(Status::new(code, answer.text().trim().to_owned()))),
         }
