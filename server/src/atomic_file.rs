@@ -70,9 +70,9 @@ impl AtomicFile {
     /// # Errors
     /// The operating system's.
     pub fn publish(self) -> io::Result<()> {
-        self.file.sync_all()?;
+        crate::os::sync_all(&self.file)?;
         fs::rename(&self.temporary, &self.path)?;
-        match File::open(parent(&self.path)).and_then(|directory| directory.sync_all()) {
+        match File::open(parent(&self.path)).and_then(|directory| crate::os::sync_all(&directory)) {
             // The directory is write-only, or its file system does not sync directories.
             Err(error)
                 if matches!(

@@ -178,7 +178,12 @@ fn run(
     let host = host(config, options, started, peer_key, audit.as_ref(), &data_dir, clock)?;
 
     let waiter = context.waiter()?;
-    let disk = Disk::start_at(data_dir.paths(), syncing(config), waiter.wake())?;
+    let disk = Disk::start_locked(
+        data_dir.paths(),
+        data_dir.lock_check()?,
+        syncing(config),
+        waiter.wake(),
+    )?;
     let network = network(config, listeners, &tls, descriptor_limit);
     let mut workers = Workers::start(entropy, config.bcrypt_cost, tokens, waiter.wake())?;
     operations.start(&mut workers, data_dir.paths())?;

@@ -85,7 +85,7 @@ struct Synced<'a>(&'a File);
 impl Write for Synced<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.0.write(&bytes[..bytes.len().min(SYNC_BYTES)])?;
-        self.0.sync_data()?;
+        crate::os::sync_data(self.0)?;
         let _unsupported = crate::os::drop_cached(self.0, 0, None);
         Ok(count)
     }

@@ -47,7 +47,10 @@ pub(super) fn relocate(from: &Path, to: &Path) -> Result<(), DataDirError> {
         }
     } else {
         let copy = temporary(to);
-        at(&copy, fs::copy(from, &copy).and_then(|_| fs::File::open(&copy)?.sync_all()))?;
+        at(
+            &copy,
+            fs::copy(from, &copy).and_then(|_| crate::os::sync_all(&fs::File::open(&copy)?)),
+        )?;
         sync_parent(&copy)?;
         rename(&copy, to)?;
     }
@@ -93,13 +96,13 @@ pub(crate) fn write_synced(path: &Path, text: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all(text.as_bytes())?;
-    file.sync_all()
+    crate::os::sync_all(&file)
 }
 
 pub(super) fn sync_directory(path: &Path) -> Result<(), DataDirError> {
     #[cfg(test)]
     super::tests::crash_point(path)?;
-    at(path, fs::File::open(path).and_then(|directory| directory.sync_all()))
+    at(path, fs::File::open(path).and_then(|directory| crate::os::sync_all(&directory)))
 }
 
 fn sync_parent(path: &Path) -> Result<(), DataDirError> {

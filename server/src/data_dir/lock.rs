@@ -16,9 +16,9 @@ use quorra_core::disk::DiskFailure;
 
 use super::error::{DataDirError, at};
 use super::layout::{LAYOUT, OWNER};
-use crate::disk::failure_of;
+use crate::disk::{LockCheck, failure_of};
 
-/// It is always empty. Only its lock has a meaning.
+/// Only its lock has a meaning, and not its content.
 pub(super) const LOCK_FILE: &str = "quorra.lock";
 /// Locked instead, where they exist, if a full disk has no room for the lock file. A member has two,
 /// because either may be replaced while it runs. The others are those of a `--wal-dir` and of a proxy.
@@ -45,6 +45,7 @@ pub(crate) struct Lock {
 #[derive(Debug)]
 struct Held {
     file: File,
+    is_lock_file: bool,
     /// A lock file that was created here. It is removed again, so that a refused start changes nothing.
     created: Option<PathBuf>,
 }
@@ -124,6 +125,12 @@ impl Lock {
         self.held().iter_mut().for_each(|held| held.created = None);
     }
 
+    pub(super) fn check(&self) -> io::Result<LockCheck> {
+        let held = self.held();
+        let files = held.iter().filter(|it| it.is_lock_file).map(|it| it.file.try_clone());
+        files.collect::<io::Result<_>>().map(LockCheck::new)
+    }
+
     fn add_existing(&self, directory: &Path, name: &str) -> Result<bool, DataDirError> {
         let path = directory.join(name);
         match self.open(&path) {
@@ -157,7 +164,11 @@ impl Lock {
         match locked {
             // The previous holder may have removed the file after it was opened here.
             Ok(()) if identity(path.metadata()) == identity(file.metadata()) => {
-                self.held().push(Held { file, created: is_new.then(|| path.to_path_buf()) });
+                self.held().push(Held {
+                    file,
+                    is_lock_file: path.ends_with(LOCK_FILE),
+                    created: is_new.then(|| path.to_path_buf()),
+                });
                 Ok(true)
             }
             Ok(()) | Err(TryLockError::WouldBlock) => Err(DataDirError::Locked(directory.into())),
@@ -186,7 +197,7 @@ impl Drop for Lock {
     /// Closing is not enough: a child process that another thread is starting shares the open
     /// files, and so their locks, until it calls `exec`.
     fn drop(&mut self) {
-        for Held { file, created } in self.held().iter().rev() {
+        for Held { file, created, .. } in self.held().iter().rev() {
             let _stays = created.as_ref().map(fs::remove_file);
             // If this fails, the lock ends with the last copy of the descriptor.
             let _ = file.unlock();

@@ -103,6 +103,11 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// Lets the disk lanes notice that a network file system has dropped the lock.
+    pub(crate) fn lock_check(&self) -> std::io::Result<crate::disk::LockCheck> {
+        self.lock.check()
+    }
+
     /// Opens the directory of a Quorra member, or an empty one, and removes abandoned temporary
     /// files. A flat directory is used as it is.
     ///
@@ -289,7 +294,7 @@ impl DataDir {
     pub fn found(&self) -> Result<Vec<Found>, DataDirError> {
         let found = self.paths.list()?;
         for path in found.iter().map(|found| self.paths.of(found.file)) {
-            at(&path, fs::File::open(&path).and_then(|file| file.sync_all()))?;
+            at(&path, fs::File::open(&path).and_then(|file| crate::os::sync_all(&file)))?;
         }
         let Paths { member, wal } = &self.paths;
         for directory in [member, wal, &self.paths.snap()].into_iter().filter(|it| it.is_dir()) {

@@ -44,7 +44,7 @@ impl RecordFiles for MemberFiles {
     fn overwrite(&mut self, file: RecordFile, text: &str) -> Result<(), DataDirError> {
         let path = self.0.join(file.name());
         let mut opened = at(&path, OpenOptions::new().write(true).open(&path))?;
-        at(&path, opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()))
+        at(&path, opened.write_all(text.as_bytes()).and_then(|()| crate::os::sync_all(&opened)))
     }
 
     fn remove(&mut self, file: RecordFile) -> Result<(), DataDirError> {

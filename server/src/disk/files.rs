@@ -13,6 +13,7 @@ use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 
 use super::deleter::Deleter;
+use super::lock_check::LockCheck;
 use super::paths::{ETCD_GUARD, Paths};
 use super::slow_sync::SlowSyncs;
 use crate::os;
@@ -89,6 +90,7 @@ pub(super) struct Files {
     slow_syncs: SlowSyncs,
     /// Without one, files are deleted at once.
     deleter: Option<Deleter>,
+    pub(super) lock: LockCheck,
 }
 
 /// Whether writes are waited for until they are on stable storage.
@@ -121,6 +123,7 @@ impl Files {
             syncs: Syncing::Always,
             slow_syncs: SlowSyncs::default(),
             deleter: None,
+            lock: LockCheck::default(),
         })
     }
 
@@ -161,7 +164,7 @@ impl Files {
             let directory = self.directory(file);
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
             for parent in directory.ancestors().skip(1).take(2) {
-                fs::File::open(parent)?.sync_all()?;
+                os::sync_all(&fs::File::open(parent)?)?;
             }
         }
         // A leftover is replaced, not truncated: another process may have it open.
@@ -194,7 +197,7 @@ impl Files {
     pub(super) fn sync(&mut self) -> io::Result<()> {
         while let Some(file) = self.dirty.pop_first() {
             if self.syncs == Syncing::Always {
-                let handle = self.sync_with(file, fs::File::sync_data)?;
+                let handle = self.sync_with(file, os::sync_data)?;
                 if matches!(file, File::Checkpoint(_)) {
                     drop_cached(handle);
                 }
@@ -214,7 +217,7 @@ impl Files {
     }
 
     pub(super) fn publish(&mut self, file: File) -> io::Result<()> {
-        let handle = self.sync_with(file, fs::File::sync_all)?;
+        let handle = self.sync_with(file, os::sync_all)?;
         if matches!(file, File::Checkpoint(_) | File::Outvoted(_)) {
             // It is read back: from the disk then, not from memory. It is only advice. The log is
             // about to write to a segment, and its pages would have to be read for that.
@@ -291,7 +294,7 @@ impl Files {
 
     fn sync_directory(&mut self, file: File) -> io::Result<()> {
         let directory = fs::File::open(self.directory(file))?;
-        self.slow_syncs.time(file, || directory.sync_all())
+        self.slow_syncs.time(file, || os::sync_all(&directory))
     }
 }
 

@@ -35,6 +35,7 @@ pub(super) fn run_log(mut files: Files, tray: &Tray, completions: &Completions, 
 }
 
 fn make_durable(files: &mut Files, batches: &[Work], tally: &Tally) -> Result<(), DiskFailure> {
+    files.lock.run()?;
     let begun = Instant::now();
     let operations = batches.iter().flat_map(|work| &work.operations);
     perform_joined(files, operations).map_err(|error| failure_of(&error))?;
@@ -117,7 +118,7 @@ pub(super) fn run_bulk(
     let mut queue = BulkQueue { channel: queue, ahead: None };
     while let Some((tickets, operations)) = queue.gather() {
         let asks = operations.iter().any(|operation| matches!(operation, DiskOp::Room(_)));
-        let performed = lane.perform_all(operations);
+        let performed = lane.files.lock.run().and_then(|()| lane.perform_all(operations));
         match (is_full, &performed) {
             (false, Err(DiskFailure::Full)) => {
                 is_full = true;

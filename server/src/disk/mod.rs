@@ -13,6 +13,7 @@
 mod deleter;
 mod files;
 mod lane;
+mod lock_check;
 mod paths;
 mod slow_sync;
 mod tray;
@@ -34,6 +35,7 @@ use files::{Files, read_into};
 pub use files::{Syncing, read};
 pub(crate) use files::{defer_freeing, failure_of, read_at};
 pub(crate) use lane::write;
+pub(crate) use lock_check::LockCheck;
 pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;
 use tray::Tray;
@@ -148,11 +150,22 @@ impl Disk {
         syncing: Syncing,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> io::Result<Self> {
+        Self::start_locked(paths, LockCheck::default(), syncing, wake)
+    }
+
+    /// The same, but the lanes fail once the lock on the data directory is lost.
+    pub(crate) fn start_locked(
+        paths: &Paths,
+        lock: LockCheck,
+        syncing: Syncing,
+        wake: impl Fn() + Send + Sync + 'static,
+    ) -> io::Result<Self> {
         let (channel_in, completions) = channel();
         let give = Completions { channel: channel_in, wake: Arc::new(wake) };
         let (bulk, bulk_work) = channel();
         let (reads, reads_wanted) = channel();
-        let (log_files, bulk_files) = (Files::open(paths, 1)?, Files::open(paths, 8)?);
+        let (mut log_files, mut bulk_files) = (Files::open(paths, 1)?, Files::open(paths, 8)?);
+        (log_files.lock, bulk_files.lock) = (lock.clone(), lock);
         let (log_files, bulk_files) = (log_files.syncing(syncing), bulk_files.syncing(syncing));
         let bulk_files = bulk_files.with_deleter(Deleter::start()?);
         let (log_completions, bulk_completions) = (give.clone(), give.clone());

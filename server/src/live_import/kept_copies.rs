@@ -31,5 +31,5 @@ pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Re
         }
         fs::hard_link(checkpoint, &path)?;
     }
-    File::open(directory)?.sync_all().map(|()| path)
+    crate::os::sync_all(&File::open(directory)?).map(|()| path)
 }

@@ -2,8 +2,6 @@
 //!
 //! Both sides have the same items. A build with the feature `portable` uses the portable side on Linux,
 //! so that it can be tested there. The public items are for `quorractl`, and are not a stable API.
-//!
-//! Syncs need no substitute. They all go through [`std::fs::File`], which uses `F_FULLFSYNC` on macOS.
 
 #[cfg(not(portable))]
 mod linux;
@@ -18,12 +16,14 @@ mod linux;
     )
 )]
 mod portable;
+mod sync;
 
 #[cfg(not(portable))]
 pub use linux::*;
 #[cfg(portable)]
 pub use portable::*;
 use rustix::process::Pid;
+pub use sync::{sync_all, sync_data};
 
 /// An entry of the process table.
 pub struct Process {

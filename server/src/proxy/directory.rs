@@ -84,7 +84,7 @@ impl Directory {
         let new = self.folder.join("cluster.bak");
         data_dir::write_synced(&new, &text)?;
         fs::rename(&new, self.folder.join("cluster"))?;
-        fs::File::open(&self.folder)?.sync_all()
+        crate::os::sync_all(&fs::File::open(&self.folder)?)
     }
 }
 

@@ -72,5 +72,5 @@ fn create<'a>(
     let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     created.push(path);
     file.write_all(content)?;
-    file.sync_all()
+    quorra::os::sync_all(&file)
 }

@@ -29,6 +29,13 @@ pub(crate) use self::memory::{ResidentMemory, memory_bytes, room_gauge};
 pub use self::supervision::*;
 pub(crate) use self::usage::usage;
 
+/// Whether a file is on NFS, SMB, CephFS, 9P or FUSE.
+pub(crate) fn may_be_remote(file: &File) -> bool {
+    const MAGICS: [i128; 6] =
+        [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x0102_1997, 0x6573_5546];
+    fs::fstatfs(file).is_ok_and(|it| MAGICS.contains(&(i128::from(it.f_type) & 0xffff_ffff)))
+}
+
 /// Hints that the file is read from front to back.
 pub(crate) fn advise_sequential(file: &File) {
     let _only_advice = fs::fadvise(file, 0, None, Advice::Sequential);

@@ -32,6 +32,10 @@ const OPEN_MAX: u64 = 10_240;
 
 pub(crate) fn advise_sequential(_: &File) {}
 
+pub(crate) fn may_be_remote(_: &File) -> bool {
+    true
+}
+
 pub(crate) fn advise_random(_: &File) {}
 
 pub(crate) fn advise_huge_pages(_: &MmapMut) {}
