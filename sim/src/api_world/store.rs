@@ -267,9 +267,6 @@ pub(super) fn sort_and_strip(kvs: &mut [KeyValue], range: &RangeRequest) {
     });
     for kv in kvs.iter_mut().filter(|_| range.keys_only) {
         kv.value.clear();
-        if range.sort_target != SortTarget::VALUE {
-            kv.lease = 0;
-        }
     }
 }
 

@@ -279,15 +279,10 @@ impl Range {
         }
     }
 
-    /// What its answer tells of the records. Keys alone are read from the index, which knows no leases, unless
-    /// their values were needed to sort them (etcd 3.7).
+    /// What its answer tells of the records. Keys come with their leases, as in etcd up to 3.6.
     #[must_use]
     pub fn detail(&self) -> Detail {
-        match (self.keys_only, self.target) {
-            (false, _) => Detail::Whole,
-            (true, SortTarget::Value) => Detail::Valueless,
-            (true, _) => Detail::Indexed,
-        }
+        if self.keys_only { Detail::Valueless } else { Detail::Whole }
     }
 }
 
