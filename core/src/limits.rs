@@ -71,6 +71,12 @@ pub const REMOVALS_PENDING_MAX: usize = 16;
 pub const LEASES_REVOKED_AT_ONCE: usize = 256;
 /// The commands of this member's clients that wait for their outcome, in bytes.
 pub const WAITING_BYTES_MAX: usize = 256 << 20;
+/// How much of those is on its way to the leader at once, for small and for large commands each.
+pub const FORWARDED_BYTES_MAX: usize = 8 << 20;
+/// The same under a small memory limit.
+pub const FORWARDED_BYTES_MIN: usize = 4 << 20;
+/// A forwarded command up to this size shares the connection of the heartbeats, and delays nobody there.
+pub const SMALL_COMMAND_BYTES_MAX: usize = 4 << 10;
 /// The values that those copy without carrying them (`ignore_value`). The largest one fits.
 pub const COPIED_BYTES_MAX: usize = REQUEST_BYTES_MAX;
 /// Requests that wait in the replica for their outcome.

@@ -22,6 +22,7 @@ pub fn is_definite(failure: Failure) -> bool {
     matches!(
         failure,
         Failure::TooLarge
+            | Failure::NoLeader
             | Failure::TooManyRequests
             | Failure::NoSpace
             | Failure::MemoryLimit(_)

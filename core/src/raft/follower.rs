@@ -110,6 +110,11 @@ impl Follower {
         (self.is_leader_gone, self.deadline) = (true, self.deadline.min(deadline));
     }
 
+    /// The election timeout ends no later than this.
+    pub(super) fn advance(&mut self, deadline: Instant) {
+        self.deadline = self.deadline.min(deadline);
+    }
+
     /// Nothing is to be waited for: the next tick campaigns.
     pub(super) fn hurry(&mut self) {
         self.deadline = Instant(0);

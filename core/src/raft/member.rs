@@ -498,10 +498,19 @@ impl Raft {
         };
     }
 
+    /// Whether a member would accept writes as the leader. That affects no vote.
+    pub(crate) fn set_fit(&mut self, member: MemberId, is_fit: bool) {
+        match is_fit {
+            true => self.state.unfit.remove(&member),
+            false => self.state.unfit.insert(member),
+        };
+    }
+
     /// A connection came up or went down.
     pub fn reachable(&mut self, now: Instant, peer: MemberId, up: bool, out: &mut Output) {
         self.state.now = now;
         self.set_intact(peer, false);
+        self.set_fit(peer, true);
         match &mut self.role {
             Role::Leader(leader) => leader.on_reachable(peer, up),
             Role::Follower(follower) if !up => follower.on_unreachable(peer, out),

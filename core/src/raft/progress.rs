@@ -21,6 +21,11 @@ use super::latency::Latency;
 use super::{Index, Options, Position};
 use crate::time::Instant;
 
+/// An unanswered probe is repeated at doubling intervals, up to so many heartbeats.
+const PROBE_BEATS_MAX: u64 = 256;
+/// The same if its entries are no longer in memory.
+const DISK_PROBE_BEATS_MAX: u64 = 32;
+
 /// Appends in flight: the last index and the bytes of each.
 #[derive(Debug, Default)]
 pub(super) struct Window {
@@ -75,6 +80,8 @@ pub(super) struct Progress {
     /// It has reconnected in this term. An acknowledgement does not clear this, because one from before
     /// a restart may arrive late.
     returned: bool,
+    /// For how many heartbeats the probes have had no response.
+    unanswered_beats: u64,
     match_at_beat: Index,
     next_at_beat: Index,
 }
@@ -95,6 +102,7 @@ impl Progress {
             flow: Flow::Probe { paused: false },
             returned: false,
             was_sent_snapshot: false,
+            unanswered_beats: 0,
             match_at_beat: Index(0),
             next_at_beat: Index(0),
         }
@@ -178,6 +186,7 @@ impl Progress {
         }
         let next = agreement.next().min(prev_index).max(self.match_index.next());
         self.next_index = next;
+        self.unanswered_beats = 0;
         self.flow = Flow::Probe { paused: false };
     }
 
@@ -215,7 +224,7 @@ impl Progress {
 
     /// A heartbeat goes out: retries what was paused. True if acknowledgements are overdue:
     /// appends were in flight for a whole interval without any, so that they, or the answers to
-    /// them, may be lost. An empty append finds out.
+    /// them, may be lost. An empty append finds out. It also stands in for a probe that backs off.
     pub(super) fn beat(&mut self) -> bool {
         let was_waiting = self.match_at_beat.next() < self.next_at_beat;
         let is_silent = was_waiting && self.match_at_beat == self.match_index;
@@ -223,11 +232,20 @@ impl Progress {
         self.next_at_beat = self.next_index;
         match &mut self.flow {
             Flow::Probe { paused } => {
-                *paused = false;
-                false
+                self.unanswered_beats += u64::from(*paused);
+                let beats = self.unanswered_beats;
+                *paused &= !beats.is_power_of_two() && !beats.is_multiple_of(PROBE_BEATS_MAX);
+                *paused
             }
             Flow::Replicate(_) => is_silent,
             Flow::Install => false,
+        }
+    }
+
+    /// No empty append can stand in for the probe, so that is repeated sooner.
+    pub(super) fn limit_back_off(&mut self) {
+        if self.unanswered_beats.is_multiple_of(DISK_PROBE_BEATS_MAX) {
+            self.flow = Flow::Probe { paused: false };
         }
     }
 
@@ -247,6 +265,7 @@ impl Progress {
         if !self.is_probing() {
             self.next_index = self.match_index.next();
         }
+        self.unanswered_beats = 0;
         self.flow = Flow::Probe { paused };
     }
 }

@@ -136,6 +136,8 @@ fn position(entry: &Entry) -> Position {
 pub(super) fn inquire(state: &Common, to: MemberId, progress: &mut Progress, out: &mut Output) {
     let prev_index = progress.next_index.previous();
     match state.log.term(prev_index) {
+        // Only the disk has that term, so the probe must be repeated in full.
+        None if progress.is_probing() => progress.limit_back_off(),
         None => progress.lost(),
         Some(prev_term) => {
             let commit_index = state.commit_index;

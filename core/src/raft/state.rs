@@ -59,6 +59,8 @@ pub(super) struct Common {
     pub(super) followed_in: Term,
     /// The peers that have reported, on their present connection, that they have lost nothing.
     pub(super) intact_peers: BTreeSet<MemberId>,
+    /// The members that would refuse writes as the leader, perhaps this one too. They are chosen last.
+    pub(super) unfit: BTreeSet<MemberId>,
     /// The newest time that was told.
     pub(super) now: Instant,
     /// Reads asked for since the last flush.
@@ -93,6 +95,7 @@ impl Common {
             is_removed: false,
             followed_in: Term(0),
             intact_peers: BTreeSet::new(),
+            unfit: BTreeSet::new(),
             now,
             reads: Vec::new(),
         }

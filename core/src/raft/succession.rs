@@ -22,10 +22,13 @@ impl Common {
         self.options.pre_vote && self.options.check_quorum && self.fenced_at.is_none()
     }
 
-    /// One `step` for each voter whose turn comes before this member's.
+    /// One `step` for each voter whose turn comes before this member's. One that would refuse writes
+    /// lets all others go first.
     fn turn(&self, leader: MemberId, step: Duration) -> Duration {
         let before = self.configuration.voters.range(..self.id()).filter(|it| **it != leader);
-        before.map(|_| step).sum()
+        let preferred =
+            self.configuration.voters.iter().filter(|_| self.unfit.contains(&self.id()));
+        before.chain(preferred).map(|_| step).sum()
     }
 
     /// When a follower that has just heard its leader campaigns, if it hears nothing more.
@@ -48,6 +51,30 @@ impl Raft {
         {
             let step = self.state.options.heartbeat_interval / 5;
             follower.give_up_leader(now + self.state.turn(peer, step));
+        }
+    }
+
+    /// The leader's removal is applied and its connections are closed, so no order to campaign can arrive.
+    pub(crate) fn leader_removed(&mut self, now: Instant, leader: MemberId) {
+        let interval = self.state.options.heartbeat_interval;
+        // Without pre-vote there is only one try, so the others get time to apply the removal.
+        let wait = match self.state.campaigns_in_order() {
+            true => self.state.turn(leader, interval / 5),
+            false => interval + self.state.turn(leader, interval),
+        };
+        if let Role::Follower(follower) = &mut self.role {
+            follower.give_up_leader(now + wait);
+        }
+    }
+
+    /// Waits only for two heartbeats and the random part of the election timeout, as etcd does after a start.
+    pub(crate) fn advance_election(&mut self, now: Instant) {
+        if let Role::Follower(follower) = &mut self.role
+            && self.state.campaigns_in_order()
+        {
+            let random =
+                self.state.election_deadline(now).since(now + self.state.options.election_timeout);
+            follower.advance(now + self.state.options.heartbeat_interval * 2 + random);
         }
     }
 

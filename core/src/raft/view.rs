@@ -55,6 +55,16 @@ impl Raft {
         self.state.may_campaign()
     }
 
+    /// See [`Self::set_fit`].
+    pub(crate) fn is_fit(&self, member: MemberId) -> bool {
+        !self.state.unfit.contains(&member)
+    }
+
+    /// For how long the present WAL write has waited.
+    pub(crate) fn wal_wait(&self, now: Instant) -> Duration {
+        self.state.writes.stalled_for(now)
+    }
+
     /// The duration of the last WAL write, or of the present one if that is longer.
     pub(crate) fn disk_latency(&self, now: Instant) -> Duration {
         self.state.writes.stalled_for(now).max(self.state.writes.sync_time())

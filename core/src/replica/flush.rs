@@ -26,9 +26,9 @@ impl Replica {
         self.submit(effects);
         self.drain_raft(effects);
         self.apply(effects);
-        if self.proposals.writes.reclaim(self.machine.applied().term) {
-            self.propose_parked(effects);
-        }
+        self.proposals.writes.reclaim(self.machine.applied().term);
+        self.propose_parked(effects);
+        self.reply_to_dropped_writes(effects);
         self.advance_upgrade(effects);
         self.keep_leases(effects);
         let leads_in = self.leads_in();

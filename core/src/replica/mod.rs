@@ -189,7 +189,7 @@ impl Replica {
             out: raft::Output::default(),
             storage,
             machine: Machine::new(state, applied, recovered),
-            proposals: Proposals::new(identity.member, identity.incarnation),
+            proposals: Proposals::new(identity.member, identity.incarnation, &options),
             reads: Reads::new(identity.incarnation),
             early: EarlyReads::default(),
             watches: Watches::default(),
@@ -324,7 +324,8 @@ impl Replica {
 
     fn has_work(&self) -> bool {
         let has_reads = self.reads.has_left_over() && !self.is_fenced();
-        let has_others = self.storage.has_work() || self.watches.are_behind();
+        let has_others =
+            self.storage.has_work() || self.watches.are_behind() || self.has_dropped_writes();
         self.machine.has_work(&self.raft) || has_reads || has_others
     }
 
@@ -413,10 +414,12 @@ impl Replica {
     }
 
     fn timeout_failure(&self, since: Instant) -> Failure {
-        let leader = self.raft.leader();
-        let connected =
-            leader.is_some_and(|leader| leader == self.member || self.peers.is_connected(leader));
-        Writes::failure(since, leader.is_some(), connected, self.leader_changed_at)
+        Writes::failure(
+            since,
+            self.raft.leader().is_some(),
+            self.reaches_leader(),
+            self.leader_changed_at,
+        )
     }
 
     fn on_peer(&mut self, from: MemberId, message: Message, effects: &mut Effects) {

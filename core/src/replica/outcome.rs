@@ -68,6 +68,7 @@ impl Replica {
             Notice::Leader { leader: Some(leader), .. } => {
                 self.leader_changed_at = Some(self.now.monotonic);
                 self.farewells.led();
+                self.proposals.writes.outbox.reopen();
                 self.leases.ask_again();
                 let is_done = |(_, target, _): &mut (_, MemberId, _)| *target == leader;
                 let done: Vec<_> = self.handovers.extract_if(.., is_done).collect();

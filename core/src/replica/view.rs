@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 
-use super::clients::admission;
+use super::clients::{admission, proposals};
 use super::life::duties;
 use super::{Header, Installation, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
@@ -64,6 +64,12 @@ impl Replica {
     #[must_use]
     pub fn election_timeout(&self) -> Duration {
         self.options.raft.election_timeout
+    }
+
+    /// How long a request waits for the cluster.
+    #[must_use]
+    pub fn request_timeout(&self) -> Duration {
+        proposals::timeout(&self.options)
     }
 
     /// What every answer tells beside its content, as of now.

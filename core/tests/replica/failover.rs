@@ -1,7 +1,10 @@
 //! What clients see when the leader is lost, cut off, or in the wrong place.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use quorra_core::format::Level;
-use quorra_core::replica::{LeaderReason, Obstacle, PlacementPolicy, Replica};
+use quorra_core::replica::{Effect, LeaderReason, Obstacle, PlacementPolicy, Replica};
 use quorra_core::store::v3::LeaseId;
 use quorra_core::time::Duration;
 
@@ -277,4 +280,120 @@ fn a_blocked_link_is_reported_for_a_while() {
         pass(&mut cluster, 10 * SECOND);
         assert_eq!(replica(&mut cluster, leader).obstacles().next(), expected);
     }
+}
+
+#[test]
+fn a_withdrawn_write_is_refused_only_with_proof_that_it_is_in_no_log() {
+    let (mut cluster, [leader, follower, other]) = three();
+    hold(&mut cluster, move |_, to, _| to == follower);
+    let logged = cluster.ask(follower, put("logged", b""));
+    cluster.turn();
+    hold(&mut cluster, move |from, to, _| from == follower || to == follower);
+    let lost = cluster.ask(follower, put("lost", b""));
+    pass(&mut cluster, 2 * SECOND);
+    let writes = [logged, lost, cluster.ask(follower, put("parked", b""))];
+    writes.iter().for_each(|id| replica(&mut cluster, follower).withdraw(*id));
+    move_leader(&mut cluster, other);
+    assert_eq!(writes.map(|id| cluster.replies.contains_key(&id)), [false, false, true]);
+
+    hold(&mut cluster, |_, _, _| false);
+    cluster.release();
+    let failures = writes.map(|id| reply(&mut cluster, id).outcome.err());
+    assert_eq!(failures, [None, Some(Failure::NoLeader), Some(Failure::NoLeader)]);
+    assert_eq!(put_revision(&cluster.call(leader, put("a", b""))), 3);
+}
+
+#[test]
+fn large_writes_are_forwarded_within_a_window_and_hold_up_no_small_one() {
+    let (mut cluster, [_, follower, _]) = three();
+    let forwarded = Rc::new(Cell::new(0));
+    let count = Rc::clone(&forwarded);
+    hold(&mut cluster, move |_, _, message| {
+        let is_large = matches!(message, Message::ForwardInTerm(_, it) if it.len() > 1 << 20);
+        count.update(|it| it + usize::from(is_large));
+        is_large
+    });
+    let writes = [(); 10].map(|()| cluster.ask(follower, put("large", &vec![7; 1 << 20])));
+    assert_eq!(put_revision(&cluster.call(follower, put("small", b""))), 2);
+    assert_eq!(forwarded.get(), 8);
+    hold(&mut cluster, |_, _, _| false);
+    cluster.release();
+    assert!(writes.map(|id| put_revision(&reply(&mut cluster, id))).into_iter().eq(3..13));
+}
+
+#[test]
+fn a_forward_that_the_driver_could_not_send_is_sent_again() {
+    let (mut cluster, [leader, follower, _]) = three();
+    let (now, id, mut effects) = (cluster.now, RequestId(1 << 40), Effects::new());
+    replica(&mut cluster, follower).step(now, Input::Request(id, put("a", b"")), &mut effects);
+    let Some(Effect::Send(_, forward)) = effects.pop() else { panic!("a follower forwards") };
+    replica(&mut cluster, follower).note_unsent(leader, forward, &mut effects);
+    assert_eq!(put_revision(&reply(&mut cluster, id)), 2);
+}
+
+#[test]
+fn probes_of_a_hung_member_back_off_and_its_recovery_does_not_wait_for_them() {
+    let (mut cluster, [leader, hung, other]) = three();
+    cluster.nodes.get_mut(&hung).expect("there are three").disk_latency = 20 * SECOND;
+    cluster.call(leader, put("a", b""));
+    let probes = Rc::new(Cell::new(0));
+    let count = Rc::clone(&probes);
+    hold(&mut cluster, move |_, to, message| {
+        if let Message::Raft(raft::Message::Append { entries, .. }) = message {
+            count.update(|it| it + usize::from(to == hung && !entries.is_empty()));
+        }
+        false
+    });
+    move_leader(&mut cluster, other);
+    pass(&mut cluster, 19 * SECOND);
+    assert!((1..=10).contains(&probes.get()), "{} probes", probes.get());
+    cluster.nodes.get_mut(&hung).expect("there are three").disk_latency = Duration::ZERO;
+    cluster.call(leader, put("a", b""));
+    pass(&mut cluster, 3 * SECOND);
+    assert_eq!(replica(&mut cluster, hung).state().revision(), 3);
+}
+
+/// Leaves a member too little disk space, and writes until it has noticed that.
+fn fill_disk(cluster: &mut Cluster, id: MemberId) {
+    cluster.nodes.get_mut(&id).expect("it is a member").is_full = true;
+    let failure = (0..500).find_map(|_| cluster.call(id, put("a", &[7; 20_000])).outcome.err());
+    assert_eq!(failure, Some(Failure::NoSpace));
+}
+
+#[test]
+fn the_leadership_is_not_transferred_to_a_member_that_would_refuse_writes() {
+    let fill_memory =
+        |cluster: &mut Cluster, id| cluster.input(id, Input::Memory { is_short: true });
+    for fill in [fill_disk, fill_memory] {
+        let (mut cluster, [leader, short, other]) = three();
+        fill(&mut cluster, short);
+        replica(&mut cluster, short).set_placement(PlacementPolicy::new(true, 9));
+        hold(&mut cluster, move |from, to, _| from != short && to != short);
+        pass(&mut cluster, 15 * SECOND);
+        let transfer = cluster.call(leader, Request::TransferLeadership(short));
+        assert_eq!(transfer.outcome.err(), Some(Failure::BadTransferee));
+        assert!(replica(&mut cluster, other).is_cut_off());
+
+        hold(&mut cluster, |_, _, _| false);
+        pass(&mut cluster, 3 * SECOND);
+        cluster.input(leader, Input::Stop);
+        pass(&mut cluster, SECOND / 2);
+        assert_eq!(cluster.leader(), Some(other));
+    }
+}
+
+#[test]
+fn a_leader_without_disk_space_hands_over_if_a_voter_has_some() {
+    let (mut cluster, [leader, follower, other]) = three();
+    for id in [follower, other, leader] {
+        fill_disk(&mut cluster, id);
+    }
+    pass(&mut cluster, 10 * SECOND);
+    assert_eq!(cluster.leader(), Some(leader));
+    cluster.nodes.get_mut(&other).expect("there are three").is_full = false;
+    cluster.wait(|it| it.leader() == Some(other));
+    assert_eq!(replica(&mut cluster, other).leader_reason(), LeaderReason::DiskSpace);
+
+    cluster.kill(other);
+    cluster.wait(|it| it.leader().is_some());
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::kept_revisions::KeptRevisions;
+use super::retries::Retries;
 use crate::machine::ConnectionId;
 
 /// The events that wait for somebody.
@@ -16,6 +17,8 @@ pub struct Backlog {
     ledger: Rc<RefCell<Ledger>>,
     /// Those of v3, which have their own limit.
     pub(crate) revisions: RefCell<KeptRevisions>,
+    /// Refused calls that their clients are about to repeat.
+    pub(crate) retries: RefCell<Retries>,
 }
 
 /// # Invariants

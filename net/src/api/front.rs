@@ -307,6 +307,11 @@ impl Call {
         with_origin(self.origin.as_ref(), self.exchange.on_stop(view))
     }
 
+    /// See [`Exchange::is_redirectable`].
+    pub(crate) fn is_redirectable(&self) -> bool {
+        self.exchange.is_redirectable()
+    }
+
     /// See [`Exchange::on_stall`].
     pub(crate) fn on_stall(&mut self, view: View<'_>) -> Outcome {
         with_origin(self.origin.as_ref(), self.exchange.on_stall(view))

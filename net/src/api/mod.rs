@@ -16,6 +16,7 @@ pub(crate) mod origins;
 mod page;
 mod peer_urls;
 mod plain;
+mod retries;
 pub mod v2;
 pub mod v3;
 
@@ -265,7 +266,13 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
-    /// This member has stalled. A call that waits for changes ends, so that its client moves on.
+    /// Whether its client repeats it at another member if its write is withdrawn.
+    fn is_redirectable(&self) -> bool {
+        false
+    }
+
+    /// This member has stalled, has been cut off, or has recovered. A call that would wait in vain ends,
+    /// so that its client moves on.
     fn on_stall(&mut self, _view: View<'_>) -> Outcome {
         Outcome::Wait
     }
@@ -285,6 +292,20 @@ pub trait Exchange: std::fmt::Debug {
 /// Why a stalled member sends its clients away.
 pub(crate) const STALLED: &str =
     "this member is stalled: it cannot store the cluster's writes. Use another member";
+
+/// The same for a member that is cut off.
+pub(crate) const CUT_OFF: &str =
+    "this member is cut off: it cannot reach a leader. Use another member";
+
+/// Whether the other members may be serving writes that this one does not learn of.
+pub(crate) fn is_out_of_touch(replica: &Replica) -> bool {
+    replica.is_stalled() || replica.is_isolated() || replica.is_cut_off()
+}
+
+/// Whether a member has been cut off for longer than a request waits.
+pub(crate) fn is_long_cut_off(replica: &Replica) -> bool {
+    replica.cut_off_for() >= replica.request_timeout()
+}
 
 /// Why a member that has never caught up refuses a request.
 fn not_joined(view: View<'_>) -> &'static str {

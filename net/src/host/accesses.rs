@@ -119,14 +119,3 @@ fn in_txn<'a>(
         }
     }
 }
-
-/// Whether the replica proposes a log entry for the request, unless it refuses it.
-pub(super) fn is_proposal(request: &Request) -> bool {
-    matches!(
-        request.asked(),
-        Request::Write(_)
-            | Request::V3Auth { .. }
-            | Request::V2Auth { .. }
-            | Request::LeaseGrant { .. }
-    )
-}

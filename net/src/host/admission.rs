@@ -65,6 +65,7 @@ impl Host {
         is_added: bool,
     ) {
         let found = self.clients.connections.get_mut(&connection);
+        let is_half_closed = found.as_ref().is_some_and(|it| it.half_closed);
         let Some(call) = found.and_then(|it| it.calls.get_mut(&stream)) else { return };
         let id = if is_added {
             call.questions.oldest().expect("only to what was asked something is added")
@@ -89,8 +90,7 @@ impl Host {
             // A limit that is set later must not reorder the further steps of this call.
             call.account.is_admitted |=
                 matches!(request.asked(), Request::Write(_) | Request::Read(Read::V3Range { .. }));
-            self.has_asked = true;
-            return self.step(now, replica::Input::Request(id, request));
+            return self.pass_to_replica(now, id, request, is_half_closed);
         }
         let mut bytes = CALL_BYTES + call.account.request_bytes;
         accesses::for_each(&request, &mut |_, _| bytes += OPERATION_BYTES);
@@ -193,6 +193,8 @@ impl Host {
 
     fn submit(&mut self, now: Now, Held { id, request, .. }: Held) {
         let Some(owner) = self.owners.get(&id) else { return };
+        let is_half_closed = matches!(owner, Owner::Call(connection, _)
+            if self.clients.connections.get(connection).is_some_and(|it| it.half_closed));
         if let Some((Waiting { account, call, .. }, _, security, address)) =
             call_of(&mut self.clients, Some(owner))
         {
@@ -207,8 +209,16 @@ impl Host {
                 );
             }
         }
+        self.pass_to_replica(now, id, request, is_half_closed);
+    }
+
+    /// A client that has half-closed may have given up, so its write is sent now or never.
+    fn pass_to_replica(&mut self, now: Now, id: RequestId, request: Request, is_half_closed: bool) {
         self.has_asked = true;
         self.step(now, replica::Input::Request(id, request));
+        if is_half_closed {
+            self.replica.withdraw(id);
+        }
     }
 
     fn refuse(&mut self, id: RequestId, failure: Failure) {

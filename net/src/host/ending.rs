@@ -66,16 +66,6 @@ impl Host {
         }
     }
 
-    /// The member has stalled: ends the calls that would wait for changes in vain.
-    pub(super) fn end_watches(&mut self, now: Now) {
-        let connections = self.clients.connections.iter();
-        let calls = connections.flat_map(|(id, it)| it.calls.keys().map(|stream| (*id, *stream)));
-        for (id, stream) in Vec::from_iter(calls) {
-            self.tell(now, id, stream, |waiting, view| waiting.call.on_stall(view));
-            self.settle(now, id);
-        }
-    }
-
     /// Whether the member is on its way out: clients are not taken any more.
     pub(super) fn is_ending(&self) -> bool {
         self.ending != Ending::NotYet

@@ -24,6 +24,7 @@ pub(super) struct EventLog {
     import: Option<Phase>,
     installation: InstallationLog,
     is_stalled: bool,
+    is_cut_off: bool,
 }
 
 impl EventLog {
@@ -48,6 +49,11 @@ impl EventLog {
         match (std::mem::replace(&mut self.is_stalled, replica.is_stalled()), self.is_stalled) {
             (false, true) => events.push(LogEvent::new(Level::Warn, crate::api::STALLED)),
             (true, false) => events.push(info("this member is no longer stalled")),
+            _ => {}
+        }
+        match (std::mem::replace(&mut self.is_cut_off, replica.is_cut_off()), self.is_cut_off) {
+            (false, true) => events.push(info(crate::api::CUT_OFF)),
+            (true, false) => events.push(info("this member is no longer cut off")),
             _ => {}
         }
         let phase = replica.state().live_import().map(|import| import.phase);

@@ -55,6 +55,7 @@ impl Host {
         match (left, heard) {
             (Left::Ask(request), _) => self.ask_for_left(now, over.call, *request),
             (Left::Hear, Some(request)) => {
+                self.replica.withdraw(request);
                 self.owners.insert(request, Owner::Left);
                 self.left.insert(request, over.call);
             }

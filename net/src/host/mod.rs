@@ -47,6 +47,7 @@ mod disk_watch;
 mod ending;
 mod event_log;
 mod identity;
+mod impairment;
 mod installation_log;
 mod key;
 mod leaving;
@@ -78,6 +79,7 @@ pub(crate) use self::cost::KEYS_PER_REQUEST;
 use self::debut::Debut;
 use self::ending::Ending;
 use self::event_log::EventLog;
+use self::impairment::Impairment;
 use self::observing::Observer;
 use self::peer_top::PeerTop;
 use self::publish::Publish;
@@ -132,6 +134,7 @@ pub struct Host {
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
     debut: Debut,
+    impairment: Impairment,
     anteroom: Anteroom,
     admission: Admission,
     audit: Option<AuditLog>,
@@ -204,6 +207,7 @@ impl Host {
             call_deadlines: BTreeSet::new(),
             publish: Publish::Waiting(now.monotonic),
             debut: Debut::Ahead,
+            impairment: Impairment::default(),
             anteroom: Anteroom::default(),
             admission: Admission::default(),
             audit: None,
@@ -482,6 +486,8 @@ impl Host {
             let is_silent = questions.peek().is_none() && !measuring(*stream);
             is_silent || questions.any(|question| question.is_watch)
         });
+        // A client that has given up looks the same, so its writes must not be sent later.
+        connection.calls.values().for_each(|call| call.questions.withdraw(&mut self.replica));
         self.on_input_ended(now, id, has_left);
     }
 
@@ -497,11 +503,7 @@ impl Host {
         if self.arbiter.is_due(now.monotonic) {
             self.arbitrate(now);
         }
-        let was_stalled = self.replica.is_stalled();
         self.step(now, replica::Input::Tick);
-        if !was_stalled && self.replica.is_stalled() {
-            self.end_watches(now);
-        }
         self.links.tick(now.monotonic);
         if self.statistics.top.is_counting() {
             traffic::count_watchers(
@@ -542,6 +544,7 @@ impl Host {
         self.actions.extend(events.into_iter().map(Action::Event));
         self.drain(now);
         self.end_debut_if_due(now);
+        self.follow_impairment(now);
         self.release_requests(now);
         self.pull_answers(now);
         self.drain(now);
@@ -601,7 +604,9 @@ impl Host {
             Effect::Job(id, job) => self.actions.push_back(Action::Job(id, job)),
             Effect::Send(to, message) => {
                 self.statistics.sent(now.monotonic, to, &message);
-                self.links.send(now.monotonic, to, message);
+                if let Some(unsent) = self.links.try_send(now.monotonic, to, message) {
+                    self.replica.note_unsent(to, unsent, &mut self.effects);
+                }
             }
             Effect::Reply(request, reply) => self.on_reply(now, request, reply),
             Effect::Members => {

@@ -1,9 +1,8 @@
 //! What a host keeps of a call that is not over.
 
-use quorra_core::replica::{Request, RequestId};
+use quorra_core::replica::{Replica, Request, RequestId};
 use quorra_core::time::Instant;
 
-use super::accesses;
 use super::account::Account;
 use crate::api::Call;
 
@@ -51,7 +50,7 @@ impl Questions {
             request: id,
             number: self.asked,
             is_watch: false,
-            is_proposal: accesses::is_proposal(request),
+            is_proposal: request.is_write(),
             reads_since: request.is_linearizable().then_some(now),
         };
         self.asked = self.asked.wrapping_add(1);
@@ -69,6 +68,11 @@ impl Questions {
     pub(super) fn close(&mut self, request: RequestId) {
         self.first.take_if(|question| question.request == request);
         self.others.retain(|question| question.request != request);
+    }
+
+    /// Keeps the writes among them from being sent later.
+    pub(super) fn withdraw(&self, replica: &mut Replica) {
+        self.iter().filter(|it| it.is_proposal).for_each(|it| replica.withdraw(it.request));
     }
 
     /// The request of the oldest one that is open.

@@ -258,3 +258,17 @@ fn every_message_keeps_its_bytes() {
     }
     assert!(found == include_str!("golden.txt"), "the messages are now:\n{found}");
 }
+
+#[test]
+fn a_shortage_follows_the_fields_that_the_previous_version_reads() {
+    let [older, newer] = [None, Some(true)].map(|is_short| {
+        let (mut condition, mut out) =
+            (quorra_core::replica::Condition::default(), BytesMut::new());
+        condition.is_short = is_short;
+        let message = Message::Condition(Box::new(condition));
+        encode(message.clone(), &mut out);
+        assert_eq!(decode(only_frame(&out)), Ok(Some(message)));
+        only_frame(&out).content
+    });
+    assert_eq!(newer, [&older[..], &[1]].concat());
+}

@@ -56,9 +56,6 @@ use crate::statistics::{DiskHang, Vitals};
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Output beyond which messages are dropped; Raft repairs that. An empty output takes any message.
 const OUTPUT_BYTES_MAX: usize = 2 * limits::INFLIGHT_BYTES_MAX;
-/// A forwarded command beyond this goes by the lane of entries. Smaller ones share a write with the
-/// acknowledgements of the same turn, and delay nobody.
-const FORWARD_CONTROL_BYTES_MAX: usize = 4 << 10;
 
 /// All connections between this member and the others.
 #[derive(Debug)]
@@ -475,15 +472,25 @@ impl Links {
 
     /// Sends a message, or drops it if there is no connection or too much waits for it.
     pub fn send(&mut self, now: Instant, to: MemberId, message: Message) {
+        self.try_send(now, to, message);
+    }
+
+    /// The same, but returns a message that was not queued.
+    pub(crate) fn try_send(
+        &mut self,
+        now: Instant,
+        to: MemberId,
+        message: Message,
+    ) -> Option<Message> {
         if self.is_unchecked(to) {
-            return;
+            return Some(message);
         }
         let wanted = match &message {
             Message::Raft(raft::Message::Chunk { .. }) | Message::LeaseTimes(_) => Lane::Bulk,
             _ if Bug::SharedLane.is_planted() => Lane::Control,
             Message::Raft(raft::Message::Append { .. }) => Lane::Entries,
             Message::Forward(command) | Message::ForwardInTerm(_, command)
-                if command.len() > FORWARD_CONTROL_BYTES_MAX =>
+                if command.len() > limits::SMALL_COMMAND_BYTES_MAX =>
             {
                 Lane::Entries
             }
@@ -492,18 +499,19 @@ impl Links {
         let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
             self.outgoing(to, wanted).as_deref()
         else {
-            return;
+            return Some(message);
         };
-        let Some(found) = self.connections.get(&connection) else { return };
+        let Some(found) = self.connections.get(&connection) else { return Some(message) };
         let span = Span::of(&message);
         let repeats = span.as_ref().is_some_and(|span| found.backlog.holds(span));
         if repeats || found.output.len() >= OUTPUT_BYTES_MAX {
-            return;
+            return Some(message);
         }
         self.put(now, connection, |out| message::encode(message, out));
         if let (Some(span), Some(found)) = (span, self.connections.get_mut(&connection)) {
             found.backlog.add(span, found.output.len());
         }
+        None
     }
 
     /// Tells a peer how this member is, unless it has enough to read.

@@ -37,7 +37,10 @@ pub fn encode(message: Message, out: &mut BytesMut) {
                 failure.write(out);
             });
         }
-        Message::Condition(condition) => put_control(out, code::CONDITION, condition),
+        Message::Condition(condition) => match condition.is_short {
+            Some(is_short) => put_control(out, code::CONDITION, (condition, is_short)),
+            None => put_control(out, code::CONDITION, condition),
+        },
         Message::Transfer { term, reason } => put_control(out, code::TRANSFER, (term, reason)),
         Message::LeaseTimes(times) => put_control(out, code::LEASE_TIMES, times),
         Message::Report(report) => put_control(out, code::REPORT, report),
@@ -154,7 +157,11 @@ fn read_control(fields: &mut Fields<'_>) -> Result<Option<Message>, DecodeError>
             let (term, counter, incarnation) = fields.take()?;
             Message::RefuseInTerm { term, counter, incarnation, failure: Failure::read(fields)? }
         }
-        code::CONDITION => Message::Condition(fields.take()?),
+        code::CONDITION => {
+            let mut condition: Box<quorra_core::replica::Condition> = fields.take()?;
+            condition.is_short = fields.take().ok();
+            Message::Condition(condition)
+        }
         code::TRANSFER => Message::Transfer { term: fields.take()?, reason: fields.take()? },
         code::LEASE_TIMES => Message::LeaseTimes(fields.take()?),
         code::REPORT => Message::Report(fields.take()?),

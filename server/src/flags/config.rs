@@ -148,7 +148,7 @@ pub struct Config {
     pub bootstrap_requires_all_members: bool,
     /// `--upgrade-finalize-after`; none is never.
     pub upgrade_finalize_after: Option<Duration>,
-    /// `--leader-placement` and `--leader-priority`.
+    /// `--leader-placement`, `--leader-priority` and `--initial-election-tick-advance`.
     pub placement: quorra_core::replica::PlacementPolicy,
     /// `--backup-to` and its family.
     pub backup: Option<crate::backup::Settings>,

@@ -50,7 +50,8 @@ pub(super) fn placement(values: &Values<'_>) -> Result<PlacementPolicy, String> 
     let priority = u32::try_from(number).map_err(|_| {
         format!("--leader-priority={number} is invalid: expected a number from 0 to {}", u32::MAX)
     })?;
-    Ok(PlacementPolicy::new(values.boolean("leader-placement"), priority))
+    let policy = PlacementPolicy::new(values.boolean("leader-placement"), priority);
+    Ok(policy.with_election_advance(values.boolean("initial-election-tick-advance")))
 }
 
 pub(super) fn backup(

@@ -77,6 +77,8 @@ fn who_logs_in_at_one_member_is_known_by_all_until_they_are_started_anew() {
             assert_eq!(put(other, &ann, "YQ=="), 200, "logged in at {at}");
             assert_eq!(put(other, &ann, "Yg=="), 403);
             assert_eq!(put(other, "", "YQ=="), 400);
+            let (status, body) = call(other, "expired.1", "lease/keepalive", &json!({"ID": 1}));
+            assert_eq!((status, &body["error"]["code"]), (401, &json!(16)));
         }
     }
     let ann = log_in(&cluster.members[0], "ann", "pass").expect("it is her password");

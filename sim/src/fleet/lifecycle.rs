@@ -199,7 +199,9 @@ impl Fleet {
         let (flags, now) = (&machine.flags, machine.clock.read(self.now));
         flags.version.into_iter().for_each(|level| replica.limit_level(level));
         self.backups.iter().for_each(|backups| backups.enable(&mut replica));
-        replica.set_placement(PlacementPolicy::new(true, flags.leader_priority));
+        replica.set_placement(
+            PlacementPolicy::new(true, flags.leader_priority).with_election_advance(true),
+        );
         if flags.imports {
             replica.enable_import();
         }

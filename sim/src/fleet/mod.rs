@@ -11,6 +11,7 @@
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
 //! | `faults` | the faults; [`crate::exclusions`] lists what each workload leaves out |
 //! | `histories`, `preconditions`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
+//! | `go_client` | a client with the rules of etcd's Go client for endpoints and retries |
 //! | `calls`, `waiting` | single requests, and workloads that have madsim tasks |
 
 mod backups;
@@ -18,6 +19,8 @@ pub(crate) mod calls;
 #[cfg(madsim)]
 pub(crate) mod doctor;
 mod faults;
+#[cfg(madsim)]
+pub(crate) mod go_client;
 mod histories;
 mod lifecycle;
 pub(crate) mod machine;

@@ -42,7 +42,7 @@ const REFUSALS: [(&str, Error); 19] = [
 const GONE: [&str; 3] =
     ["mutex: session is expired", "election: not leader", "election: no leader"];
 /// Parts of the texts of a member that cannot answer now. Codes do not tell: `Lock` loses them.
-const UNAVAILABLE: [&str; 13] = [
+const UNAVAILABLE: [&str; 15] = [
     "has not yet caught up",
     "has not found a leader yet",
     "corrupt cluster",
@@ -51,6 +51,8 @@ const UNAVAILABLE: [&str; 13] = [
     "leader changed",
     "etcdserver: no leader",
     "this member is stalled",
+    "this member is cut off",
+    "there is no connection available",
     "server stopped",
     "too many requests",
     "database space exceeded",

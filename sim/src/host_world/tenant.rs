@@ -208,6 +208,8 @@ impl HostWorld {
                         "timed out",
                         "etcdserver: no leader",
                         "leader changed",
+                        "cut off",
+                        "no connection available",
                         "not found a leader",
                     ];
                     let is_lost = is_lost.iter().any(|part| text.contains(part));

@@ -283,6 +283,7 @@ pub(super) fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
         ("9", "etcdserver: rpc not supported for learner") => Failure::Learner,
         ("8", _) if text.contains("memory limit") => Failure::MemoryLimit(MemberId(0)),
         ("15", "etcdserver: corrupt cluster") => Failure::Corrupt,
+        ("14", "etcdserver: no leader" | "there is no connection available") => Failure::NoLeader,
         ("14", _) | ("4", _) => Failure::Timeout,
         _ => return Err(Violation(format!("a good request is refused: {status} {text}"))),
     };

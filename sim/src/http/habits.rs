@@ -15,6 +15,8 @@ pub(crate) struct Habits {
     pub(crate) pads: bool,
     /// Its calls have a deadline, and fail if the member has no leader.
     pub(crate) needs_leader: bool,
+    /// It identifies itself as etcd's Go client, so an impaired member refuses its calls.
+    pub(crate) is_go: bool,
     /// The size of its HPACK table.
     pub(crate) table_bytes: usize,
     pub(crate) uses_huffman: bool,
@@ -44,7 +46,7 @@ impl Habits {
     }
 
     pub(crate) fn draw(chance: &mut Chance) -> Self {
-        Self {
+        let habits = Self {
             granted: chance.pick(&[1_000, 9_000, 65_535, 1 << 20]),
             is_stingy: chance.per_mille(400),
             uses_settings: chance.per_mille(250),
@@ -55,6 +57,7 @@ impl Habits {
             pings: chance.per_mille(400),
             interleaves: chance.per_mille(400),
             ..Self::default()
-        }
+        };
+        Self { is_go: habits.uses_huffman, ..habits }
     }
 }

@@ -151,7 +151,8 @@ impl Talk {
         let demands = demands.into_iter().filter(|_| self.habits.needs_leader);
         let timeout = self.habits.timeout.map(|timeout| ("grpc-timeout", timeout));
         let encoding = self.habits.compresses.then_some(("grpc-encoding", "gzip"));
-        let optional = [authorization, timeout, encoding].into_iter().flatten();
+        let version = self.habits.is_go.then_some(("client-api-version", "3.7"));
+        let optional = [authorization, timeout, encoding, version].into_iter().flatten();
         let mut block = self.encoder.encode(fields.into_iter().chain(optional).chain(demands));
         let mut kind = HEADERS;
         while block.len() > FRAME_BYTES_MAX || self.habits.pads && kind == HEADERS {

@@ -17,6 +17,7 @@ mod clients;
 mod directories;
 mod failover;
 mod faults;
+mod go_clients;
 mod operator;
 
 use std::time::Duration;
@@ -29,6 +30,7 @@ use crate::check::{Verdict, Violation};
 pub use crate::disk::directory::WriteFault;
 use crate::faults::{Knobs, Swarm};
 pub use crate::fleet::calls::Failure;
+pub use crate::fleet::go_client::{GoCall, GoClient};
 use crate::fleet::waiting::Waiting;
 use crate::fleet::{Fleet, SECOND};
 use crate::operator_world::{Deployment, OperatorWorld};

@@ -13,6 +13,7 @@ mod only_copy;
 mod plants;
 mod raft;
 mod restores;
+mod stalls;
 mod starts;
 mod store;
 mod upgrades;

@@ -65,13 +65,20 @@ impl Leader {
         self.handover.map(|handover| handover.target)
     }
 
-    /// The voter that was heard of late and holds most; one that is still connected, if any is.
+    /// The voter that was heard of late and holds most; one that is still connected and fit, if any is.
     fn best(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let voters = self.progress.iter().filter(|&(&member, _)| {
             state.configuration.is_voter(member) && self.is_active(state, now, member)
         });
         voters
-            .max_by_key(|(_, to)| (!to.is_disconnected, to.match_index, !to.was_sent_snapshot))
+            .max_by_key(|(id, to)| {
+                (
+                    !to.is_disconnected,
+                    !state.unfit.contains(id),
+                    to.match_index,
+                    !to.was_sent_snapshot,
+                )
+            })
             .map(|(&member, _)| member)
     }
 
@@ -105,12 +112,15 @@ impl Leader {
             return None;
         }
         let faster = reachable.filter(|(_, to)| to.latency.estimate(now) * 2 <= excess);
-        faster.max_by_key(|(_, to)| to.match_index).map(|(&member, _)| member)
+        faster
+            .max_by_key(|(id, to)| (!state.unfit.contains(id), to.match_index))
+            .map(|(&member, _)| member)
     }
 
     pub(super) fn leave(&self, state: &Common, out: &mut Output) -> Next {
         let voters = self.progress.iter().filter(|(to, _)| state.configuration.is_voter(**to));
-        if let Some((&best, _)) = voters.max_by_key(|(_, to)| (!to.is_disconnected, to.match_index))
+        if let Some((&best, _)) = voters
+            .max_by_key(|(id, to)| (!to.is_disconnected, !state.unfit.contains(id), to.match_index))
         {
             state.order(best, Message::TimeoutNow { term: state.term() }, out);
         }

@@ -175,7 +175,9 @@ fn refuse_transfer(view: &View<'_>, target: MemberId) -> Option<Failure> {
         return Some(Failure::NotLeader);
     }
     let votes = members.get(&target).is_some_and(|member| !member.is_learner);
-    (!votes).then_some(Failure::BadTransferee)
+    // If the leader refuses writes as well, nothing is lost.
+    let is_worse = !view.raft.is_fit(target) && view.raft.is_fit(view.member);
+    (!votes || is_worse).then_some(Failure::BadTransferee)
 }
 
 /// The checks that depend on who is connected to this member; whether a learner is ready its leader

@@ -1,7 +1,7 @@
 //! Commands on their way into the log: proposed by a leader, forwarded by a follower, parked while
-//! nobody leads.
+//! nobody leads or too many are in flight.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -22,9 +22,14 @@ use crate::time::{Duration, Instant, Now, WallTime};
 /// What a request may take beside two election timeouts (etcd).
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 
-/// When a request that begins now has taken too long (etcd).
+/// How long a request may take (etcd).
+pub(crate) fn timeout(options: &Options) -> Duration {
+    REQUEST_TIME + options.raft.election_timeout * 2
+}
+
+/// When a request that begins now has taken too long.
 pub(crate) fn deadline(now: Now, options: &Options) -> Instant {
-    now.monotonic + REQUEST_TIME + options.raft.election_timeout * 2
+    now.monotonic + timeout(options)
 }
 
 /// What proposing needs beside the table of waiting clients.
@@ -85,22 +90,27 @@ pub(crate) struct Forwarded {
 /// The commands of this member's clients. Each is committed at most once.
 pub(crate) struct Proposals {
     pub(crate) writes: Writes,
+    /// Writes that wait until this member can identify their client, and are still wanted.
+    pub(super) unidentified: BTreeSet<RequestId>,
     changes: VecDeque<Forwarded>,
     /// Who could not take what was passed on to him; until then he is not asked again.
     unable: Option<(MemberId, Instant)>,
 }
 
 impl Proposals {
-    pub(crate) fn new(member: MemberId, incarnation: Incarnation) -> Self {
-        let writes = Writes::new(member, incarnation);
-        Self { writes, changes: VecDeque::new(), unable: None }
+    pub(crate) fn new(member: MemberId, incarnation: Incarnation, options: &Options) -> Self {
+        // A forwarded command is in flight for two round trips, and an entry for one.
+        let window = options.raft.inflight_bytes_max.saturating_mul(2);
+        let window = window.clamp(limits::FORWARDED_BYTES_MIN, limits::FORWARDED_BYTES_MAX);
+        let writes = Writes::new(member, incarnation, window);
+        Self { writes, unidentified: BTreeSet::new(), changes: VecDeque::new(), unable: None }
     }
 
     /// Whether something waits to be proposed again, and this leader may take it.
     pub(crate) fn have_waiting(&self, now: Instant, raft: &Raft) -> bool {
         let leader = raft.leader();
         let is_unable = |(unable, until)| leader == Some(unable) && now < until;
-        let has_waiting = self.writes.has_parked() && !self.writes.is_undecided(raft.term())
+        let has_waiting = self.writes.outbox.has_parked() && !self.writes.is_undecided(raft.term())
             || !self.changes.is_empty();
         has_waiting && leader.is_some() && !self.unable.is_some_and(is_unable)
     }
@@ -173,9 +183,11 @@ impl Proposals {
         }
         // A membership change may wait at the leader across terms, so it is bound to none.
         let term = (kind == EntryKind::Command).then(|| way.raft.term());
-        if self.writes.is_undecided(way.raft.term()) && self.writes.has_client(counter) {
-            // It must not overtake the writes that are about to be proposed again.
-            self.writes.park(counter, kind, payload);
+        // It must not overtake the writes that are about to be proposed again.
+        let waits = self.writes.is_undecided(way.raft.term())
+            || self.writes.outbox.is_full(payload.len(), way.raft.role() == RoleName::Leader);
+        if waits && self.writes.has_client(counter) {
+            self.writes.outbox.park(counter, kind, payload);
             return None;
         }
         match way.raft.propose(kind, payload.clone()) {
@@ -196,12 +208,12 @@ impl Proposals {
                         self.writes.submit(counter, Submission { kind, payload, term });
                         way.effects.push(Effect::Send(leader, message));
                     }
-                    None => self.writes.park(counter, kind, payload),
+                    None => self.writes.outbox.park(counter, kind, payload),
                 }
                 None
             }
             Err(Refused::Transferring | Refused::ChangePending) => {
-                self.writes.park(counter, kind, payload);
+                self.writes.outbox.park(counter, kind, payload);
                 None
             }
             Err(Refused::Overloaded) => self.refuse(counter, Failure::TooManyRequests),
@@ -229,15 +241,19 @@ impl Proposals {
         self.writes.refuse(counter).flatten().map(|request| (request, failure))
     }
 
-    /// Commands that waited for a leader are proposed again, with a stamp of now. One is known.
+    /// Proposes as many parked commands as there is room for, with a stamp of now. A leader is known.
     pub(crate) fn retry(&mut self, way: &mut Way<'_>) -> alloc::vec::Vec<(RequestId, Failure)> {
         way.has_waited = true;
-        let parked = self.writes.unpark().into_iter();
-        let again = parked.filter_map(|(counter, kind, payload)| {
-            let stamped = command::stamped(payload, way.time);
-            self.propose(counter, kind, stamped.expect("this member encoded it"), way)
-        });
-        let told = again.collect();
+        let (mut told, mut next) = (alloc::vec::Vec::new(), 0);
+        while let Some((counter, kind, payload)) = self.writes.outbox.unpark(next) {
+            let stamped = command::stamped(payload, way.time).expect("this member encoded it");
+            told.extend(self.propose(counter, kind, stamped, way));
+            if kind == EntryKind::Command && self.writes.outbox.is_parked(counter) {
+                // The leader would not take the others either.
+                break;
+            }
+            next = counter + 1;
+        }
         for forwarded in core::mem::take(&mut self.changes) {
             if forwarded.until > way.now.monotonic {
                 self.on_forward(forwarded, way);

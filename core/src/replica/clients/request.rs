@@ -134,13 +134,25 @@ impl Request {
     pub(crate) fn needs_new_entries(&self) -> bool {
         match self.asked() {
             Self::Read(read) => read.is_linearizable() || matches!(read, Read::V2Watch(_)),
-            Self::Write(_)
-            | Self::LeaseGrant { .. }
-            | Self::V2Auth { .. }
-            | Self::V3Auth { .. }
-            | Self::V3LogIn { .. } => true,
-            _ => false,
+            Self::V3LogIn { .. } => true,
+            _ => self.is_write(),
         }
+    }
+
+    /// Whether it is a client's change, which becomes a log entry.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        matches!(
+            self.asked(),
+            Self::Write(_) | Self::LeaseGrant { .. } | Self::V2Auth { .. } | Self::V3Auth { .. }
+        )
+    }
+
+    /// Whether the member revokes a lease that it has granted for a call. No client waits for the result.
+    pub(crate) fn is_own_revocation(&self) -> bool {
+        use v3::auth::Caller;
+        matches!(self, Self::ByClient { credential: Credential::Known(Caller::Member), .. })
+            && matches!(self.asked(), Self::Write(Body::LeaseRevoke { .. }))
     }
 
     /// On whose behalf it is asked of v2, if that was found out.
@@ -418,7 +430,7 @@ pub enum Failure {
     TimeoutDisconnected,
     /// The leadership that a linearizable read relied on has changed.
     LeaderChanged,
-    /// No leader is known.
+    /// No leader is known, or this member cannot follow it. The request is in no log, and never will be.
     NoLeader,
     /// This member does not lead, and only a leader can do it.
     NotLeader,
@@ -430,7 +442,7 @@ pub enum Failure {
     NoSpace,
     /// The member is going.
     Stopped,
-    /// The target of a transfer is unknown or a learner.
+    /// The target of a transfer is unknown, is a learner, or would refuse writes.
     BadTransferee,
     /// The target of a transfer did not lead in time.
     SlowTransfer,

@@ -30,7 +30,7 @@ impl Replica {
         if let Some(failure) = admission::refuse_any(&self.admission_view(waiting), &request) {
             return self.reply(id, Err(failure), effects);
         }
-        if self.is_stalled() && request.needs_new_entries() {
+        if self.is_stalled() && request.needs_new_entries() && !request.is_own_revocation() {
             return self.reply(id, Err(Failure::NoLeader), effects);
         }
         self.admit(id, request, None, effects);
@@ -325,7 +325,9 @@ impl Replica {
                 purpose: Purpose::Identify { credential, request, is_late },
                 ..
             } => {
-                self.on_call(id, (credential, *request), is_late, effects);
+                if !request.is_write() || self.proposals.unidentified.remove(&id) {
+                    self.on_call(id, (credential, *request), is_late, effects);
+                }
             }
             Pending {
                 asked_by: Client(id), purpose: Purpose::LogIn(user, given, asker), ..
@@ -415,7 +417,8 @@ impl Replica {
 
     pub(crate) fn on_cancel(&mut self, id: RequestId) {
         self.jobs.cancel(id);
-        self.proposals.writes.cancel(id);
+        self.proposals.writes.withdraw(id);
+        self.proposals.unidentified.remove(&id);
         self.levels.cancel(id);
         self.handovers.retain(|(waiting, ..)| *waiting != id);
         self.alarming.retain(|(waiting, _)| *waiting != id);

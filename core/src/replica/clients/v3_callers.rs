@@ -53,11 +53,6 @@ impl Replica {
         {
             return self.log_in(id, (**login).clone(), Wanted::Permission, effects);
         }
-        let again = |credential, request, is_late| Purpose::Identify {
-            credential,
-            request: Box::new(request),
-            is_late,
-        };
         // What takes a mere permission is local, and must be told also where nobody leads. Who is known
         // already is asked nothing.
         let is_known = matches!(credential, Credential::Known(_));
@@ -72,7 +67,7 @@ impl Replica {
         if !self.shows_state() && !is_known && !is_local {
             // To wait for its own log tells this member nothing of what others have committed.
             let is_late = is_late || Bug::StaleRefusal.is_planted();
-            let read = self.new_read(AskedBy::Client(id), again(credential, request, is_late));
+            let read = self.identify_later(id, (credential, request), is_late);
             return self.early.push(read);
         }
         match self.identify(&credential) {
@@ -84,13 +79,34 @@ impl Replica {
                 self.read_token(Reading { id, token, request, is_late }, effects);
             }
             Identified::Later if !is_late => {
-                let read = self.new_read(AskedBy::Client(id), again(credential, request, true));
+                let read = self.identify_later(id, (credential, request), true);
                 self.reads.gather(read);
             }
             Identified::Later | Identified::Unknown => {
                 self.refuse(id, &request, Refusal::UnknownToken, effects);
             }
         }
+    }
+
+    fn identify_later(
+        &mut self,
+        id: RequestId,
+        (credential, request): (Credential, Request),
+        is_late: bool,
+    ) -> Pending {
+        self.proposals.unidentified.extend(request.is_write().then_some(id));
+        let purpose = Purpose::Identify { credential, request: Box::new(request), is_late };
+        self.new_read(AskedBy::Client(id), purpose)
+    }
+
+    /// Whether a request carries the token of a login that this member has not applied.
+    pub(super) fn has_unapplied_token(&self, request: &Request) -> bool {
+        let Request::ByClient { credential: Credential::Token(token), .. } = request else {
+            return false;
+        };
+        self.state().v3_auth().is_enabled()
+            && !self.sessions.are_signed()
+            && place_of(token) > Some(self.machine.applied().index)
     }
 
     fn identify(&mut self, credential: &Credential) -> Identified {
@@ -167,8 +183,8 @@ impl Replica {
             && is_judged_in_log(&request)
             && let Some(credential) = again
         {
-            let again = Purpose::Identify { credential, request: Box::new(request), is_late: true };
-            return self.reads.gather(self.new_read(AskedBy::Client(id), again));
+            let read = self.identify_later(id, (credential, request), true);
+            return self.reads.gather(read);
         }
         match judged {
             Ok(()) => self.admit(id, request, Some(caller), effects),
@@ -293,10 +309,11 @@ impl Replica {
         self.reads.gather(read);
     }
 
-    /// A read is over before its round is: it may have been a login.
+    /// A read is over before its round is: it may have been a login, or a write.
     pub(crate) fn end_wait(&mut self, read: &Pending) {
         if let AskedBy::Client(id) = read.asked_by {
             self.sessions.end_wait(id);
+            self.proposals.unidentified.remove(&id);
         }
     }
 

@@ -7,15 +7,18 @@
 //! A command that is submitted for one term can be appended only in that term. Terms never decrease
 //! along the log, so once this member has applied an entry of a later term without meeting the command,
 //! it can never commit, and is submitted again. A snapshot hides what was applied, and ends that proof.
+//!
+//! So a parked command is in no log. A *withdrawn* command is never submitted again: it is dropped if
+//! it is parked, or as soon as it would be.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::copies::{Copies, Share};
+use super::outbox::{Charge, Outbox};
 use crate::identity::{Incarnation, MemberId};
-use crate::limits;
 use crate::raft::{EntryKind, Term};
 use crate::replica::{Failure, RequestId};
 use crate::store::command::{Body, Command, Identity};
@@ -26,7 +29,7 @@ use crate::time::Instant;
 /// # Invariants
 /// - The slot at position `i` belongs to the counter `first + i`.
 /// - Deadlines never decrease from the front to the back.
-/// - `parked` counters are waiting, in ascending order.
+/// - Parked commands are waiting, and have no submission.
 /// - `bytes` is the size of all commands that are waited for: each may be parked, or in a message
 ///   to the leader.
 pub(crate) struct Writes {
@@ -34,7 +37,7 @@ pub(crate) struct Writes {
     incarnation: Incarnation,
     first: u64,
     slots: VecDeque<Option<Waiting>>,
-    parked: VecDeque<(u64, EntryKind, Bytes)>,
+    pub(crate) outbox: Outbox,
     count: usize,
     bytes: usize,
     copies: Copies,
@@ -43,11 +46,15 @@ pub(crate) struct Writes {
     oldest_term: Option<Term>,
     /// The commands below this counter may be in a snapshot that was installed.
     provable_from: u64,
-    /// Canceled requests, each with a counter above that of its command.
-    canceled: VecDeque<(u64, RequestId)>,
+    /// The counters below `indexed_below`, by their requests. Only a withdrawal extends this index.
+    counters: BTreeMap<RequestId, u64>,
+    indexed_below: u64,
+    /// Withdrawn requests that will never be in a log, and have not had their reply.
+    pub(super) dropped: Vec<RequestId>,
 }
 
 struct Waiting {
+    counter: u64,
     bytes: usize,
     copies: Share,
     /// None when the member itself asks.
@@ -55,6 +62,8 @@ struct Waiting {
     since: Instant,
     deadline: Instant,
     submission: Option<Submission>,
+    charge: Charge,
+    is_withdrawn: bool,
 }
 
 /// A command as it was appended here, or forwarded to the leader.
@@ -80,20 +89,22 @@ pub(crate) struct Expired {
 }
 
 impl Writes {
-    pub(crate) fn new(member: MemberId, incarnation: Incarnation) -> Self {
+    pub(crate) fn new(member: MemberId, incarnation: Incarnation, window_bytes: usize) -> Self {
         Self {
             member,
             incarnation,
             first: 1,
             slots: VecDeque::new(),
-            parked: VecDeque::new(),
+            outbox: Outbox::new(window_bytes),
             count: 0,
             bytes: 0,
             copies: Copies::default(),
             has_applied: false,
             oldest_term: None,
             provable_from: 0,
-            canceled: VecDeque::new(),
+            counters: BTreeMap::new(),
+            indexed_below: 0,
+            dropped: Vec::new(),
         }
     }
 
@@ -143,7 +154,11 @@ impl Writes {
         self.copies.remove(&waiting.copies);
         self.trim();
         self.oldest_term.take_if(|_| self.count == 0);
-        while self.canceled.pop_front_if(|(above, _)| *above <= self.first).is_some() {}
+        self.outbox.refund(waiting.charge);
+        self.outbox.remove(waiting.counter);
+        if let Some(request) = waiting.request {
+            self.counters.remove(&request);
+        }
     }
 
     /// How many wait for their outcome.
@@ -160,22 +175,19 @@ impl Writes {
     ) -> Identity {
         let counter = self.next_counter();
         let waiting = Waiting {
+            counter,
             bytes: 0,
             copies: Share::default(),
             request,
             since,
             deadline,
             submission: None,
+            charge: Charge::default(),
+            is_withdrawn: false,
         };
         self.slots.push_back(Some(waiting));
         self.count += 1;
         Identity { member: self.member, incarnation: self.incarnation, counter }
-    }
-
-    /// Keeps a command until there is a leader to take it.
-    pub(crate) fn park(&mut self, counter: u64, kind: EntryKind, payload: Bytes) {
-        let place = self.parked.partition_point(|(other, ..)| *other < counter);
-        self.parked.insert(place, (counter, kind, payload));
     }
 
     fn next_counter(&self) -> u64 {
@@ -189,11 +201,11 @@ impl Writes {
 
     /// Remembers what was appended or forwarded on behalf of a client.
     pub(crate) fn submit(&mut self, counter: u64, submission: Submission) {
-        let term = submission.term;
-        let waiting = self.slot(counter).and_then(Option::as_mut);
-        if let Some(waiting) = waiting.filter(|waiting| waiting.request.is_some()) {
-            waiting.submission = Some(submission);
-            self.oldest_term = self.oldest_term.or(term);
+        if self.has_client(counter) {
+            self.oldest_term = self.oldest_term.or(submission.term);
+            let charge = self.outbox.charge(submission.payload.len());
+            let waiting = self.slot(counter).and_then(Option::as_mut).expect("it waits");
+            (waiting.submission, waiting.charge) = (Some(submission), charge);
         }
     }
 
@@ -209,11 +221,15 @@ impl Writes {
     /// Keeps a command that was passed on, and not taken, until there is another leader. False if
     /// nobody waits for it.
     pub(crate) fn take_back(&mut self, counter: u64) -> bool {
-        let waiting = self.slot(counter).and_then(Option::as_mut);
-        let Some(submission) = waiting.and_then(|waiting| waiting.submission.take()) else {
-            return false;
-        };
-        self.park(counter, submission.kind, submission.payload);
+        let Some(Some(waiting)) = self.slot(counter) else { return false };
+        let Some(submission) = waiting.submission.take() else { return false };
+        if waiting.is_withdrawn {
+            self.drop_unlogged(counter);
+        } else {
+            let charge = core::mem::take(&mut waiting.charge);
+            self.outbox.refund(charge);
+            self.outbox.park(counter, submission.kind, submission.payload);
+        }
         true
     }
 
@@ -222,51 +238,48 @@ impl Writes {
         self.oldest_term.is_some_and(|oldest| oldest < term)
     }
 
-    /// An entry of this term is applied: parks the commands of earlier terms, which are lost. Returns
-    /// whether there may have been any. A client that has given up may have written something newer,
-    /// so its command is left alone.
-    pub(crate) fn reclaim(&mut self, applied: Term) -> bool {
+    /// An entry of this term is applied: parks the commands of earlier terms, which are lost.
+    pub(crate) fn reclaim(&mut self, applied: Term) {
         if !self.is_undecided(applied) {
-            return false;
+            return;
         }
         self.oldest_term = None;
-        let canceled = BTreeSet::from_iter(self.canceled.iter().map(|(_, id)| Some(*id)));
         for counter in self.first.max(self.provable_from)..self.next_counter() {
-            let Some(Some(Waiting { request, submission: Some(it), .. })) = self.slot(counter)
-            else {
+            let Some(Some(Waiting { submission: Some(it), .. })) = self.slot(counter) else {
                 continue;
             };
-            let Some(term) = it.term.filter(|_| !canceled.contains(request)) else { continue };
+            let Some(term) = it.term else { continue };
             if term >= applied {
                 self.oldest_term = Some(self.oldest_term.map_or(term, |oldest| oldest.min(term)));
             } else if it.is_repeatable() {
                 self.take_back(counter);
             }
         }
-        true
     }
 
     /// A snapshot was installed, which may hold any command that waits.
     pub(crate) fn on_snapshot(&mut self) {
         (self.provable_from, self.oldest_term) = (self.next_counter(), None);
+        self.outbox.reopen();
     }
 
-    /// The client of a request is gone. The request need not be a write.
-    pub(crate) fn cancel(&mut self, request: RequestId) {
-        if self.count > 0 && self.canceled.len() < limits::REQUESTS_PENDING_MAX {
-            self.canceled.push_back((self.next_counter(), request));
+    /// Withdraws the command of a request, if it has one.
+    pub(crate) fn withdraw(&mut self, request: RequestId) {
+        let new = self.slots.iter().rev().zip(self.indexed_below..self.next_counter());
+        let new = new.filter_map(|(slot, _)| slot.as_ref());
+        self.counters.extend(new.filter_map(|it| Some((it.request?, it.counter))));
+        self.indexed_below = self.next_counter();
+        let Some(&counter) = self.counters.get(&request) else { return };
+        if self.outbox.is_parked(counter) {
+            self.drop_unlogged(counter);
+        } else if let Some(Some(waiting)) = self.slot(counter) {
+            waiting.is_withdrawn = true;
         }
     }
 
-    /// Takes what was parked and is still waited for.
-    pub(crate) fn unpark(&mut self) -> Vec<(u64, EntryKind, Bytes)> {
-        let parked = core::mem::take(&mut self.parked);
-        parked.into_iter().filter(|(counter, ..)| self.slot(*counter).is_some()).collect()
-    }
-
-    /// Whether something waits for a leader.
-    pub(crate) fn has_parked(&self) -> bool {
-        !self.parked.is_empty()
+    fn drop_unlogged(&mut self, counter: u64) {
+        let request = self.refuse(counter).flatten();
+        self.dropped.extend(request);
     }
 
     fn slot(&mut self, counter: u64) -> Option<&mut Option<Waiting>> {
@@ -338,8 +351,10 @@ impl Writes {
         self.first += self.slots.len() as u64;
         self.count = 0;
         self.bytes = 0;
-        self.parked.clear();
-        self.slots.drain(..).flatten().filter_map(|waiting| waiting.request).collect()
+        self.outbox.clear();
+        self.counters.clear();
+        let waiting = self.slots.drain(..).flatten().filter_map(|waiting| waiting.request);
+        waiting.chain(self.dropped.drain(..)).collect()
     }
 
     /// What a client is told when its time is up.
@@ -373,7 +388,7 @@ mod tests {
 
     #[test]
     fn a_command_is_recognised_once_and_only_by_its_own_start() {
-        let mut writes = Writes::new(MemberId(1), Incarnation(2));
+        let mut writes = Writes::new(MemberId(1), Incarnation(2), 100);
         let first = open(&mut writes, 10, 5);
         let second = open(&mut writes, 11, 6);
         assert_eq!(writes.close(Identity { incarnation: Incarnation(1), ..first }), None);
@@ -387,22 +402,22 @@ mod tests {
 
     #[test]
     fn what_was_passed_on_in_vain_is_parked_in_its_place() {
-        let mut writes = Writes::new(MemberId(1), Incarnation(2));
+        let mut writes = Writes::new(MemberId(1), Incarnation(2), 100);
         let commands: Vec<_> = (0..3).map(|n| open(&mut writes, n, 5).counter).collect();
         let sent = |payload| Submission { kind: EntryKind::Command, payload, term: None };
         writes.submit(commands[0], sent(Bytes::from_static(b"0")));
         writes.submit(commands[1], sent(Bytes::from_static(b"1")));
-        writes.park(commands[2], EntryKind::Command, Bytes::from_static(b"2"));
+        writes.outbox.park(commands[2], EntryKind::Command, Bytes::from_static(b"2"));
         assert!(writes.take_back(commands[0]) && !writes.take_back(commands[0]));
         writes.refuse(commands[1]);
         assert!(!writes.take_back(commands[1]), "nobody waits for it");
-        let parked = writes.unpark().into_iter().map(|(_, _, payload)| payload);
+        let parked = core::iter::from_fn(|| writes.outbox.unpark(0)).map(|(_, _, payload)| payload);
         assert_eq!(parked.collect::<Vec<_>>(), ["0", "2"]);
     }
 
     #[test]
     fn what_expires_is_no_longer_recognised() {
-        let mut writes = Writes::new(MemberId(1), Incarnation(2));
+        let mut writes = Writes::new(MemberId(1), Incarnation(2), 100);
         let first = open(&mut writes, 10, 5);
         let second = open(&mut writes, 11, 6);
         assert!(writes.expire(at(4)).is_none());
@@ -411,9 +426,9 @@ mod tests {
         assert_eq!(writes.close(first), None);
         writes.weigh(second.counter, 7);
         assert_eq!(writes.bytes(), 7);
-        writes.park(second.counter, EntryKind::Command, Bytes::new());
+        writes.outbox.park(second.counter, EntryKind::Command, Bytes::new());
         assert_eq!(writes.expire(at(9)).and_then(|e| e.request), Some(RequestId(11)));
-        assert!(writes.unpark().is_empty(), "nobody waits for it");
+        assert!(!writes.outbox.has_parked(), "nobody waits for it");
         assert_eq!(writes.bytes(), 0);
     }
 }

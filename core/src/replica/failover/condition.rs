@@ -27,6 +27,8 @@ pub enum LeaderReason {
     Priority,
     /// Its round trip to a quorum is much shorter.
     Distance,
+    /// The previous leader was short of disk space. Version 0.4.0 cannot read this reason.
+    DiskSpace,
 }
 
 impl LeaderReason {
@@ -41,22 +43,40 @@ impl LeaderReason {
             Self::Reach => "it reaches members that the previous leader could not",
             Self::Priority => "it has a higher --leader-priority than the previous leader",
             Self::Distance => "it is much closer to a quorum than the previous leader",
+            Self::DiskSpace => "the previous leader was short of disk space",
+        }
+    }
+
+    /// The nearest reason that the sender of this report can read.
+    pub(super) fn readable_by(self, peer: Option<&Condition>) -> Self {
+        match self {
+            Self::DiskSpace if !Condition::is_extended(peer) => Self::Elected,
+            _ => self,
         }
     }
 }
 
-/// Where an operator wants the leader to be.
+/// Where an operator wants the leader to be, and how soon after a start one is elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementPolicy {
     pub(super) is_automatic: bool,
     pub(super) priority: u32,
+    /// Peers need not know this.
+    #[serde(skip)]
+    pub(super) advances_election: bool,
 }
 
 impl PlacementPolicy {
     /// The values of `--leader-placement` and `--leader-priority`.
     #[must_use]
     pub fn new(is_automatic: bool, priority: u32) -> Self {
-        Self { is_automatic, priority }
+        Self { is_automatic, priority, advances_election: false }
+    }
+
+    /// Adds the value of `--initial-election-tick-advance`.
+    #[must_use]
+    pub fn with_election_advance(self, advances_election: bool) -> Self {
+        Self { advances_election, ..self }
     }
 }
 
@@ -102,14 +122,52 @@ pub struct Condition {
     /// Nothing has arrived for its log since the last report, and it has nothing to sync or apply.
     pub(super) is_log_idle: bool,
     pub(super) is_stalled: bool,
+    /// It refuses writes for want of disk space or memory. Version 0.4.0 does not report this, so it is
+    /// encoded as an optional field behind the others.
+    #[serde(skip)]
+    pub is_short: Option<bool>,
 }
 
 impl Condition {
+    fn is_extended(report: Option<&Self>) -> bool {
+        report.is_some_and(|it| it.is_short.is_some())
+    }
+
+    /// This report for a peer, whose own report shows what it understands.
+    pub(super) fn readable_by(&self, peer: Option<&Self>) -> Self {
+        let can_lead = self.can_lead && (Self::is_extended(peer) || self.accepts_writes());
+        Self { reason: self.reason.readable_by(peer), can_lead, ..self.clone() }
+    }
+
+    pub(super) fn accepts_writes(&self) -> bool {
+        self.is_short.map_or(self.is_preferable, |is_short| !is_short)
+    }
+
+    /// Whether nothing proves that it would refuse writes as the leader.
+    pub(super) fn is_fit(&self) -> bool {
+        self.is_short != Some(true) && !self.is_stalled
+    }
+
     pub(super) fn last(&self) -> Position {
         Position { term: self.last.0, index: self.last.1 }
     }
 
     pub(super) fn link(&self, peer: MemberId) -> Option<&Link> {
         self.links.iter().find(|link| link.peer == peer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_of_the_previous_version_gets_no_new_reason_and_avoids_a_short_member() {
+        let (reason, older) = (LeaderReason::DiskSpace, Condition::default());
+        let own = Condition { reason, can_lead: true, is_short: Some(true), ..older.clone() };
+        assert_eq!(own.readable_by(Some(&own)), own);
+        for report in [None, Some(&older)].map(|peer| own.readable_by(peer)) {
+            assert_eq!((report.reason, report.can_lead), (LeaderReason::Elected, false));
+        }
     }
 }

@@ -8,6 +8,7 @@
 //! counts as reachable while it is connected, and is never chosen.
 
 mod condition;
+mod impairment;
 mod obstacles;
 mod placement;
 mod survey;
@@ -17,6 +18,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 pub use self::condition::{Condition, LeaderReason, PlacementPolicy};
+use self::impairment::Impairment;
 pub use self::obstacles::Obstacle;
 use self::obstacles::Obstacles;
 use self::placement::{Placement, Voter};
@@ -24,11 +26,8 @@ use self::survey::Survey;
 use super::{Effect, Effects, Message, Replica, Response};
 use crate::format::Level;
 use crate::identity::MemberId;
-use crate::raft::{Index, Raft, Refused, RoleName, Term};
+use crate::raft::{Raft, Refused, RoleName, Term};
 use crate::time::{Duration, Instant, Now, WallTime};
-
-/// A member is stalled after four election timeouts, and at least this long.
-const STALLED_AFTER_MIN: Duration = Duration::from_secs(4);
 
 /// What one member knows about the progress of all.
 #[derive(Debug, Default)]
@@ -40,10 +39,7 @@ pub(super) struct Failover {
     review_at: Instant,
     /// The result of the last review.
     own: Condition,
-    /// How far this member could apply then.
-    applicable: Index,
-    /// For how long that has stood still while the others committed.
-    left_behind_for: Duration,
+    impairment: Impairment,
     /// A part of a long message has arrived from the leader since the last review.
     is_receiving: bool,
 }
@@ -56,7 +52,11 @@ struct Facts {
     older: BTreeSet<MemberId>,
     /// It has caught up, installs no snapshot, and is not stopping.
     is_in_service: bool,
-    has_space: bool,
+    is_receiving: bool,
+    is_importing: bool,
+    has_leader_link: bool,
+    /// It refuses writes for want of disk space or memory.
+    is_short: bool,
 }
 
 impl Failover {
@@ -75,11 +75,8 @@ impl Failover {
             self.placement.set_reason(theirs.term, theirs.reason);
         }
         self.placement.pass_review();
-        let is_receiving = core::mem::take(&mut self.is_receiving);
+        self.impairment.review(now, raft, &self.survey, facts);
         let count = |time: Duration, holds| if holds { time + interval } else { Duration::ZERO };
-        let is_left_behind = facts.is_in_service && !is_receiving && self.is_left_behind(raft);
-        self.left_behind_for = count(self.left_behind_for, is_left_behind);
-        self.applicable = raft.applicable_index();
         let (before, last, commit_index) = (&self.own, raft.last(), raft.commit_index());
         let awaits_commit = leads
             && (before.term, before.commit_index) == (raft.term(), commit_index)
@@ -99,26 +96,18 @@ impl Failover {
             can_lead: facts.is_in_service
                 && raft.may_campaign()
                 && disk_latency < facts.timeout / 4,
-            is_preferable: facts.has_space && !self.placement.has_failed_lately(),
+            is_preferable: !facts.is_short
+                && !facts.is_importing
+                && !self.placement.has_failed_lately(),
             is_intact: raft.is_intact(),
             is_disk_slow: disk_latency >= facts.timeout,
-            is_log_idle: !is_receiving && before.last() == last && raft.is_log_idle(),
-            is_stalled: self.left_behind_for >= STALLED_AFTER_MIN.max(facts.timeout * 4),
+            is_log_idle: !facts.is_receiving && before.last() == last && raft.is_log_idle(),
+            is_stalled: self.impairment.is_stalled(now, raft),
+            is_short: Some(facts.is_short),
         };
         let all = self.survey.all().chain([(facts.member, &self.own)]);
         let members = all.filter(|(id, _)| raft.configuration().contains(*id)).collect();
         self.obstacles.review(wall, &members, raft.configuration(), facts.timeout);
-    }
-
-    /// Whether a quorum with fast disks has committed entries, and none has been stored here.
-    fn is_left_behind(&self, raft: &Raft) -> bool {
-        let (applicable, configuration) = (raft.applicable_index(), raft.configuration());
-        let voters = || self.survey.all().filter(|(id, _)| configuration.is_voter(*id));
-        let slow = voters().filter(|(_, it)| it.is_disk_slow).count();
-        let fast = configuration.voters.len().saturating_sub(slow + 1);
-        applicable == self.applicable
-            && fast > configuration.voters.len() / 2
-            && voters().any(|(_, it)| it.commit_index > applicable)
     }
 
     /// The other voters that have reported lately, as the leader sees them.
@@ -131,8 +120,11 @@ impl Failover {
 
     /// The best voter that holds all committed entries, for a leader that is stopping.
     pub(super) fn successor(&self, now: Instant, raft: &Raft) -> Option<MemberId> {
-        let is_ready =
-            |it: &Voter<'_>| it.match_index >= raft.commit_index() && raft.is_active(now, it.id);
+        let is_ready = |it: &Voter<'_>| {
+            it.match_index >= raft.commit_index()
+                && it.condition.is_fit()
+                && raft.is_active(now, it.id)
+        };
         placement::best(Self::voters(&self.survey, raft).filter(is_ready), raft.configuration())
     }
 }
@@ -141,6 +133,22 @@ impl Replica {
     /// Sets `--leader-priority` and `--leader-placement`. A driver calls it before the first step.
     pub fn set_placement(&mut self, policy: PlacementPolicy) {
         self.failover.policy = policy;
+    }
+
+    /// Shortens the first election timeout after a restart, once a quorum is connected.
+    pub(super) fn advance_first_election(&mut self) {
+        if self.is_quorum_with(self.peers.all_connected())
+            && core::mem::take(&mut self.failover.policy.advances_election)
+            && self.leader_changed_at.is_none()
+            && self.has_joined()
+        {
+            self.raft.advance_election(self.now.monotonic);
+        }
+    }
+
+    fn is_quorum_with(&self, peers: impl Iterator<Item = MemberId>) -> bool {
+        let voters = &self.raft.configuration().voters;
+        peers.chain([self.member]).filter(|it| voters.contains(it)).count() > voters.len() / 2
     }
 
     /// A peer has closed its connections, and has refused a new one. This may bring
@@ -165,18 +173,36 @@ impl Replica {
     /// are better served by any other member.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
-        self.failover.own.is_stalled && self.raft.applicable_index() == self.failover.applicable
+        self.failover.impairment.is_stalled(self.now.monotonic, &self.raft)
+    }
+
+    /// Heartbeats alone prove only one direction.
+    fn has_leader_link(&self) -> bool {
+        let is_unheard = |it| self.failover.survey.is_unheard_by(it, self.election_timeout());
+        self.reaches_leader() && !self.raft.leader().is_some_and(is_unheard)
+    }
+
+    /// For how long this member has reached no leader although no election is under way: it reaches no
+    /// quorum, or its peers have a leader.
+    #[must_use]
+    pub fn cut_off_for(&self) -> Duration {
+        let time = self.failover.impairment.cut_off_for;
+        let lasts = !time.is_zero() && !self.has_leader_link() && self.review_due().is_some();
+        if lasts { time } else { Duration::ZERO }
+    }
+
+    /// Whether that has lasted for two election timeouts.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.cut_off_for() >= self.election_timeout() * 2
     }
 
     /// Whether this member has no leader, and reaches too few voters to take part in an election.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
-        let configuration = self.raft.configuration();
-        let reached = self.failover.own.links.iter().map(|it| it.peer).chain([self.member]);
-        let reached = reached.filter(|it| configuration.is_voter(*it)).count();
-        self.review_due().is_some()
-            && self.raft.leader().is_none()
-            && reached <= configuration.voters.len() / 2
+        self.raft.leader().is_none()
+            && self.review_due().is_some()
+            && !self.is_quorum_with(self.failover.own.links.iter().map(|it| it.peer))
     }
 
     /// What has kept the cluster, or one of its members, from making progress for some seconds.
@@ -212,6 +238,7 @@ impl Replica {
     pub(super) fn on_condition(&mut self, from: MemberId, condition: Condition) {
         if self.peers.is_connected(from) {
             self.raft.set_intact(from, condition.is_intact);
+            self.raft.set_fit(from, condition.is_fit());
             self.failover.survey.hear(self.now.monotonic, from, condition);
         }
     }
@@ -250,10 +277,14 @@ impl Replica {
                 && !self.is_fenced()
                 && !self.is_installing()
                 && !is_leaving,
-            has_space: !self.storage.is_short() && !self.is_importing(),
+            is_receiving: core::mem::take(&mut self.failover.is_receiving),
+            is_importing: self.is_importing(),
+            has_leader_link: self.has_leader_link(),
+            is_short: self.storage.is_short() || self.memory_is_short,
         };
         let settled = self.failover.own.commit_index;
         self.failover.review(self.now, &self.raft, &facts);
+        self.raft.set_fit(self.member, self.failover.own.is_fit());
         if self.is_stalled() {
             for id in self.watches.cut_all(self.machine.state_mut()) {
                 self.reply(id, Ok(Response::V2WatchCut), effects);
@@ -261,7 +292,8 @@ impl Replica {
         }
         let Failover { survey, own, placement, .. } = &mut self.failover;
         for peer in newer {
-            let condition = Condition { echo: survey.echo(now, peer), ..own.clone() };
+            let condition =
+                Condition { echo: survey.echo(now, peer), ..own.readable_by(survey.of(peer)) };
             effects.push(Effect::Send(peer, Message::Condition(Box::new(condition))));
         }
         if self.raft.role() != RoleName::Leader || is_leaving || self.is_frozen {
@@ -269,7 +301,8 @@ impl Replica {
         }
         let leader = Voter { id: self.member, condition: own, match_index: settled };
         let voters = Vec::from_iter(Failover::voters(survey, &self.raft));
-        let wanted = placement::wanted(leader, &voters, self.raft.configuration());
+        let wanted =
+            placement::wanted(leader, self.storage.is_short(), &voters, self.raft.configuration());
         // An operator's transfer is not overridden, and a membership change is completed first.
         let is_busy = self.raft.transfer_target().is_some() || self.raft.is_changing();
         let wanted = wanted.filter(|(_, reason)| !is_busy || *reason == LeaderReason::NoCommits);
@@ -299,6 +332,7 @@ impl Replica {
         } else if let Some(to) =
             self.raft.transfer_target().filter(|it| self.shares_level_four(*it))
         {
+            let reason = reason.readable_by(self.failover.survey.of(to));
             // Raft's order to campaign follows this message.
             effects.push(Effect::Send(to, Message::Transfer { term, reason }));
             let until = now + self.election_timeout() * 2;

@@ -3,10 +3,12 @@
 //! | the leader hands over to a voter that | after so many reviews |
 //! | --- | --- |
 //! | is part of a quorum that responds and is idle, but gets no entries | 3 |
+//! | reaches a quorum, while the leader is short of disk space | 3 |
 //! | reaches every member that the leader does, and more | 3 |
 //! | reaches as many, and has a higher priority | 10 |
 //! | has the same priority, and is much closer to a quorum | 20 |
 //!
+//! Except in the first row, where no write succeeds anyway, that voter must accept writes.
 //! The last three rows are one order, so on a network that does not change, the leadership comes to
 //! rest. On one that does, each move doubles the wait before the next one for the same reason.
 
@@ -40,6 +42,11 @@ impl Voter<'_> {
         peers.chain([self.id]).filter(|id| configuration.contains(*id)).collect()
     }
 
+    fn reaches_quorum(&self, configuration: &Configuration) -> bool {
+        let voters = &configuration.voters;
+        self.reach(configuration).intersection(voters).count() > voters.len() / 2
+    }
+
     /// Its round trip to the nearest quorum.
     fn distance(&self, configuration: &Configuration) -> Option<Duration> {
         let links = self.condition.links.iter().filter(|link| configuration.is_voter(link.peer));
@@ -57,14 +64,24 @@ pub(super) fn best<'a>(
 ) -> Option<MemberId> {
     let best = voters.filter(|it| it.condition.can_lead).max_by_key(|it| {
         let (reach, distance) = (it.reach(configuration).len(), it.distance(configuration));
-        (reach, it.condition.is_preferable, it.condition.policy.priority, distance.map(Reverse))
+        let Condition { is_preferable, policy, .. } = *it.condition;
+        (
+            it.condition.accepts_writes(),
+            reach,
+            is_preferable,
+            policy.priority,
+            distance.map(Reverse),
+        )
     });
     best.map(|it| it.id)
 }
 
 /// Where the leadership should move, and why. `voters` are the others.
+///
+/// A leader at its memory limit stays, because every member then refuses the same writes.
 pub(super) fn wanted(
     leader: Voter<'_>,
+    lacks_space: bool,
     voters: &[Voter<'_>],
     configuration: &Configuration,
 ) -> Option<(MemberId, LeaderReason)> {
@@ -72,13 +89,20 @@ pub(super) fn wanted(
         let successor = starved_successor(leader, voters, configuration);
         return successor.map(|it| (it, LeaderReason::NoCommits));
     }
+    let ready = voters.iter().copied();
+    let ready =
+        ready.filter(|it| it.match_index >= leader.match_index && it.condition.accepts_writes());
+    if lacks_space {
+        let successor = best(ready.filter(|it| it.reaches_quorum(configuration)), configuration);
+        return successor.map(|it| (it, LeaderReason::DiskSpace));
+    }
     if voters.iter().chain([&leader]).any(|it| !it.condition.policy.is_automatic) {
         return None;
     }
     [LeaderReason::Reach, LeaderReason::Priority, LeaderReason::Distance].into_iter().find_map(
         |reason| {
             let is_better = |it: &Voter<'_>| advantage(leader, *it, configuration) == Some(reason);
-            Some((best(voters.iter().copied().filter(is_better), configuration)?, reason))
+            Some((best(ready.clone().filter(is_better), configuration)?, reason))
         },
     )
 }
@@ -109,7 +133,7 @@ fn advantage(
     configuration: &Configuration,
 ) -> Option<LeaderReason> {
     let (ours, theirs) = (leader.reach(configuration), voter.reach(configuration));
-    if voter.match_index < leader.match_index || !theirs.is_superset(&ours) {
+    if !theirs.is_superset(&ours) {
         return None;
     }
     let is_steady = |id: &MemberId| voter.condition.link(*id).is_some_and(|link| link.is_steady);
@@ -184,9 +208,9 @@ impl Placement {
         let (_, reason) = wanted?;
         let before = before.filter(|it| (it.0, it.1) == (term, reason));
         let since = before.map_or(self.reviews, |it| it.2);
-        // Clients wait for the first two, so their back-off ends sooner.
+        // Clients wait for the first three, so their back-off ends sooner.
         let (reviews, doublings_max): (u64, u32) = match reason {
-            LeaderReason::NoCommits | LeaderReason::Reach => (3, 4),
+            LeaderReason::NoCommits | LeaderReason::Reach | LeaderReason::DiskSpace => (3, 4),
             LeaderReason::Priority => (10, 7),
             _ => (20, 6),
         };

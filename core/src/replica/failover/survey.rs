@@ -64,6 +64,12 @@ impl Survey {
         }
     }
 
+    /// Whether a peer says that it has missed three of this member's reports.
+    pub(super) fn is_unheard_by(&self, peer: MemberId, timeout: Duration) -> bool {
+        let echo = self.peers.get(&peer).and_then(|it| it.condition.echo);
+        echo.is_some_and(|(_, held)| held >= timeout * 3 / 2)
+    }
+
     pub(super) fn echo(&self, now: Instant, peer: MemberId) -> Option<(u64, Duration)> {
         self.peers.get(&peer).map(|it| (it.condition.sent, now.since(it.heard_at)))
     }

@@ -109,6 +109,7 @@ impl Replica {
         self.storage.came_back(now, peer);
         self.raft.acknowledged_before(now, acknowledged, &mut self.out);
         self.raft.reachable(now, peer, true, &mut self.out);
+        self.advance_first_election();
     }
 
     /// Takes the incarnation from the handshake of a peer that has connected. Without it, a member below
@@ -124,5 +125,11 @@ impl Replica {
         self.levels.forget(peer);
         self.failover.forget(peer);
         self.raft.reachable(self.now.monotonic, peer, false, &mut self.out);
+        if self.raft.leader() == Some(peer) {
+            self.proposals.writes.outbox.reopen();
+            if self.membership().removed.contains(&peer) {
+                self.raft.leader_removed(self.now.monotonic, peer);
+            }
+        }
     }
 }

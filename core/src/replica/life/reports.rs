@@ -295,7 +295,8 @@ impl Replica {
         let others = voters.iter().copied().filter(|voter| *voter != self.member);
         let fit = others
             .filter(|voter| self.raft.is_active(now, *voter) && !self.reports.says_fenced(*voter));
-        if let Some(best) = fit.max_by_key(|voter| self.raft.match_index(*voter)) {
+        if let Some(best) = fit.max_by_key(|it| (self.raft.is_fit(*it), self.raft.match_index(*it)))
+        {
             // If it cannot take over, somebody else can when this is tried again.
             let _ = self.raft.transfer(now, Some(best), &mut self.out);
         }

@@ -39,7 +39,7 @@ pub(super) fn check_metadata(
     let version = std::str::from_utf8(version).map_err(|_| Nonsense::ApiVersion)?;
     view.statistics.requests.versions.count(version, flow != Flow::Unary);
     let needs_leader = format.metadata(headers, "hasleader") == Some(b"true");
-    if needs_leader && view.replica.raft().leader().is_none() {
+    if needs_leader && !has_leader(view) {
         // Clients give up a stream at "no leader". They outlive a restart of etcd, which accepts no
         // call before its first leader, so here they must get an error that they retry.
         return Err(match view.statistics.leader {
@@ -48,6 +48,11 @@ pub(super) fn check_metadata(
         });
     }
     Ok(timeout.map(|timeout| view.now.monotonic + timeout))
+}
+
+/// A leader that does not hear this member is of no use to its clients.
+pub(super) fn has_leader(view: View<'_>) -> bool {
+    view.replica.raft().leader().is_some() && !view.replica.is_cut_off()
 }
 
 pub(super) fn deadline_exceeded() -> Status {

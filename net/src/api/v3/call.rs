@@ -1,11 +1,12 @@
 //! One unary call, from its request to its answer: all that its method does not have to say.
 
-use quorra_core::replica::{self, Credential, Need, Reply, Response as Content};
+use quorra_core::replica::{self, Credential, Failure, Need, Reply, Response as Content};
 use quorra_core::time::Instant;
 
 use super::begin::{check_metadata, check_served, deadline_exceeded};
 use super::errors::{self, Denial};
 use super::method::{Flow, Handler, Route, Signature};
+use super::redirect;
 use super::rights::{self, Held};
 use super::sent_bytes::counted;
 use super::traced::Traced;
@@ -26,7 +27,7 @@ impl<Q: Declared + Default, R: Declared> Handler for Unary<Q, R> {
     fn begin(&self, route: Route, request: &Request, view: View<'_>) -> Begun {
         let format = route.format;
         view.statistics.requests.received_bytes.add(request.body.len() as u64);
-        begin(route, &request.headers, view, &|| {
+        begin(route, request, view, &|| {
             let next =
                 self.0(Unread::new(format, &request.body), Context { format, view, term: 0 });
             next.map(|(sequel, _)| sequel)
@@ -47,19 +48,42 @@ struct Call {
     credential: Credential,
     /// Who makes something of the reply; none once the call is over, and counted.
     then: Option<Box<dyn Then>>,
+    redirect: Redirect,
+}
+
+/// Whether a call can be sent to another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Redirect {
+    /// Its client would not repeat it, or it may have had an effect.
+    Never,
+    /// Only if the replica reports that its request is in no log.
+    IfUnlogged,
+    /// It waits for the cluster, and changes no data.
+    Always,
+    /// The replica was asked nothing, and the call is refused at this time.
+    At(Instant),
 }
 
 fn begin(
     route: Route,
-    headers: &Headers,
+    request: &Request,
     view: View<'_>,
     method: &dyn Fn() -> Result<Sequel, Status>,
 ) -> Begun {
+    let headers = &request.headers;
     view.statistics.requests.calls[route.place].begun();
     let traced = Traced::begin(route, headers, view);
     let (began, credential) = (view.now.monotonic, Credential::None);
-    let mut call =
-        Call { route, began, traced, deadline: None, held: None, credential, then: None };
+    let mut call = Call {
+        route,
+        began,
+        traced,
+        deadline: None,
+        held: None,
+        credential,
+        then: None,
+        redirect: Redirect::Never,
+    };
     let first = check_served(route, view).and_then(|()| {
         // As in etcd, a missing leader is reported before any missing permission.
         call.deadline = check_metadata(route.format, Flow::Unary, headers, view)?;
@@ -68,6 +92,21 @@ fn begin(
     match first {
         Ok(Sequel::Ask(question, then)) => {
             call.then = Some(then);
+            if redirect::is_go_client(route.format, headers)
+                && headers.first("hasleader") != Some(b"true")
+            {
+                if view.replica.cannot_serve(&question) {
+                    let pause = redirect::unary_pause(route, &request.body, call.deadline, view);
+                    call.redirect = Redirect::At(began + pause);
+                    return (Outcome::Wait, Some(Box::new(call)));
+                }
+                let is_login = matches!(question.asked(), replica::Request::V3LogIn { .. });
+                call.redirect =
+                    match call.held.is_none() && (is_login || question.is_linearizable()) {
+                        true => Redirect::Always,
+                        false => Redirect::IfUnlogged,
+                    };
+            }
             (Outcome::Ask(Box::new(question)), Some(Box::new(call)))
         }
         Ok(Sequel::Answer(body)) => (call.end(Ok(body), view), None),
@@ -77,6 +116,11 @@ fn begin(
 
 impl Exchange for Call {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
+        // Only a call's first request counts, because a later one may follow a write.
+        let redirect = std::mem::replace(&mut self.redirect, Redirect::Never);
+        if redirect != Redirect::Never && matches!(reply.outcome, Err(Failure::NoLeader)) {
+            return self.end(Err(redirect::status()), view);
+        }
         let answered = match self.held.take().map(|held| held.go_on(&reply.outcome, view)) {
             Some(Ok((question, held))) => {
                 self.held = held;
@@ -111,11 +155,38 @@ impl Exchange for Call {
         Some((self.route.service.name, self.route.method.name))
     }
 
+    fn is_redirectable(&self) -> bool {
+        self.redirect == Redirect::IfUnlogged
+    }
+
+    fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        // After a recovery, the next attempt succeeds here too.
+        match (self.redirect, view.replica.is_impaired()) {
+            (Redirect::Always, true) | (Redirect::At(_), false) => {
+                self.end(Err(redirect::status()), view)
+            }
+            _ => Outcome::Wait,
+        }
+    }
+
+    fn on_stop(&mut self, view: View<'_>) -> Outcome {
+        match self.redirect {
+            Redirect::At(_) => self.end(Err(redirect::status()), view),
+            _ => Outcome::Wait,
+        }
+    }
+
     fn deadline(&self) -> Option<Instant> {
-        self.deadline
+        match self.redirect {
+            Redirect::At(at) => Some(at.or_earlier(&[self.deadline])),
+            _ => self.deadline,
+        }
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
+        if matches!(self.redirect, Redirect::At(at) if at <= view.now.monotonic) {
+            return self.end(Err(redirect::status()), view);
+        }
         self.count_wait(Code::DeadlineExceeded, view);
         self.end(Err(deadline_exceeded()), view)
     }

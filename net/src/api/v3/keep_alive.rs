@@ -12,7 +12,7 @@ use quorra_core::time::Instant;
 
 use super::format::{Format, of_member};
 use super::stream::Stream;
-use super::{errors, rights};
+use super::{errors, redirect, rights};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::Status;
 use crate::http::Request;
@@ -39,6 +39,8 @@ struct KeepAlives {
     told: u32,
     /// The client sends no more.
     is_complete: bool,
+    /// It is a plain HTTP request, whose status has not been sent.
+    awaits_status: bool,
 }
 
 #[derive(Debug)]
@@ -59,8 +61,19 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     let waiting = messages.iter().map(|message| message.id).collect();
     let is_complete = format == Format::Json && !websocket::carries(request);
     let credential = rights::credential(format, &request.headers, view);
-    let mut calls =
-        KeepAlives { stream, credential, waiting, open: VecDeque::new(), told: 0, is_complete };
+    let renewal = replica::Request::LeaseTime { lease: LeaseId(0), renews: true };
+    if stream.is_go_client && view.replica.cannot_serve(&rights::by_client(&credential, renewal)) {
+        return redirect::refuse(stream, redirect::status(), redirect::pause(view), view);
+    }
+    let mut calls = KeepAlives {
+        stream,
+        credential,
+        waiting,
+        open: VecDeque::new(),
+        told: 0,
+        is_complete,
+        awaits_status: is_complete,
+    };
     if calls.is_over() {
         return (calls.stream.end(Ok(()), view), None);
     }
@@ -81,6 +94,12 @@ impl Exchange for KeepAlives {
             Ok(other) => unreachable!("{other:?} is not the time of a lease"),
             Err(failure) => Err(errors::of_replica(failure)),
         });
+        if place == 0
+            && std::mem::take(&mut self.awaits_status)
+            && let Some(Err(status)) = &renewal.answer
+        {
+            return self.stream.fail_first(status, view);
+        }
         let questions = self.ask(view);
         if place == 0 { questions.then(self.stream.speak()) } else { questions }
     }
@@ -129,6 +148,13 @@ impl Exchange for KeepAlives {
             Some(Err(status)) => self.stream.end(Err(status.clone()), view),
             _ if self.is_over() => self.stream.end(Ok(()), view),
             _ => self.ask(view),
+        }
+    }
+
+    fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        match self.stream.is_go_client && view.replica.is_cut_off() {
+            true => self.stream.end(Err(redirect::status()), view),
+            false => Outcome::Wait,
         }
     }
 

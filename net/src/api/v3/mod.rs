@@ -27,6 +27,7 @@ mod maintenance;
 mod method;
 pub(super) mod own_membership;
 mod parse;
+mod redirect;
 mod reflection;
 mod rights;
 mod sent_bytes;

@@ -10,12 +10,12 @@ use bytes::{Bytes, BytesMut};
 use quorra_core::replica::Failure;
 use quorra_core::time::{Duration, Instant};
 
-use super::begin::{check_metadata, check_served, deadline_exceeded};
+use super::begin::{check_metadata, check_served, deadline_exceeded, has_leader};
 use super::errors;
 use super::format::Format;
 use super::method::{Flow, Handler, Route, Signature};
-use super::sent_bytes;
 use super::traced::Traced;
+use super::{redirect, sent_bytes};
 use crate::api::{Begun, Left, Outcome, View, respond};
 use crate::grpc::{self, Code, Status};
 use crate::http::{Body, Headers, Request, Response};
@@ -25,6 +25,9 @@ use crate::proto::Declared;
 /// So many looks in a row that find no leader end a stream that wants one. A member that reaches no
 /// quorum is not waiting for an election, and needs one look less.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
+
+/// How long a stalled member waits before it refuses a watch. Some clients open the next one at once.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 /// The handler of a method with an exchange of its own: a stream, or a call that waits for others.
 pub(super) struct Lasting {
@@ -76,6 +79,7 @@ pub(super) struct Stream {
     deadline: Option<Instant>,
     /// For a client that wants to know when there is no leader (`hasleader`).
     lookout: Option<Lookout>,
+    pub(super) is_go_client: bool,
 }
 
 #[derive(Debug)]
@@ -114,6 +118,7 @@ impl Stream {
             is_within_message: false,
             deadline,
             lookout,
+            is_go_client: redirect::is_go_client(format, headers),
         })
     }
 
@@ -159,14 +164,42 @@ impl Stream {
         }
     }
 
-    /// Ends a stream at a stalled member. etcd's clients report "no leader" to a program that has asked
-    /// for that, and resume a watch at another endpoint after any other such error.
+    /// Whether its client opens it again at its next endpoint, without an error for the program.
+    pub(super) fn is_redirectable(&self) -> bool {
+        self.is_go_client && self.lookout.is_none()
+    }
+
+    /// Ends a stream at a member that is stalled or cut off.
     pub(super) fn send_away(&self, view: View<'_>) -> Outcome {
-        let status = match self.lookout {
+        self.end(Err(self.unavailable(view)), view)
+    }
+
+    /// The same for a stream that has not begun, after a pause.
+    pub(super) fn refuse(self, view: View<'_>) -> Begun {
+        let moves_on = self.is_go_client || self.format == Format::Grpc && self.lookout.is_some();
+        let pause = if moves_on { redirect::pause(view) } else { REFUSAL_DELAY };
+        let status = self.unavailable(view);
+        redirect::refuse(self, status, pause, view)
+    }
+
+    /// etcd's clients report "no leader" to a program that has asked for that, and resume a watch at
+    /// another endpoint after any other such error.
+    fn unavailable(&self, view: View<'_>) -> Status {
+        match self.lookout {
             Some(_) => errors::of_replica(Failure::NoLeader),
-            None => Status::new(Code::Unavailable, crate::api::STALLED),
-        };
-        self.end(Err(status), view)
+            None if view.replica.is_stalled() => {
+                Status::new(Code::Unavailable, crate::api::STALLED)
+            }
+            None => Status::new(Code::Unavailable, crate::api::CUT_OFF),
+        }
+    }
+
+    /// Ends a gateway stream whose first result is an error. As in etcd, that sets the HTTP status.
+    pub(super) fn fail_first(&self, status: &Status, view: View<'_>) -> Outcome {
+        assert!(!self.speaks, "an answer has one beginning");
+        self.count(status.code, view);
+        let body = Body::Full(json::stream_error(status));
+        Outcome::Respond(Response { body, ..self.format.failed(status) })
     }
 
     /// Nobody will hear more of it: if it is not over, its client has gone.
@@ -231,8 +264,7 @@ impl Stream {
             return Err(deadline_exceeded());
         }
         if let Some(lookout) = self.lookout.as_mut().filter(|lookout| lookout.next <= now) {
-            let has_leader = view.replica.raft().leader().is_some();
-            lookout.in_vain = if has_leader { 0 } else { lookout.in_vain + 1 };
+            lookout.in_vain = if has_leader(view) { 0 } else { lookout.in_vain + 1 };
             lookout.next = now + view.replica.election_timeout();
             if lookout.in_vain + u32::from(view.replica.is_isolated()) >= LOOKS_WITHOUT_LEADER_MAX {
                 return Err(errors::of_replica(Failure::NoLeader));

@@ -236,7 +236,7 @@ impl Record {
 
     /// The replica gets the request.
     pub(in crate::host) fn on_submit(&mut self, request: &Request) {
-        if accesses::is_proposal(request) && !self.is_in_auxiliary_step()
+        if request.is_write() && !self.is_in_auxiliary_step()
             || matches!(request.asked(), Request::TransferLeadership(_) | Request::FinalizeUpgrade)
         {
             self.outcome = Outcome::Unknown;

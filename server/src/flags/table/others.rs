@@ -55,8 +55,6 @@ pub(super) const MOOT: &[(&str, Kind, &str, &str)] = &[
     ("experimental-snapshot-catchup-entries", Number, "5000", CATCH_UP),
     ("experimental-stop-grpc-service-on-defrag", Bool, "false", "defragmentation does not block requests"),
     ("experimental-txn-mode-write-with-shared-buffer", Bool, "true", BBOLT),
-    ("initial-election-tick-advance", Bool, "true",
-        "a member always waits for a full election timeout after it starts"),
     ("log-package-levels", Text, "", LOG_FLAG),
     ("logger", OneOf(&["capnslog", "zap"]), "zap", "log lines always have the format of zap"),
     ("max-snapshots", Number, "5", FILES),

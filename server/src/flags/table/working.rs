@@ -178,6 +178,9 @@ pub(super) const WORKING: &[(Support, &str, &str, Kind, &str, &str)] = &[
     (CLUSTERING, "enable-discovery-service", "BOOL", Bool, "false",
         "Also act as a v2 discovery service: a request to /new?size=N returns a URL for \
          --discovery. It requires --enable-v2."),
+    (CLUSTERING, "initial-election-tick-advance", "BOOL", Bool, "true",
+        "Shorten the first election timeout after a restart, once a quorum is connected. It has no \
+         effect with --pre-vote=false."),
     (CLUSTERING, "strict-reconfig-check", "BOOL", Bool, "true",
         "Reject membership changes that would cause the cluster to lose quorum."),
     (CLUSTERING, "max-learners", "COUNT", Number, "1",

@@ -152,6 +152,21 @@ fn load() -> Vec<Row> {
     vec![
         row("Pending requests", count(REQUESTS_PENDING_MAX), TOO_MANY_REQUESTS),
         row("Size of all pending writes", size(WAITING_BYTES_MAX), TOO_MANY_REQUESTS),
+        row(
+            "Writes on their way from a follower to the leader",
+            format!(
+                "1/64 of the memory limit, from {} to {}; and as much for writes of up to {}",
+                size(FORWARDED_BYTES_MIN),
+                size(FORWARDED_BYTES_MAX),
+                size(SMALL_COMMAND_BYTES_MAX)
+            ),
+            "Further writes wait at the follower.",
+        ),
+        row(
+            "Refused reads that a member remembers while it is cut off",
+            count(REQUESTS_PENDING_MAX),
+            "Further reads are refused only after the request timeout.",
+        ),
         row("Uncommitted entries at the leader", size(UNCOMMITTED_BYTES_MAX), TOO_MANY_REQUESTS),
         row(
             "Values that pending puts with `ignore_value` copy",

@@ -9,6 +9,10 @@
 //! than with the prize takes its key out of the queue; so does one whose client has gone, or everybody
 //! behind it would wait for the lease to end.
 //!
+//! A member that is stalled or cut off ends the calls that wait, but leaves their keys, as a crash would.
+//! A repeated call with the same lease adopts the key without changing it, so a late deletion could take
+//! the lock from its holder. Only a lease that was granted for the call is still revoked.
+//!
 //! Errors of what is asked here travel as code 2 with their usual text, as in etcd.
 
 mod observe;
@@ -27,8 +31,8 @@ use quorra_core::time::Instant;
 
 use super::errors;
 use super::format::of_member;
-use super::rights;
 use super::stream::Stream;
+use super::{redirect, rights};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::{Headers, Request};
@@ -118,6 +122,9 @@ fn begin(
     headers: &Headers,
     view: View<'_>,
 ) -> Begun {
+    if stream.is_redirectable() && view.replica.is_impaired() {
+        return redirect::refuse(stream, redirect::status(), redirect::pause(view), view);
+    }
     let stream = stream.without_lookout();
     let credential = rights::credential(stream.format, headers, view);
     let request = match request {
@@ -160,6 +167,7 @@ impl Exchange for Contender {
             Ok(Content::V3(Err(error))) => self.fail(errors::of_store(error), view),
             Ok(Content::V3WatchDenied { refusal, .. }) => self.fail(errors::of_auth(refusal), view),
             Ok(other) => unreachable!("{other:?} does not answer a contender"),
+            Err(Failure::NoLeader) => self.send_away(view),
             Err(failure) => self.fail(errors::of_replica(failure), view),
         }
     }
@@ -179,6 +187,15 @@ impl Exchange for Contender {
         }
     }
 
+    fn on_stall(&mut self, view: View<'_>) -> Outcome {
+        // A call that has just begun at a member that is cut off times out like any write.
+        let is_queued = !matches!(self.stage, Candidacy::Leasing | Candidacy::Entering);
+        match view.replica.is_stalled() || is_queued && crate::api::is_long_cut_off(view.replica) {
+            true => self.send_away(view),
+            false => Outcome::Wait,
+        }
+    }
+
     fn on_stop(&mut self, view: View<'_>) -> Outcome {
         let stopped = errors::without_code(errors::of_replica(Failure::Stopped));
         self.stream.end(Err(stopped), view)
@@ -186,6 +203,9 @@ impl Exchange for Contender {
 
     fn on_left(&mut self, reply: Option<Reply>, view: View<'_>) -> Left {
         self.stream.left(view);
+        if !self.has_own_lease && crate::api::is_out_of_touch(view.replica) {
+            return Left::Nothing;
+        }
         let tries = match (&self.stage, reply.map(|reply| reply.outcome)) {
             (Candidacy::Leasing | Candidacy::Over | Candidacy::Proclaiming(Entered::HadWon), _) => {
                 return Left::Nothing;
@@ -370,6 +390,13 @@ impl Contender {
             }
         };
         self.stream.answer(format.succeeded(body), view)
+    }
+
+    fn send_away(&mut self, view: View<'_>) -> Outcome {
+        if !self.has_own_lease {
+            self.stage = Candidacy::Over;
+        }
+        self.stream.send_away(view)
     }
 
     fn fail(&mut self, status: Status, view: View<'_>) -> Outcome {

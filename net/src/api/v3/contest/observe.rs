@@ -120,7 +120,7 @@ impl Exchange for Observer {
     }
 
     fn on_stall(&mut self, view: View<'_>) -> Outcome {
-        self.stream.send_away(view)
+        if view.replica.is_stalled() { self.stream.send_away(view) } else { Outcome::Wait }
     }
 
     fn on_stop(&mut self, view: View<'_>) -> Outcome {

@@ -304,7 +304,7 @@ impl Exchange for Task {
     }
 
     fn on_stall(&mut self, view: View<'_>) -> Outcome {
-        self.end_wait(api::STALLED, view)
+        if view.replica.is_stalled() { self.end_wait(api::STALLED, view) } else { Outcome::Wait }
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -46,6 +46,8 @@ const ANSWERS_MAX: usize = 64;
 const NOTICES_MAX: usize = 1_000;
 /// How long the next ones wait then.
 const NOTICES_PAUSE: Duration = Duration::from_millis(100);
+/// How long a member that is cut off serves a new stream that could move. It can still send older events.
+const CUT_OFF_STAY: Duration = Duration::from_millis(500);
 /// What a watch takes beside its keys: here and in the store.
 const WATCH_BYTES: usize = 512;
 /// The id of no watch, or of all.
@@ -96,6 +98,10 @@ struct Watches {
     /// The revision that is being sent in slices. All other messages wait for its end.
     large: Option<Box<LargeResponse>>,
     preparation: Preparation,
+    /// When the stream ends, if the member is still cut off then.
+    leaves_at: Option<Instant>,
+    /// The compact revision when the stream began.
+    compacted: i64,
 }
 
 /// When watches are told how far they have come that had no event.
@@ -110,7 +116,7 @@ struct Notices {
 /// Begins a stream.
 pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
     if view.replica.is_stalled() {
-        return (stream.send_away(view), None);
+        return stream.refuse(view);
     }
     let format = stream.format;
     let requests = match format.read_all(&request.body) {
@@ -123,7 +129,10 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     let percent = u32::try_from(view.asker.connection % 11).expect("it is below 11");
     let interval = interval + interval * percent / 100;
     let next = view.now.monotonic + interval;
+    let leaves = stream.is_redirectable() && view.replica.is_cut_off();
     let mut watches = Watches {
+        leaves_at: leaves.then(|| view.now.monotonic + CUT_OFF_STAY),
+        compacted: view.replica.state().v3().compact_revision(),
         stream,
         credential: rights::credential(format, &request.headers, view),
         cursors: BTreeMap::new(),
@@ -233,7 +242,7 @@ impl Exchange for Watches {
         }
         self.large = page.large.take();
         self.preparation.measured_bytes = page.events.dropped_bytes.unwrap_or(0);
-        let has_said_all = self.answers.is_empty() && self.awake.is_empty() && self.large.is_none();
+        let has_said_all = self.has_said_all();
         let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {
             page.put(&WatchAnswer { header, watch_id: NO_WATCH, ..WatchAnswer::default() }, &[]);
@@ -253,7 +262,11 @@ impl Exchange for Watches {
     }
 
     fn on_stall(&mut self, view: View<'_>) -> Outcome {
-        self.stream.send_away(view)
+        let moves = self.stream.is_redirectable() && view.replica.is_cut_off();
+        if !moves && !view.replica.is_stalled() {
+            return Outcome::Wait;
+        }
+        self.last_progress(view).then(self.stream.send_away(view))
     }
 
     fn on_stop(&mut self, view: View<'_>) -> Outcome {
@@ -268,12 +281,19 @@ impl Exchange for Watches {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.stream.deadline().into_iter().chain([self.notices.next]).min()
+        self.stream.deadline().into_iter().chain([self.notices.next]).chain(self.leaves_at).min()
     }
 
     fn on_deadline(&mut self, view: View<'_>) -> Outcome {
         if let Err(status) = self.stream.look(view) {
             return self.stream.end(Err(status), view);
+        }
+        let now = view.now.monotonic;
+        if self.leaves_at.take_if(|at| *at <= now).is_some() && view.replica.is_cut_off() {
+            if self.has_said_all() {
+                return self.stream.send_away(view);
+            }
+            self.leaves_at = Some(now + CUT_OFF_STAY);
         }
         if self.notices.next > view.now.monotonic {
             return Outcome::Wait;
@@ -283,6 +303,27 @@ impl Exchange for Watches {
 }
 
 impl Watches {
+    fn has_said_all(&self) -> bool {
+        self.answers.is_empty() && self.awake.is_empty() && self.large.is_none()
+    }
+
+    /// The Go client resumes a watch behind its last event, which a compaction may have passed. A
+    /// progress notification lets it resume at the present revision instead.
+    fn last_progress(&mut self, view: View<'_>) -> Outcome {
+        let store = view.replica.state().v3();
+        let is_needed = self.stream.is_redirectable()
+            && !self.cursors.is_empty()
+            && store.compact_revision() != self.compacted;
+        if !is_needed || !self.has_said_all() || self.opening.is_some() {
+            return Outcome::Wait;
+        }
+        self.is_asked = true;
+        match self.on_pull(view.room, view) {
+            Outcome::Said(notification) => Outcome::Data(notification),
+            _ => Outcome::Wait,
+        }
+    }
+
     /// Continues a large response, even if its watch was canceled in the meantime.
     fn send_slice(
         &mut self,

@@ -60,6 +60,7 @@ fn placement(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
     let follows = match reason {
         LeaderReason::Elected | LeaderReason::Shutdown => return None,
         LeaderReason::Operator => "Priority and distance do not move it while this leader lasts.",
+        LeaderReason::DiskSpace => "Free disk space on the previous leader.",
         LeaderReason::NoCommits => "Check that large packets pass to and from the previous leader.",
         _ => "To turn such moves off, set --leader-placement=false.",
     };

@@ -1,0 +1,62 @@
+//! Whether this member is stalled or cut off. Times grow by one interval in each review.
+
+use super::Facts;
+use super::survey::Survey;
+use crate::raft::{Index, Raft};
+use crate::time::{Duration, Instant};
+
+/// A member is stalled after four election timeouts, and at least this long.
+const STALLED_AFTER_MIN: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Default)]
+pub(super) struct Impairment {
+    /// How far this member could apply at the last review.
+    applicable: Index,
+    /// For how long that has stood still while the others committed.
+    left_behind_for: Duration,
+    is_left_behind: bool,
+    /// For how long one WAL write has waited while the others were a quorum with fast disks.
+    hung_for: Duration,
+    is_hung: bool,
+    /// For how long it has reached no leader, without an election that could give it one.
+    pub(super) cut_off_for: Duration,
+}
+
+impl Impairment {
+    pub(super) fn review(&mut self, now: Instant, raft: &Raft, survey: &Survey, facts: &Facts) {
+        let (interval, limit) = (facts.timeout / 2, STALLED_AFTER_MIN.max(facts.timeout * 4));
+        let count = |time: Duration, holds| if holds { time + interval } else { Duration::ZERO };
+        let (applicable, configuration) = (raft.applicable_index(), raft.configuration());
+        let voters = || survey.all().filter(|(id, _)| configuration.is_voter(*id));
+        let slow = voters().filter(|(_, it)| it.is_disk_slow).count();
+        let are_fast =
+            configuration.voters.len().saturating_sub(slow + 1) > configuration.voters.len() / 2;
+        let are_ahead = voters().any(|(_, it)| it.commit_index > applicable);
+
+        // A slow link or a snapshot explains why nothing is stored, but does not end a stall.
+        let is_excused = !self.is_left_behind && (facts.is_receiving || !facts.is_in_service);
+        let stands_still = core::mem::replace(&mut self.applicable, applicable) == applicable;
+        self.left_behind_for =
+            count(self.left_behind_for, stands_still && are_fast && are_ahead && !is_excused);
+        self.is_left_behind = self.left_behind_for >= limit;
+
+        // This is the last review before the write has waited for the limit.
+        self.hung_for = count(self.hung_for, are_fast).min(raft.wal_wait(now));
+        self.is_hung = self.hung_for + interval > limit && (are_ahead || self.is_hung);
+
+        let are_led = voters().any(|(id, it)| {
+            it.leader.is_some_and(|leader| leader == id || it.link(leader).is_some())
+        });
+        let reached = survey.all().map(|(id, _)| id).chain(facts.older.iter().copied());
+        let reached = reached.chain([facts.member]).filter(|id| configuration.is_voter(*id));
+        let is_isolated = reached.count() <= configuration.voters.len() / 2;
+        let is_left_out = !facts.has_leader_link && (is_isolated || are_led);
+        self.cut_off_for = count(self.cut_off_for, is_left_out);
+    }
+
+    /// A stall begins in a review, and ends with the first progress.
+    pub(super) fn is_stalled(&self, now: Instant, raft: &Raft) -> bool {
+        self.is_left_behind && raft.applicable_index() == self.applicable
+            || self.is_hung && raft.wal_wait(now) >= self.hung_for
+    }
+}
