@@ -1,7 +1,8 @@
 // Increments counters with etcd's client, for conformance/failover.
 //
-//	counters PREFIX PAUSE LEADER FOLLOWER FOLLOWER
+//	counters [-all] PREFIX PAUSE LEADER FOLLOWER FOLLOWER
 //
+// With -all, each client has all endpoints, keeps a lease of ten seconds alive, and watches its counters.
 // It echoes each line of its input once every client of the followers has completed further requests.
 // At the end of its input it prints the results as JSON.
 package main
@@ -10,6 +11,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -32,7 +34,9 @@ type counter struct {
 	Acknowledged int      `json:"acknowledged"`
 	Errors       []string `json:"errors,omitempty"`
 	Slowest      float64  `json:"slowest"`
+	LastFailure  int64    `json:"last_failure"` // When the last failed increment began, in Unix milliseconds.
 	attempts     atomic.Int64
+	watched      atomic.Int64
 }
 
 // An increment raises the version of its key by one.
@@ -73,6 +77,7 @@ func (c *counter) run(running context.Context, client *clientv3.Client, step inc
 		start := time.Now()
 		if err := step(ctx, client, c.Key); err != nil {
 			c.Errors = append(c.Errors, err.Error())
+			c.LastFailure = start.UnixMilli()
 		} else {
 			c.Acknowledged++
 		}
@@ -83,13 +88,59 @@ func (c *counter) run(running context.Context, client *clientv3.Client, step inc
 	}
 }
 
-func main() {
-	pause, err := time.ParseDuration(os.Args[2])
+// Exits if the watch ends, or misses or repeats an increment.
+func (c *counter) watch(client *clientv3.Client) {
+	for response := range client.Watch(context.Background(), c.Key, clientv3.WithRev(1)) {
+		for _, event := range response.Events {
+			if expected := c.watched.Add(1); event.Kv.Version != expected {
+				log.Fatalf("the watch of %s has got version %d instead of %d", c.Key, event.Kv.Version, expected)
+			}
+		}
+	}
+	log.Fatalf("the watch of %s has ended", c.Key)
+}
+
+func (c *counter) awaitEvents() {
+	for start := time.Now(); c.watched.Load() < int64(c.Acknowledged); time.Sleep(5 * time.Millisecond) {
+		if time.Since(start) > requestTimeout {
+			log.Fatalf("the watch of %s is silent", c.Key)
+		}
+	}
+}
+
+// Exits if the lease expires.
+func holdLease(client *clientv3.Client) {
+	lease, err := client.Grant(context.Background(), 10)
 	if err != nil {
 		log.Fatal(err)
 	}
-	prefix, members := os.Args[1], os.Args[3:]
+	renewals, err := client.KeepAlive(context.Background(), lease.ID)
+	if err != nil {
+		log.Fatal(err)
+	}
+	go func() {
+		for range renewals {
+		}
+		log.Fatalf("the lease %x has expired", lease.ID)
+	}()
+}
+
+func main() {
+	all := flag.Bool("all", false, "give each client all endpoints")
+	flag.Parse()
+	pause, err := time.ParseDuration(flag.Arg(1))
+	if err != nil {
+		log.Fatal(err)
+	}
+	prefix, members := flag.Arg(0), flag.Args()[2:]
 	clients := map[string][]string{"leader": members[:1], "first": members[1:2], "second": members[2:], "both": members[1:]}
+	if *all {
+		clear(clients)
+		// With so many, each member gets some of the streams.
+		for number := range 12 {
+			clients[strconv.Itoa(number)] = members
+		}
+	}
 	running, stop := context.WithCancel(context.Background())
 	var writers sync.WaitGroup
 	var counters []*counter
@@ -98,10 +149,21 @@ func main() {
 		if err != nil {
 			log.Fatal(err)
 		}
+		if *all {
+			holdLease(client)
+		}
 		for kind, step := range map[string]increment{"put": put, "txn": compareAndSwap} {
 			c := &counter{Key: prefix + name + "/" + kind, AtLeader: name == "leader"}
 			counters = append(counters, c)
-			writers.Go(func() { c.run(running, client, step, pause) })
+			if *all {
+				go c.watch(client)
+			}
+			writers.Go(func() {
+				c.run(running, client, step, pause)
+				if *all {
+					c.awaitEvents()
+				}
+			})
 		}
 	}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
