@@ -205,6 +205,23 @@ fn values_are_converted_strictly() {
 }
 
 #[test]
+fn an_autoescape_block_escapes_each_value_once() {
+    let cluster = &Cluster::start("render-autoescape", 1);
+    for (format, expression, expected) in [
+        ("html", "'<b>'", "&lt;b&gt;"),
+        ("html", "'<' | e | string", "&lt;"),
+        ("html", "['a', true]", "[&quot;a&quot;, true]"),
+        ("json", r#"'a"b'"#, r#""a\"b""#),
+        ("json", "true", "true"),
+    ] {
+        let block =
+            format!("({{% autoescape '{format}' %}}{{{{ {expression} }}}}{{% endautoescape %}})");
+        write(cluster, "t", block);
+        check(cluster, "config render --template t", 0, &format!("({expected})"));
+    }
+}
+
+#[test]
 fn shipped_templates_warn_of_what_they_ignore() {
     let cluster = &Cluster::start("render-shipped", 1);
     check(cluster, r#"put /skydns/internal/svc/web/x {"Addr":"localhost:1"}"#, 0, "OK");

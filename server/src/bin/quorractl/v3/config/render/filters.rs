@@ -5,7 +5,9 @@ use std::fmt::Display;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use minijinja::value::{Kwargs, Serde, StringInput, ValueKind};
-use minijinja::{Environment, Error, ErrorKind, State, Value, filters as builtin};
+use minijinja::{
+    AutoEscape, Environment, Error, ErrorKind, State, Value, escape_formatter, filters as builtin,
+};
 
 use super::inputs::SharedInputs;
 use crate::go;
@@ -15,8 +17,13 @@ use crate::v3::config::syntax;
 const DEPTH_MAX: usize = 256;
 
 pub(super) fn add(environment: &mut Environment<'_>, shared: &SharedInputs) {
-    environment.set_formatter(|out, _, value| Ok(write!(out, "{}", literal(value)?)?));
-    environment.add_filter("string", text_of);
+    environment.set_formatter(|out, state, value| match state.auto_escape() {
+        AutoEscape::Json => escape_formatter(out, state, value),
+        _ => escape_formatter(out, state, &literal(value)?),
+    });
+    environment.add_filter("string", |state: &State<'_, '_>, value: &Value| {
+        builtin::string(state, &literal(value)?)
+    });
     environment.add_filter("join", join);
     environment.add_filter("b64encode", |state: &State<'_, '_>, value: &Value| {
         text_of(state, value).map(|text| STANDARD.encode(text))
@@ -110,7 +117,9 @@ fn literal(value: &Value) -> Result<Value, Error> {
     match value.kind() {
         Bool | ValueKind::None | Seq | Map | Iterable => {
             check_defined(value, 0)?;
-            builtin::tojson(value, None, Kwargs::from_iter::<[(&str, Value); 0]>([]))
+            let json = builtin::tojson(value, None, Kwargs::from_iter::<[(&str, Value); 0]>([]))?;
+            // This drops the mark that would exempt its quotes from `autoescape`.
+            Ok(json.to_string().into())
         }
         _ => Ok(value.clone()),
     }
